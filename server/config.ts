@@ -1,4 +1,5 @@
 // The configuration of a member. cli/ builds it from flags, environment variables and the configuration file.
+import type { SidecarUser } from "./pki/sidecar-user.ts";
 import type { ReplicaConfig } from "./replica/options.ts";
 import type { TokenSettings } from "./services/auth/auth-components.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
@@ -60,9 +61,10 @@ export interface PeerConfig {
   readonly peerTls: TlsConfig | AutoTls | undefined;
   /**
    * Makes the member create and renew the certificates in `dir` (`--pki-dir`), to which `clientTls` and `peerTls` must refer.
-   * With `isInit` (`quorate init`), it also creates the CAs and the root user, and enables auth. Default: off.
+   * With `isInit` (`quorate init`), it also creates the CAs and the root user, and enables auth. With `sidecarUser`,
+   * it creates that user and keeps a certificate for it in `discovery.pem`. Default: off.
    */
-  readonly pki?: { readonly dir: string; readonly isInit: boolean } | undefined;
+  readonly pki?: { readonly dir: string; readonly isInit: boolean; readonly sidecarUser?: SidecarUser } | undefined;
   /** Requires a peer to connect from a host that its certificate names. Default true. */
   readonly verifyPeerAddresses: boolean;
   /** Maximum number of learners in the cluster. Default 1. */

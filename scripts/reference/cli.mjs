@@ -40,7 +40,7 @@ const commandSection = ({ name, usage = "", summary, details, flags = [], isStan
   code(`quorate ${name} ${usage}`.trim()),
   `${summary}.${isStandalone ? " Does not accept the global flags." : ""}`,
   ...(details ? [prose(details).replace(/^ {2}(?=\S)/gm, "    ")] : []),
-  ...(flags.length > 0 ? [flagTable(flags)] : []),
+  ...(flags.length > 0 ? [flagTable(flags.filter(({ isHidden }) => !isHidden))] : []),
 ];
 
 /** Returns the Markdown of the page. */

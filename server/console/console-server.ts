@@ -1,7 +1,6 @@
 // The web console's HTTP server: the UI and its JSON API. It reads the cluster as a client, with each user's credentials.
 import { once } from "node:events";
 import { createServer, type Server } from "node:http";
-import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { getRequestListener, type HttpBindings } from "@hono/node-server";
 import { Hono } from "hono";
@@ -9,6 +8,7 @@ import { secureHeaders } from "hono/secure-headers";
 import type { Client, TlsSource } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+import { createHttpsServer, type KeyPairSource } from "../lib/system-https.ts";
 import { Authenticator, type Identity } from "./auth.ts";
 import { HealthMonitor } from "./health/health-monitor.ts";
 import { ConsoleApi } from "./http/api.ts";
@@ -23,8 +23,8 @@ export interface ConsoleOptions {
   readonly host: string;
   /** 0 selects a free port. */
   readonly port: number;
-  /** Certificate and key in PEM format. If omitted, the console serves plain HTTP. */
-  readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
+  /** If omitted, the console serves plain HTTP. */
+  readonly tls?: KeyPairSource | undefined;
   /** Host names allowed in the `Host` header, in addition to IP addresses and `localhost`. */
   readonly hostNames: readonly string[];
   /** If false, the console is read-only. */
@@ -102,7 +102,7 @@ export class ConsoleServer {
   static async start(options: ConsoleOptions): Promise<ConsoleServer> {
     const { host, port, tls } = options;
     const assets = new Assets(options.assetsDir);
-    const server = tls === undefined ? createServer({ maxHeaderSize }) : createTlsServer({ maxHeaderSize, ...tls });
+    const server = tls === undefined ? createServer({ maxHeaderSize }) : createHttpsServer(tls, { maxHeaderSize });
     server.maxConnections = maxConnections;
     await once(server.listen(port, host), "listening");
     return new ConsoleServer(server, assets, options);

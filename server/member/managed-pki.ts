@@ -25,6 +25,7 @@ import {
   caHashOf,
   expiryMsOf,
   hostsOfUrls,
+  type Issued,
   isNotYetValid,
   type MemberHosts,
   PkiDir,
@@ -33,6 +34,7 @@ import {
 } from "../pki/pki-dir.ts";
 import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
 import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
+import { createSidecarUser } from "../pki/sidecar-user.ts";
 import { unsealedFromMsOf } from "../pki/x509.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
@@ -44,6 +46,7 @@ import { rejoinFileOf } from "./system-membership.ts";
 /** Interval of the check whether a certificate is due. It compares wall clock times, so it survives a suspend. */
 export const renewalCheckIntervalMs = 60_000;
 const endpointsIntervalMs = 1000;
+const sidecarUserRetryMs = 5000;
 /** An enrolled certificate is reused only if it lasts long enough to finish joining. */
 const minRemainingMs = 3600_000;
 
@@ -286,9 +289,27 @@ export class ManagedPki {
     await this.#renew();
     await this.#recordEndpoints();
     this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints());
+    await this.#createSidecarUser(replica);
     return config.pki?.isInit === true
       ? initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs())
       : undefined;
+  }
+
+  /** A failure is retried in the background, because the member must start even if its sidecar cannot work. */
+  async #createSidecarUser(replica: Replica): Promise<void> {
+    let pending = this.#options.config.pki?.sidecarUser;
+    const attempt = async (): Promise<void> => {
+      try {
+        if (pending !== undefined) await createSidecarUser(replica, pending);
+        pending = undefined;
+      } catch (error) {
+        this.#logger.log("warn", "failed to create the user of the discovery sidecar; retrying", {
+          error: String(error),
+        });
+      }
+    };
+    await attempt();
+    if (pending !== undefined) this.#repeat(sidecarUserRetryMs, attempt);
   }
 
   /** Fails if former peers dial this member. That is stored, so a restart also fails while those peers are down. */
@@ -363,15 +384,16 @@ export class ManagedPki {
 
   /** The listeners notice the new files by themselves. Returns the error, which it has logged, if it fails. */
   async #renew(): Promise<Error | undefined> {
-    const { env, metrics } = this.#options;
+    const { config, env, metrics } = this.#options;
     const renewals = metrics.counter("quorate_certificate_renewals_total");
     const failures = metrics.counter("quorate_certificate_renewal_failures_total");
     if (this.#isRetiring) return undefined;
     try {
-      const renewal = this.#dir.renew(this.#hosts(), env.clock.wallMs(), (issued) => {
+      const onIssued = (issued: Issued): void => {
         renewals.add(1);
         this.#logger.log("info", "issued certificate", { audit: "pki.renew", ...issued });
-      });
+      };
+      const renewal = this.#dir.renew(this.#hosts(), env.clock.wallMs(), onIssued, config.pki?.sidecarUser?.name);
       this.#renewal = Promise.allSettled([this.#renewal, renewal]).then(() => undefined);
       await renewal;
       return undefined;

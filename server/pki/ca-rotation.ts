@@ -32,7 +32,8 @@ export async function rotateAuthorities(dir: PkiDir, next: PkiDir, step: Rotatio
   if (step === "finish" && states.some(({ isSigning }) => !isSigning)) {
     throw new Error("the old CAs still sign; run the step `sign` on every member first");
   }
-  if (step === "finish" && !leafNames.every((leaf) => dir.isSignedByCurrentCa(leaf))) {
+  const leaves = leafNames.filter((leaf) => leaf !== "discovery" || dir.leaf(leaf) !== undefined);
+  if (step === "finish" && !leaves.every((leaf) => dir.isSignedByCurrentCa(leaf))) {
     throw new Error("the member has not replaced its certificates yet; if it is running, retry in a minute");
   }
   for (const { ca, certificate, key, trusted } of states) {

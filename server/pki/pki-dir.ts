@@ -1,8 +1,8 @@
 // Reads and writes a PKI directory: the two CAs and the certificates that a member issues to itself.
 
 import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { systemDisk } from "../lib/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
@@ -28,7 +28,12 @@ const leafRenewalMs = 60 * dayMs;
 /** A CA is extended this long before it expires: two client certificate lifetimes, so clients get it in time. */
 const caRenewalMs = 730 * dayMs;
 
-const issuers: { readonly [leaf in LeafName]: CaName } = { peer: "peer", server: "client", root: "client" };
+const issuers: { readonly [leaf in LeafName]: CaName } = {
+  peer: "peer",
+  server: "client",
+  root: "client",
+  discovery: "client",
+};
 
 export const parseCertificates = (pem: string | Buffer): X509Certificate[] =>
   pemBlocks(Buffer.from(pem), "CERTIFICATE").map((der) => new X509Certificate(der));
@@ -60,14 +65,25 @@ export const withLoopbackSources = (hosts: readonly string[]): string[] => [
   ...new Set([...hosts, ...(hosts.some(isLoopback) ? ["127.0.0.1", "::1"] : [])]),
 ];
 
-/** Replaces a file atomically and durably. Only its owner can read it. */
+/**
+ * Replaces a file atomically and durably. Only its owner can read it. A file that root writes gets the owner of its
+ * directory, because operators run the CLI with sudo on the directory of a service user.
+ */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
   const dir = dirname(resolve(path));
   const created = mkdirSync(dir, { recursive: true, mode: 0o700 });
   // The name is unique, because the CLI writes to the directory of a running member.
   const temporary = `${path}.${randomBytes(4).toString("hex")}.tmp`;
   try {
-    await writeFile(temporary, text, { flag: "wx", mode: 0o600, flush: true });
+    const file = await open(temporary, "wx", 0o600);
+    try {
+      const [own, parent] = [await file.stat(), statSync(dir)];
+      if (own.uid === 0 && parent.uid !== 0) await file.chown(parent.uid, parent.gid);
+      await file.writeFile(text);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
     renameSync(temporary, path);
   } finally {
     rmSync(temporary, { force: true });
@@ -180,16 +196,25 @@ export class PkiDir {
   /**
    * Renews the CAs. Issues each certificate of the member, with a new key, if it is missing, expires soon, is not yet
    * valid, lacks a host or was signed by another CA.
+   *
+   * @param sidecarUser The user of the discovery sidecar's certificate. Without one, that certificate is deleted.
    */
-  async renew(hosts: MemberHosts, nowMs: number, onIssued: (issued: Issued) => void): Promise<void> {
+  async renew(
+    hosts: MemberHosts,
+    nowMs: number,
+    onIssued: (issued: Issued) => void,
+    sidecarUser?: string,
+  ): Promise<void> {
     const report = (file: string, certificate: X509Certificate): void =>
       onIssued({ file, expires: new Date(expiryMsOf(certificate)).toISOString() });
     for (const [ca, certificate] of await this.renewAuthorities(nowMs)) report(caFileOf(this.path, ca), certificate);
-    const profiles: readonly [LeafName, LeafProfile][] = [
+    const profiles: [LeafName, LeafProfile][] = [
       ["peer", { unit: "peer", hosts: hosts.peer, ttlMs: leafTtlMs }],
       ["server", { unit: "server", hosts: hosts.server, ttlMs: leafTtlMs }],
       ["root", { unit: "client", commonName: "root", hosts: [], ttlMs: leafTtlMs }],
     ];
+    if (sidecarUser === undefined) rmSync(leafFileOf(this.path, "discovery"), { force: true });
+    else profiles.push(["discovery", { unit: "client", commonName: sidecarUser, hosts: [], ttlMs: leafTtlMs }]);
     for (const [name, profile] of profiles) {
       if (this.#isFresh(name, profile, nowMs)) continue;
       const { privateKey, publicKey } = generateKeys();

@@ -4,9 +4,12 @@ import { join } from "node:path";
 export type CaName = "peer" | "client";
 export const caNames: readonly CaName[] = ["peer", "client"];
 
-/** `peer` and `server` are the certificates of the peer and client ports; `root` is the root user's. */
-export type LeafName = "peer" | "server" | "root";
-export const leafNames: readonly LeafName[] = ["peer", "server", "root"];
+/**
+ * `peer` and `server` are the certificates of the peer and client ports, and `root` is the root user's. `discovery` exists
+ * only while the member runs that sidecar.
+ */
+export type LeafName = "peer" | "server" | "root" | "discovery";
+export const leafNames: readonly LeafName[] = ["peer", "server", "root", "discovery"];
 
 /** The only part of the directory that cannot be recreated. */
 export const caDirOf = (dir: string): string => join(dir, "ca");

@@ -5,6 +5,8 @@ export type ClientFlagType = "string" | "boolean" | "integer" | "duration" | "li
 
 export interface ClientFlag extends FlagDeclaration {
   readonly type: ClientFlagType;
+  /** The flag is accepted and completed, but described elsewhere. */
+  readonly isHidden?: boolean;
 }
 
 export interface CommandDescription {

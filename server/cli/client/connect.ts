@@ -157,15 +157,3 @@ const printable = (_: string, value: unknown): unknown => (typeof value === "big
 
 export const withScheme = (endpoints: readonly string[], isTls: boolean): readonly string[] =>
   endpoints.map((endpoint) => (endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`));
-
-interface ListenerTls {
-  readonly cert: Buffer;
-  readonly key: Buffer;
-}
-
-/** Reads a listener's certificate and key from --cert-file and --key-file. Returns `undefined` if neither is set. */
-export function readListenerTls(flags: FlagValues): ListenerTls | undefined {
-  const [cert, key] = [flags.string("cert-file"), flags.string("key-file")];
-  if ((cert === "") !== (key === "")) throw badArguments("--cert-file and --key-file must be set together");
-  return cert === "" ? undefined : { cert: readInputFile(cert), key: readInputFile(key) };
-}

@@ -23,7 +23,11 @@ function listHelp(group: string, commands: readonly CommandDescription[]): Argv 
 }
 
 function commandHelp({ name, usage = "", summary, details, flags = [], isStandalone }: CommandDescription): Argv {
-  const parser = addFlagHelp(createYargs().usage(`quorate ${name} ${usage}\n\n${summary}.`), flags, "Flags:");
+  const parser = addFlagHelp(
+    createYargs().usage(`quorate ${name} ${usage}\n\n${summary}.`),
+    flags.filter(({ isHidden }) => !isHidden),
+    "Flags:",
+  );
   if (details !== undefined) parser.epilog(details).epilog("");
   const names = globalFlags.map((flag) => `${flag.short === undefined ? "" : `-${flag.short} `}--${flag.name}`);
   return isStandalone ? parser : parser.epilog(`Global flags (see quorate options): ${names.join(", ")}`);

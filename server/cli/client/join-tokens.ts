@@ -1,12 +1,25 @@
 // The calls of the JoinTokens service, and the descriptions of tokens that several commands print.
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
 import { method } from "../../../sdk/call/methods.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import { shortTime, table } from "../printers/report.ts";
+import { readEndpoints } from "./local-credentials.ts";
 
 const { methods } = JoinTokensDefinition;
 export const tokenCreate = method(JoinTokensDefinition, methods.tokenCreate, "write");
 export const tokenList = method(JoinTokensDefinition, methods.tokenList, "read");
 export const tokenRevoke = method(JoinTokensDefinition, methods.tokenRevoke, "write");
+
+/** Connects to the cluster of a PKI directory, whatever the global flags name. */
+export function connectAsRoot(dir: string): Promise<Client> {
+  const root = leafFileOf(dir, "root");
+  return connect({
+    endpoints: readEndpoints(dir),
+    tls: { caFile: caFileOf(dir, "client"), certFile: root, keyFile: root },
+    lazy: true,
+  });
+}
 
 const timeOf = (unixMs: bigint): string => shortTime(new Date(Number(unixMs)).toISOString());
 

@@ -15,11 +15,17 @@ function linkOf({ XDG_CONFIG_HOME, HOME }: Environment): string | undefined {
   return configDir === undefined ? undefined : join(configDir, "quorate", "pki");
 }
 
+/** Created by `quorate install`. Only root and the service user can read the directory that it points to. */
+export const systemPkiLink = "/etc/quorate/pki";
+
+/** Whether a member is installed on this machine, but its credentials are out of this user's reach. */
+export const needsSudo = (): boolean =>
+  process.getuid?.() !== 0 && existsSync(systemPkiLink) && readEndpoints(systemPkiLink).length === 0;
+
 /** Returns --pki-dir, or else the linked directory if it exists. */
 export function pkiDirOf(flags: FlagValues, environment: Environment): string | undefined {
   if (flags.isSet("pki-dir")) return flags.string("pki-dir") || undefined;
-  const link = linkOf(environment);
-  return link !== undefined && existsSync(link) ? link : undefined;
+  return [linkOf(environment), systemPkiLink].find((link) => link !== undefined && existsSync(link));
 }
 
 /** Returns the client URLs that the member last recorded; none if it has not run or the file is unreadable. */
@@ -71,6 +77,7 @@ export function linkPkiDir(dir: string, environment: Environment): boolean {
   const link = linkOf(environment);
   if (link === undefined) return false;
   try {
+    if (!existsSync(link) && existsSync(systemPkiLink)) return realpathSync(systemPkiLink) === realpathSync(dir);
     if (existsSync(link)) return realpathSync(link) === realpathSync(dir);
     mkdirSync(dirname(link), { recursive: true, mode: 0o700 });
     rmSync(link, { force: true });

@@ -9,7 +9,7 @@ import { CommandContext } from "./context.ts";
 import { FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
-import { localCredentials, pkiDirOf } from "./local-credentials.ts";
+import { localCredentials, needsSudo, pkiDirOf } from "./local-credentials.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
 import { withTlsFlags } from "./tls-advice.ts";
@@ -47,6 +47,10 @@ async function runCommand(
   try {
     await command.run(context);
   } catch (error) {
+    if (local === undefined && isUnreachable(error) && !flags.isSet("endpoints") && needsSudo()) {
+      const advice = "The credentials of the member on this machine are readable only by root; use sudo.";
+      throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });
+    }
     if (local?.["QUORATECTL_ENDPOINTS"] === undefined || !isUnreachable(error)) throw error;
     const advice = `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
     throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });

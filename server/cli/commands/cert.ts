@@ -3,7 +3,6 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { connect } from "../../../sdk/index.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
@@ -16,7 +15,14 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { describeToken, type TokenDescription, tokenList, tokenRevoke, usesTable } from "../client/join-tokens.ts";
+import {
+  connectAsRoot,
+  describeToken,
+  type TokenDescription,
+  tokenList,
+  tokenRevoke,
+  usesTable,
+} from "../client/join-tokens.ts";
 import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
 import { lines, print, shortTime, table } from "../printers/report.ts";
 
@@ -25,7 +31,7 @@ function openDir(path: string | undefined): PkiDir {
   if (dir?.canSign === true) return dir;
   throw new CommandError(
     `failed to find the CA keys${path === undefined ? "" : ` in ${path}`}; run this command on a member of a cluster ` +
-      "created with `quorate init`, as the member's user, and set --pki-dir",
+      "created with `quorate init`, as root or the member's user, and set --pki-dir",
   );
 }
 
@@ -126,10 +132,8 @@ const nextSteps = {
  */
 async function revokeTokens(context: CommandContext, { path }: PkiDir): Promise<TokenDescription[]> {
   const revoked: TokenDescription[] = [];
-  const root = leafFileOf(path, "root");
-  const tls = { caFile: caFileOf(path, "client"), certFile: root, keyFile: root };
   try {
-    await using client = await connect({ endpoints: readEndpoints(path), tls, lazy: true });
+    await using client = await connectAsRoot(path);
     for (const listed of (await client.raw.call(tokenList, {}, context.callOptions)).tokens) {
       // This step may run on several members at once.
       const response = await client.raw

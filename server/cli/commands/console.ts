@@ -1,16 +1,21 @@
 // `console`: runs the web console (server/console).
 
+import { X509Certificate } from "node:crypto";
+import { hostname } from "node:os";
 import { fileURLToPath } from "node:url";
+import { isLoopback } from "../../../recipes/registry/records/address.ts";
 import { parseHost } from "../../lib/foreign-requests.ts";
 import { systemClock } from "../../lib/system-clock.ts";
+import type { KeyPairSource } from "../../lib/system-https.ts";
 import { productVersion } from "../../version.ts";
 import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
-import { connectTo, findEndpoints, readClientOptions, readListenerTls } from "../client/connect.ts";
+import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseHostPort } from "../client/host-port.ts";
+import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
 /** The build writes the console's static assets here. */
@@ -21,7 +26,8 @@ export const commands: readonly Command[] = [
     name: "console",
     summary: "Runs the web console",
     details:
-      "Also works with etcd. If authentication is enabled, users log in and see only the keys that they " + "can read.",
+      "Also works with etcd. If authentication is enabled, users log in and see only the keys that they can read. " +
+      "On an address other than loopback it serves HTTPS, by default with a self-signed certificate.",
     flags: [
       flag.string("listen-addr", "Address to listen on", "127.0.0.1:2390"),
       flag.boolean("console-write", "Allow changes; the console is read-only by default"),
@@ -31,6 +37,7 @@ export const commands: readonly Command[] = [
       ),
       flag.string("cert-file", "Server certificate file; enables HTTPS"),
       flag.string("key-file", "Private key file for --cert-file"),
+      flag.boolean("plaintext", "Serve HTTP on any address, as behind a proxy that terminates TLS"),
       flag.duration("session-idle-timeout", "Idle time after which a user is logged out", "30m"),
     ],
     run,
@@ -45,7 +52,7 @@ async function run(context: CommandContext): Promise<void> {
   }
   const { host, port } = parseHostPort(flags.string("listen-addr"), "--listen-addr");
   const hostNames = readSites(flags, "allowed-hosts", parseHost);
-  const tls = readListenerTls(flags);
+  const tls = await chooseCertificate(context, host, hostNames);
   const endpoints = await findEndpoints(flags);
   const options = await readClientOptions(flags, io);
   const { ConsoleServer } = await import("../../console/console-server.ts");
@@ -75,4 +82,28 @@ async function run(context: CommandContext): Promise<void> {
     await context.out.flush();
     return server;
   });
+}
+
+/** Users send passwords to the console, so it serves plain HTTP only on loopback or on request. */
+async function chooseCertificate(
+  context: CommandContext,
+  host: string,
+  hostNames: readonly string[],
+): Promise<KeyPairSource | undefined> {
+  const [given, isPlaintext] = [readListenerTls(context), context.flags.boolean("plaintext")];
+  if (given !== undefined && isPlaintext) throw badArguments("--cert-file and --plaintext are mutually exclusive");
+  if (given !== undefined || isLoopback(host)) return given;
+  if (isPlaintext) {
+    context.warn(`The console serves plain HTTP on ${host}: passwords and data are readable on the network.`);
+    return undefined;
+  }
+  const { createSelfSigned } = await import("../../transport/tls/self-signed.ts");
+  const hosts = [hostname(), "localhost", ...hostNames.filter((name) => name !== "*")];
+  const { certificatePem: cert, keyPem: key } = await createSelfSigned({ hosts, validYears: 2, nowMs: Date.now() });
+  context.warn(
+    "The console uses a new self-signed certificate. Before you accept it in the browser, compare its SHA-256 " +
+      `fingerprint: ${new X509Certificate(cert).fingerprint256}`,
+  );
+  const pair = { cert, key };
+  return () => pair;
 }

@@ -13,10 +13,11 @@ import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
-import { connectTo, findEndpoints, readClientOptions, readListenerTls } from "../client/connect.ts";
+import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
+import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
 const dnsPort = 53;
@@ -93,7 +94,7 @@ async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "discovery takes no arguments");
   const { flags, io } = context;
   const dns = readDns(flags);
-  const http = readHttp(flags);
+  const http = readHttp(context);
   const checker = await readChecker(flags);
   if (dns === undefined && http === undefined && checker === undefined) {
     throw badArguments("at least one of --dns-addr, --http-addr and --check-allow must be set");
@@ -205,11 +206,12 @@ function readCount(flags: FlagValues, name: string): number {
   return count;
 }
 
-function readHttp(flags: FlagValues): HttpOptions | undefined {
+function readHttp(context: CommandContext): HttpOptions | undefined {
+  const { flags } = context;
   if (flags.string("http-addr") === "") return undefined;
   return {
     address: parseHostPort(flags.string("http-addr"), "--http-addr"),
-    tls: readListenerTls(flags),
+    tls: readListenerTls(context),
     allowedSites: readAllowedSites(flags, "http-addr"),
   };
 }

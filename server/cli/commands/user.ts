@@ -17,6 +17,9 @@ function userAndRole(context: CommandContext, command: string): readonly [string
   throw badArguments(`user ${command} command requires user name and role name as its argument`);
 }
 
+const grant = (context: CommandContext, user: string, role: string): Promise<void> =>
+  context.callAndConfirm(rpcMethods.auth.userGrantRole, { user, role }, `Role ${role} is granted to user ${user}\n`);
+
 const interactiveFlag = flag.boolean(
   "interactive",
   "Prompt for the password; if false, read one line from stdin",
@@ -31,11 +34,15 @@ const add: Command = {
     interactiveFlag,
     flag.string("new-user-password", "Password of the new user"),
     flag.boolean("no-password", "Create a user that can only authenticate with a client certificate"),
+    flag.list("role", "Comma-separated roles to grant to the new user, such as root"),
   ],
   async run(context) {
     const given = onlyName(context, "add");
     const { flags } = context;
     const noPassword = flags.boolean("no-password");
+    const roles = flags.list("role");
+    // Fail before the user exists, so that the corrected command can be run again.
+    for (const role of roles.filter((each) => each !== "root")) await context.call(rpcMethods.auth.roleGet, { role });
     const at = given.indexOf(":");
     let name = given;
     let password = "";
@@ -47,6 +54,7 @@ const add: Command = {
     if (name === "") throw badArguments("empty user name is not allowed");
     const request = { name, password, options: { noPassword }, hashedPassword: "" };
     await context.callAndConfirm(rpcMethods.auth.userAdd, request, `User ${name} created\n`);
+    for (const role of roles) await grant(context, name, role);
   },
 };
 
@@ -123,12 +131,7 @@ const grantRole: Command = {
   usage: "<name> <role>",
   summary: "Grants a role to a user",
   async run(context) {
-    const [user, role] = userAndRole(context, "grant");
-    await context.callAndConfirm(
-      rpcMethods.auth.userGrantRole,
-      { user, role },
-      `Role ${role} is granted to user ${user}\n`,
-    );
+    await grant(context, ...userAndRole(context, "grant"));
   },
 };
 

@@ -1,4 +1,5 @@
 // What a member with managed certificates tells the operator once it is ready.
+import { fstatSync } from "node:fs";
 import { resolve } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
@@ -17,7 +18,17 @@ export function announcePki(
 ): { readonly clientCommand: string; readonly banner: string | undefined } {
   const [dir, program] = [resolve(config.pki?.dir ?? ""), programName()];
   const clientCommand = linkPkiDir(dir, process.env) ? program : `${program} --pki-dir=${shellQuote(dir)}`;
-  return { clientCommand, banner: joinToken && initializedText(config, joinToken, program, clientCommand) };
+  if (joinToken === undefined) return { clientCommand, banner: undefined };
+  const banner = isJournal()
+    ? "Created a cluster with mutual TLS and RBAC. `quorate token create` prints a join command.\n"
+    : initializedText(config, joinToken, program, clientCommand);
+  return { clientCommand, banner };
+}
+
+/** Whether stdout is the journal of systemd, which would store a token. The variable alone may be inherited. */
+function isJournal(): boolean {
+  const { dev, ino } = fstatSync(1, { bigint: true });
+  return process.env["JOURNAL_STREAM"] === `${dev}:${ino}`;
 }
 
 /** The leader takes the backups, so every member needs these flags. A location contains no credentials. */

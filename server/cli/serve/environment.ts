@@ -24,7 +24,7 @@ const prefixes: readonly { readonly prefix: string; readonly source: Source }[] 
 
 const prefixOf = (name: string): string | undefined => prefixes.find(({ prefix }) => name.startsWith(prefix))?.prefix;
 
-const variableOf = (prefix: string, name: string): string => prefix + name.toUpperCase().replaceAll("-", "_");
+export const variableOf = (prefix: string, name: string): string => prefix + name.toUpperCase().replaceAll("-", "_");
 
 /** Empty variables are treated as unset. */
 export function parseEnvironment(environment: Environment): Settings {

@@ -512,7 +512,25 @@ export const flagGroups: readonly FlagGroup[] = [
     title: "Sidecars",
     flags: [
       used("console", "boolean", "false", "Run the web console alongside the member."),
-      used("console-addr", "string", "127.0.0.1:2390", "Listen address of the web console."),
+      used(
+        "console-addr",
+        "string",
+        "127.0.0.1:2390",
+        "Listen address of the web console. Off loopback, it serves HTTPS.",
+      ),
+      used(
+        "console-cert-file",
+        "string",
+        "",
+        "Certificate of the web console. Default off loopback: that of the client port.",
+      ),
+      used("console-key-file", "string", "", "Private key for --console-cert-file."),
+      used(
+        "console-plaintext",
+        "boolean",
+        "false",
+        "Serve the web console over HTTP, as behind a proxy that terminates TLS.",
+      ),
       used("console-write", "boolean", "false", "Run the web console with write access. Implies --console."),
       used(
         "registry-dns-addr",

@@ -30,7 +30,7 @@ import { resolvePki } from "./resolve-pki.ts";
 import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
-import { checkSidecars, resolveSidecars, type Sidecar } from "./sidecars.ts";
+import { checkSidecars, resolveSidecars, type Sidecar, sidecarUserOf } from "./sidecars.ts";
 
 export interface ServeConfig {
   readonly member: MemberConfig;
@@ -90,10 +90,14 @@ export async function resolveConfig(
   const log = resolveLog(merged.table, problems);
   problems.push(...(await checkSidecars(merged.table)));
   if (problems.length > 0) return { kind: "problems", problems };
+  const sidecarUser = sidecarUserOf(merged.table, environment);
   return {
     kind: "config",
     config: {
-      member: memberOf(pki === undefined ? member : { ...member, pki }, discovery),
+      member: memberOf(
+        pki === undefined ? member : { ...member, pki: { ...pki, ...(sidecarUser && { sidecarUser }) } },
+        discovery,
+      ),
       discovery,
       log,
       sidecars: resolveSidecars(merged.table),

@@ -1,5 +1,5 @@
-// Managed certificates: `quorate init`, a join token with a CA hash, or --pki-dir. This mode only changes defaults, so the
-// rest of the configuration is resolved as for any member with mutual TLS.
+// Managed certificates: `quorate init`, a join token with a CA hash, --pki-dir, or CAs from an earlier start. This mode
+// only changes defaults, so the rest of the configuration is resolved as for any member with mutual TLS.
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
@@ -70,12 +70,16 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
   return { pki: { dir, isInit }, settings, problems: conflicts(table, isInit, dataDir) };
 }
 
+const isSet = (table: SettingsTable, name: string): boolean =>
+  flagsByName.get(name)!.type === "boolean" ? table.boolean(name) : table.string(name) !== "";
+
 function isManaged(table: SettingsTable, dir: string): boolean {
   // A container image's default for --pki-dir only sets the location. It does not enable managed certificates.
   if (table.string("pki-dir") !== "" && table.setting("pki-dir")?.source !== "image default") return true;
+  // A member that has the CAs needs neither `init` nor its token again, unless it has since got its own certificates.
+  const hasOwnPki = ownPkiFlags.some((name) => isSet(table, name));
+  if (existsSync(caDirOf(dir)) && (!hasOwnPki || table.list("join").length > 0)) return true;
   if (table.list("join").length === 0) return false;
-  // A member that has joined no longer needs its token.
-  if (existsSync(caDirOf(dir))) return true;
   const tokenFile = table.string("token-file");
   try {
     const token = tokenFile === "" ? table.string("token") : readFileSync(tokenFile, "utf8").trim();
@@ -94,8 +98,6 @@ const unusedHost = (table: SettingsTable): Problem => ({
 });
 
 function conflicts(table: SettingsTable, isInit: boolean, dataDir: string): Problem[] {
-  const isSet = (name: string): boolean =>
-    flagsByName.get(name)!.type === "boolean" ? table.boolean(name) : table.string(name) !== "";
   const remove = (name: string, found: string, expected: string): Problem => {
     const label = table.label(name);
     return { label, found, expected, type: `removing ${label}` };
@@ -110,12 +112,12 @@ function conflicts(table: SettingsTable, isInit: boolean, dataDir: string): Prob
         type: `--${name}=${url.replace(/^\w+:/, "https:")}`,
       })),
   );
-  const notForInit = ["join", "discovery-endpoints", "discovery-srv"].filter((name) => isInit && isSet(name));
+  const notForInit = ["join", "discovery-endpoints", "discovery-srv"].filter((name) => isInit && isSet(table, name));
   const dir = table.string("pki-dir");
   return [
     ...(dir !== "" && isInside(dataDir, dir) ? [remove("pki-dir", dir, "a path outside the data directory")] : []),
     ...ownPkiFlags
-      .filter(isSet)
+      .filter((name) => isSet(table, name))
       .map((name) =>
         remove(name, "a TLS setting for your own PKI", "none, because the cluster manages its certificates"),
       ),

@@ -9,6 +9,10 @@ import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { hostsOfUrls, isLoopback } from "../../pki/pki-dir.ts";
+import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
+import type { SidecarUser } from "../../pki/sidecar-user.ts";
+import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
 import { withoutCredentials } from "../process/environment.ts";
 import { readHostPort } from "./flag-value.ts";
@@ -73,7 +77,42 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       expected,
       type: typedAs(`--${name}`, example),
     }));
-  return [...invalid, ...missing];
+  return [...invalid, ...missing, ...checkConsoleTls(table)];
+}
+
+function checkConsoleTls(table: SettingsTable): Problem[] {
+  const files = ["console-cert-file", "console-key-file"].filter((name) => table.string(name) !== "");
+  const given = [...files, ...(table.boolean("console-plaintext") ? ["console-plaintext"] : [])];
+  if (given.length === 0) return [];
+  const label = given.map(table.label).join(", ");
+  if (!hasConsole(table)) return [{ label, found: "no console", expected: "--console", type: "adding --console" }];
+  if (files.length === 0 || (files.length === 2 && given.length === 2)) return [];
+  const expected = "either both a certificate and a key, or --console-plaintext";
+  return [
+    {
+      label,
+      found: "an incomplete or conflicting choice",
+      expected,
+      type: "--console-cert-file=FILE --console-key-file=FILE",
+    },
+  ];
+}
+
+const hasConsole = (table: SettingsTable): boolean => table.boolean("console") || table.boolean("console-write");
+const hasDiscovery = (table: SettingsTable): boolean =>
+  ["dns-addr", "http-addr", "check-allow"].some((name) => table.string(`registry-${name}`) !== "");
+
+/**
+ * Returns the user that the discovery sidecar needs, or undefined if there is no such sidecar or the environment gives it
+ * credentials. It reads the registry; only the health checker writes.
+ */
+export function sidecarUserOf(table: SettingsTable, environment: Environment): SidecarUser | undefined {
+  const hasCredentials = ["user", "auth-jwt-token"].flatMap(variablesOf).some((name) => environment[name]);
+  if (!hasDiscovery(table) || hasCredentials) return undefined;
+  const range = { kind: "interval", from: "\0", to: undefined } as const;
+  return table.string("registry-check-allow") === ""
+    ? { name: "sidecar-discovery", permission: { type: "read", range } }
+    : { name: "sidecar-checker", permission: { type: "read-write", range } };
 }
 
 async function isAllowList(text: string): Promise<boolean> {
@@ -102,19 +141,34 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   ] as const) {
     if (table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
   }
-  const mayWrite = table.boolean("console-write");
-  const console: Sidecar = {
-    name: "console",
-    flags: [`--listen-addr=${table.string("console-addr")}`, `--console-write=${mayWrite}`],
-  };
   const discovery: Sidecar = {
     name: "discovery",
     flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`, ...forwarded],
   };
-  return [
-    ...(table.boolean("console") || mayWrite ? [console] : []),
-    ...(dns !== "" || http !== "" || table.string("registry-check-allow") !== "" ? [discovery] : []),
-  ];
+  return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasDiscovery(table) ? [discovery] : [])];
+}
+
+function consoleOf(table: SettingsTable): Sidecar {
+  const [listenAddress, isPlaintext] = [table.string("console-addr"), table.boolean("console-plaintext")];
+  const sharesCertificate =
+    table.string("console-cert-file") === "" && !isPlaintext && !isLoopback(readHostPort(listenAddress)?.host ?? "");
+  const [cert, key] = ["cert-file", "key-file"].map((name) =>
+    table.string(sharesCertificate ? name : `console-${name}`),
+  );
+  // Users reach the console under the member's names. It rejects other names, to prevent DNS rebinding.
+  const advertised = hostsOfUrls(table.list("advertise-client-urls")).filter((host) => isIP(host) === 0);
+  const hosts = [...advertised, ...table.list("host-whitelist").filter((host) => host !== "*")];
+  return {
+    name: "console",
+    flags: [
+      `--listen-addr=${listenAddress}`,
+      `--console-write=${table.boolean("console-write")}`,
+      `--allowed-hosts=${hosts.join()}`,
+      `--plaintext=${isPlaintext}`,
+      `--cert-file=${cert}`,
+      `--key-file=${key}`,
+    ],
+  };
 }
 
 const program = fileURLToPath(new URL("./sidecar-worker.js", import.meta.url));
@@ -130,13 +184,19 @@ export function startSidecars(
   clock: Clock,
   logger: Logger,
 ): SidecarProcess[] {
-  const flags = connectionFlags(clientUrls[0] ?? "", config);
-  return sidecars.map((sidecar) => new SidecarProcess(sidecar, flags, clock, logger));
+  return sidecars.map(
+    (sidecar) => new SidecarProcess(sidecar, connectionFlags(sidecar, clientUrls[0] ?? "", config), clock, logger),
+  );
 }
 
-function connectionFlags(url: string, { clientTls }: MemberConfig): readonly string[] {
+function connectionFlags({ name }: Sidecar, url: string, { clientTls, pki }: MemberConfig): readonly string[] {
   const endpoint = `--endpoints=${url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")}`;
   if (!/^(https|unixs):/.test(url)) return [endpoint];
+  if (pki !== undefined) {
+    // The server certificate names no user, so the console can do only what its users may.
+    const leaf = leafFileOf(pki.dir, name === "discovery" && pki.sidecarUser !== undefined ? "discovery" : "server");
+    return [endpoint, `--cacert=${caFileOf(pki.dir, "client")}`, `--cert=${leaf}`, `--key=${leaf}`];
+  }
   const hasFiles = clientTls !== undefined && "certFile" in clientTls;
   const own = hasFiles ? [`--cert=${clientTls.certFile}`, `--key=${clientTls.keyFile}`] : [];
   return [endpoint, "--insecure-skip-tls-verify=true", ...own];
@@ -149,9 +209,10 @@ function connectionFlags(url: string, { clientTls }: MemberConfig): readonly str
 function sidecarEnvironment(name: Sidecar["name"]): NodeJS.ProcessEnv {
   const login = name === "console" ? [] : ["user", "password", "auth-jwt-token"];
   const passed = ["cert", "key", "pki-dir", ...login].flatMap(variablesOf);
-  // SRV discovery could select another cluster.
+  // SRV discovery could select another cluster. With NOTIFY_SOCKET, the sidecar would become the unit's main process.
+  const dropped = [...variablesOf("discovery-srv"), "NOTIFY_SOCKET"];
   const isWanted = ([variable]: [string, unknown]): boolean =>
-    !variable.startsWith("AWS_") && !variablesOf("discovery-srv").includes(variable);
+    !variable.startsWith("AWS_") && !dropped.includes(variable);
   return Object.fromEntries(Object.entries(withoutCredentials(process.env, passed)).filter(isWanted));
 }
 

@@ -2,7 +2,6 @@
 import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, isIPv6, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import {
@@ -14,6 +13,7 @@ import {
 } from "../../lib/foreign-requests.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createRandom } from "../../lib/random.ts";
+import { createHttpsServer, type KeyPairSource } from "../../lib/system-https.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";
@@ -28,8 +28,8 @@ import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
 export interface HttpOptions {
   /** Port 0 selects a free port. */
   readonly address: { readonly host: string; readonly port: number };
-  /** PEM certificate and key. Default: plaintext HTTP. */
-  readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
+  /** Default: plaintext HTTP. */
+  readonly tls?: KeyPairSource | undefined;
   /** Web origins and host names that are accepted besides the listener's own. Default: none. */
   readonly allowedSites?: AllowedSites;
   /** Default: only the catalog and health endpoints. */
@@ -104,8 +104,8 @@ export class DiscoveryHttp {
       keepAliveTimeout: idleTimeoutMs,
     };
     const onRequest = (request: IncomingMessage, response: ServerResponse): void => void this.#serve(request, response);
-    this.#server =
-      tls === undefined ? createServer(settings, onRequest) : createTlsServer({ ...settings, ...tls }, onRequest);
+    this.#server = tls === undefined ? createServer(settings) : createHttpsServer(tls, settings);
+    this.#server.on("request", onRequest);
     this.#server.maxConnections = maxHeld + spareConnections;
     this.#server.timeout = maxSilenceMs;
   }

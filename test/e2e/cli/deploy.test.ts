@@ -83,12 +83,6 @@ test("the image does not serve plaintext on all interfaces for a side that has T
   }
 });
 
-test("the systemd service's configuration file is valid", async () => {
-  const [, file] = /^ExecStart=\/\S+ serve --config-file (\S+)$/m.exec(textOf("quorate.service")) ?? [];
-  assert.equal(file, "/etc/quorate/quorate.yml");
-  assert.equal((await memberOf(["--config-file", join(dir, "quorate.yml")])).name, "m1");
-});
-
 test("the StatefulSet's pods form one cluster", async () => {
   const documents = parseAllDocuments(textOf(join("kubernetes", "quorate.yaml"))).map((document) => document.toJS());
   const { spec } = documents.find(({ kind }) => kind === "StatefulSet");

@@ -184,7 +184,7 @@ test("serves TLS", async () => {
   const { certPem, keyPem } = authority.issue({ commonName: "discovery", hosts: ["127.0.0.1"] });
   await using server = await startTestServer();
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  await using discovery = await startDiscovery(client, { tls: { cert: certPem, key: keyPem } });
+  await using discovery = await startDiscovery(client, { tls: () => ({ cert: certPem, key: keyPem }) });
   const page = await http1(`${discovery.url}/`, {}, { ca: authority.certPem });
   assert.match(page.body, new RegExp(`curl 'https://127.0.0.1:${discovery.http.port}/v1/`));
 });

@@ -45,7 +45,7 @@ for (const when of ["while it runs", "at its next start"]) {
 test("a clock that is behind shortens neither a valid certificate nor a CA", async (t) => {
   const dir = new PkiDir(tempDir(t));
   const renewAt = (offsetMs: number) =>
-    dir.renew({ peer: ["a"], server: ["a"] }, Date.now() + offsetMs, () => undefined);
+    dir.renew({ peer: ["a"], server: ["a"] }, Date.now() + offsetMs, () => undefined, "sidecar");
   await dir.createAuthorities(Date.now() - 2 * aheadMs);
   const caExpiryMs = expiryMsOf(dir.authority("peer").certificate);
   await renewAt(0);

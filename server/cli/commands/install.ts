@@ -1,0 +1,180 @@
+// `install` and `uninstall`: a member as a systemd service.
+import { existsSync, rmSync } from "node:fs";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import { caDirOf } from "../../pki/pki-paths.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { connectAsRoot, tokenCreate } from "../client/join-tokens.ts";
+import type { Plan } from "../install/plan.ts";
+import { droppedFlags, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
+import { runTool, type UnitState, unitState, waitForUnit } from "../install/systemd.ts";
+import { settingsFile, tokenFile, unitFile, unitName } from "../install/unit.ts";
+import { lines, print } from "../printers/report.ts";
+import { flagsByName } from "../serve/flags-table.ts";
+
+const commonFlags = [
+  flag.boolean("dry-run", "Show the changes without making them"),
+  flag.string("write-out", "Output format: simple or json; by default simple on a terminal", "simple", "w"),
+];
+const serverFlags = [...flagsByName.values()].filter(({ isCommandLineOnly }) => isCommandLineOnly !== true);
+const usage =
+  "install takes `init` for a new cluster, the --join and --token that `quorate token create` prints, or `serve`";
+const tokenTtlMs = 24n * 3_600_000n;
+
+const install: Command = {
+  name: "install",
+  usage: "(init | --join <url> --token <token> | serve) [server flags]",
+  summary: "Runs a member as a systemd service",
+  details:
+    "Accepts the flags of `quorate serve`, and its variables. Creates the user quorate, its directories and the unit, starts " +
+    "the member and waits until it is ready. To change a setting, run it again with all flags; the member restarts only " +
+    "if something has changed. Needs root. Use `serve` for a member with your own certificates, or none.",
+  isStandalone: true,
+  flags: [
+    ...commonFlags,
+    flag.duration("timeout", "Time to wait for the member to become ready", "2m"),
+    // The member's own parser validates the values.
+    ...serverFlags.map(({ name, type }) => ({
+      ...flag[type === "boolean" ? type : "string"](name, ""),
+      isHidden: true,
+    })),
+  ],
+  async run(context) {
+    const { flags, args, io } = context;
+    const [command = flags.isTyped("join") ? "serve" : undefined, ...rest] = args;
+    if ((command !== "init" && command !== "serve") || rest.length > 0) throw badArguments(usage);
+    const given = serverFlags
+      .filter(({ name }) => flags.isTyped(name))
+      .map(({ name }) => `--${name}=${flags.string(name)}`);
+    const { planInstall } = await import("../install/plan.ts");
+    const plan = await planInstall(command, given, io.environment);
+    checkHost("install");
+    const state = await unitState();
+    for (const name of droppedFlags(plan))
+      context.warn(`${name} is not among the flags, so it returns to its default.`);
+    const { steps, starts } = await installSteps(plan, state);
+    if (flags.boolean("dry-run")) {
+      const settings = plan.settings.replace(/^(\w+_(?:PASSWORD|USER))=.*/gm, "$1=(hidden)");
+      return printDryRun(context, steps, { [settingsFile]: settings, [unitFile]: plan.unit });
+    }
+    await apply(context, steps);
+    if (starts) await awaitMember(context, plan, state);
+    const joinCommand = starts && command === "init" ? await createJoinCommand(plan) : undefined;
+    const { name, advertiseClientUrls: clientUrls, dataDir, pki } = plan.config.member;
+    const result = { steps: describe(steps), name, clientUrls, dataDir, pkiDir: pki?.dir, joinCommand };
+    await print(context, result, () => summary(plan, starts, joinCommand));
+  },
+};
+
+const uninstall: Command = {
+  name: "uninstall",
+  summary: "Stops and removes the service that `install` created, and keeps the data",
+  details:
+    "The data, the certificates and the user quorate stay, and the cluster still counts the member, so the same `install` " +
+    "command brings it back. To take it out of the cluster permanently, run `member remove` first. Needs root.",
+  isStandalone: true,
+  flags: commonFlags,
+  async run(context) {
+    context.expectAtMost(0, "uninstall takes no arguments");
+    checkHost("uninstall");
+    const steps = uninstallSteps();
+    if (context.flags.boolean("dry-run")) return printDryRun(context, steps, {});
+    await apply(context, steps);
+    const text = "Removed the service. The member's data and certificates are kept, and its cluster is unchanged.\n";
+    await print(context, { steps: describe(steps) }, () =>
+      steps.length > 0 ? text : "The service is not installed.\n",
+    );
+  },
+};
+
+/** A dry run needs root too, because it compares files that only root can read. */
+function checkHost(verb: string): void {
+  if (!existsSync("/run/systemd/system")) {
+    throw new CommandError(
+      `failed to ${verb} the service: this host does not run systemd; run \`quorate init\` or \`quorate --join\` with your process manager`,
+    );
+  }
+  if (process.getuid?.() !== 0) throw new CommandError(`failed to ${verb} the service: it needs root; use sudo`);
+}
+
+const describe = (steps: readonly Step[]): string[] => steps.map(({ description }) => description);
+
+const printDryRun = (context: CommandContext, steps: readonly Step[], files: { readonly [path: string]: string }) =>
+  print(context, { steps: describe(steps), files }, () =>
+    [
+      ...Object.entries(files).map(([path, text]) => `==> ${path}\n${text}`),
+      lines(steps.length > 0 ? describe(steps).map((step) => `Would ${step}`) : ["Nothing would change."]),
+    ].join("\n"),
+  );
+
+async function apply(context: CommandContext, steps: readonly Step[]): Promise<void> {
+  for (const { description, apply } of steps) {
+    context.warn(`- ${description}`);
+    try {
+      await apply();
+    } catch (error) {
+      throw error instanceof CommandError
+        ? error
+        : new CommandError(`failed to ${description}: ${(error as Error).message}`);
+    }
+  }
+}
+
+async function awaitMember(context: CommandContext, { config }: Plan, before: UnitState): Promise<void> {
+  context.warn("- wait until the member is ready");
+  const addresses = config.sidecars.flatMap(({ flags }) =>
+    flags.filter((each) => /^--(listen|dns|http)-addr=./.test(each)),
+  );
+  const outcome = await waitForUnit(addresses.length, context.flags.durationMs("timeout"), (message) =>
+    context.io.errors.write(lines(message.split("\n").map((line) => `  ${line}`))),
+  );
+  const log = "`journalctl -u quorate` shows the log";
+  if (outcome === "timed out") {
+    throw new CommandError(
+      `failed to wait for the member: it is not ready after ${context.flags.string("timeout")}, and keeps trying. ` +
+        `It needs a quorum, and access to the peer port of the other members; ${log}`,
+      exitStatus.unfinished,
+    );
+  }
+  // The token could fetch the CA keys again after the member's removal. A wiped member uses its rejoin file instead.
+  rmSync(tokenFile, { force: true });
+  if (outcome === "ready") return;
+  if (outcome === "exited" && before.UnitFileState !== "enabled")
+    await runTool("systemctl", "disable", "--now", unitName);
+  const what = outcome === "exited" ? "the member" : "a sidecar of the running member";
+  throw new CommandError(`failed to start ${what}: it has exited. Correct the cause and run the command again; ${log}`);
+}
+
+/** Returns undefined once other members have joined. The member keeps its own first token out of the journal. */
+async function createJoinCommand({ config, flags }: Plan): Promise<string | undefined> {
+  await using client = await connectAsRoot(config.member.pki!.dir);
+  if ((await client.cluster.list()).members.length > 1) return undefined;
+  const request = { ttlMs: tokenTtlMs, description: "created by quorate install", token: "" };
+  const { token, joinUrls } = await client.raw.call(tokenCreate, request);
+  // Any member may be the leader, which takes the backups. A flag that names this host's address is not for the others.
+  const host = new URL(joinUrls[0]!).hostname;
+  const shared = [...flags]
+    .filter(([name, text]) => /^(backup-|max-backups|console|registry-)/.test(name) && !text.includes(host))
+    .map(([name, text]) => (text === "true" ? ` --${name}` : ` --${name}=${shellQuote(text)}`));
+  return `sudo quorate install --join ${joinUrls.join()} --token ${token}${shared.join("")}`;
+}
+
+function summary({ config: { member, sidecars } }: Plan, hasStarted: boolean, joinCommand: string | undefined): string {
+  const state = hasStarted ? "is ready" : "is already running with these settings";
+  const text = ["", `The member ${member.name} ${state}, at ${member.advertiseClientUrls.join(", ")}.`];
+  if (joinCommand !== undefined) {
+    const backup = `Back up ${caDirOf(member.pki!.dir)} and keep it secret: snapshots do not contain the CAs.`;
+    text.push("To add a member, run this on its machine within 24 hours:", "", `  ${joinCommand}`, "", backup);
+  }
+  if (member.pki !== undefined) {
+    text.push("", "On this machine, client commands authenticate as root:", "", "  sudo quorate doctor");
+    if (sidecars.some(({ name }) => name === "console")) {
+      text.push("  sudo quorate user add NAME --role root   # a login for the console");
+    }
+  }
+  return lines(text);
+}
+
+export const commands: readonly Command[] = [install, uninstall];

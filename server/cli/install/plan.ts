@@ -1,0 +1,120 @@
+// Turns the server flags of `quorate install` into the contents of its files. It changes nothing.
+import { realpathSync } from "node:fs";
+import { dirname, normalize } from "node:path";
+import type { MemberConfig } from "../../config.ts";
+import { badArguments } from "../client/command-error.ts";
+import type { Environment } from "../client/flag-values.ts";
+import { parseEnvironment, variableOf } from "../serve/environment.ts";
+import { parseFlags } from "../serve/parse-flags.ts";
+import { resolveConfig, type ServeConfig } from "../serve/resolve-config.ts";
+import { isInside } from "../serve/resolve-join.ts";
+import { formatProblems, type Setting } from "../serve/setting.ts";
+import { defaultPkiDir, environmentText, stateDir, unitText } from "./unit.ts";
+
+export interface Plan {
+  readonly config: ServeConfig;
+  /** The given flags by name, without the join token. */
+  readonly flags: ReadonlyMap<string, string>;
+  readonly unit: string;
+  readonly settings: string;
+  /** The join token as an `EnvironmentFile`, if one was given. */
+  readonly token: string | undefined;
+  /** The directories that will belong to the service user, besides the two defaults. */
+  readonly dirs: readonly string[];
+  /** The backup location, if it is a directory outside all of those. */
+  readonly backupDir: string | undefined;
+}
+
+const defaults = { QUORATE_DEFAULT_DATA_DIR: `${stateDir}/data`, QUORATE_DEFAULT_PKI_DIR: defaultPkiDir };
+
+/**
+ * @param args Server flags. Server variables in `environment` are installed too.
+ * @throws CommandError if a member would reject the settings, or could not use them under systemd.
+ */
+export async function planInstall(
+  command: "init" | "serve",
+  args: readonly string[],
+  environment: Environment,
+): Promise<Plan> {
+  const resolved = await resolveConfig(args, { ...environment, ...defaults }, command === "init");
+  if (resolved.kind === "problems")
+    throw badArguments(formatProblems(resolved.problems).replace(/^quorate: |\n$/g, ""));
+  if (resolved.kind !== "config") throw badArguments(`install does not accept --${resolved.kind}`);
+  const { config } = resolved;
+  const { member } = config;
+  if (member.forceNewCluster) {
+    throw badArguments(
+      "install does not accept --force-new-cluster, because every restart would remove the other members",
+    );
+  }
+  const variables = parseEnvironment(environment).settings.filter(({ source }) => source !== "image default");
+  // From the lowest precedence to the highest.
+  const given = [...variables.reverse(), ...parseFlags(args).settings];
+  const isToken = ({ flag }: Setting): boolean => flag.name === "token" || flag.name === "token-file";
+  const kept = given.filter((setting) => !isToken(setting));
+  for (const { label, text, flag } of kept) {
+    if (/\p{Cc}/u.test(text)) throw badArguments(`invalid ${label}: it contains a control character`);
+    if (text !== "" && text !== "none" && /-file$|^discovery-(ca)?cert$|^discovery-key$/.test(flag.name))
+      checkPath(text);
+  }
+  const flags = new Map(kept.map(({ flag, text }) => [flag.name, text]));
+  const program = [process.execPath, realpathSync(process.argv[1]!)];
+  for (const path of program)
+    checkPath(path, "install Node.js and Quorate for all users, as with `sudo npm install --global`");
+  const dirs = writableDirs(config);
+  const owned = [stateDir, defaultPkiDir, ...dirs];
+  const location = member.backup?.location.startsWith("s3://") ? undefined : member.backup?.location;
+  if (location !== undefined) checkPath(location);
+  const backupDir = owned.some((dir) => isInside(dir, location ?? dir)) ? undefined : location;
+  const token = given.some(isToken) ? member.join?.token : undefined;
+  return {
+    config,
+    flags,
+    unit: unitText({ command: [...program, command], dirs, backupDir, hasPrivilegedPorts: hasPrivilegedPorts(member, flags) }),
+    settings: environmentText({
+      ...defaults,
+      // With managed certificates, the rejoin file is in the PKI directory, wherever that is.
+      ...(member.pki === undefined && { QUORATE_DEFAULT_REJOIN_FILE: `${defaultPkiDir}/rejoin.json` }),
+      ...Object.fromEntries([...flags].map(([name, text]) => [variableOf("QUORATE_", name), text])),
+    }),
+    token: token === undefined ? undefined : environmentText({ QUORATE_TOKEN: token }),
+    dirs,
+    backupDir,
+  };
+}
+
+/** Returns the directories that the member writes to, except those inside another or inside the defaults. */
+function writableDirs({ member, log }: ServeConfig): string[] {
+  const { dataDir, walDir, pki, rejoinFile, auditLog } = member;
+  const files = [rejoinFile, auditLog, ...log.outputs].filter(
+    (path) => !/^(default|off|stdout|stderr)$/.test(path ?? "off"),
+  );
+  const dirs = [dataDir, walDir, pki?.dir].filter((path) => path !== undefined);
+  for (const path of [...dirs, ...files]) checkPath(path!);
+  const all = new Set(
+    [...dirs, ...files.map((file) => dirname(file!))].map((dir) => normalize(dir).replace(/(?<=.)\/$/, "")),
+  );
+  const parents = [stateDir, defaultPkiDir];
+  return [...all].filter(
+    (dir) =>
+      !parents.some((parent) => isInside(parent, dir)) &&
+      ![...all].some((other) => other !== dir && isInside(other, dir)),
+  );
+}
+
+function checkPath(path: string, remedy = "use a path such as /srv/quorate or /etc/quorate"): void {
+  const fail = (cause: string) => badArguments(`failed to use ${path} in a service: ${cause}; ${remedy}`);
+  if (!path.startsWith("/")) throw fail("it is relative");
+  if (!/^[\w@+./-]+$/.test(path)) throw fail("it contains a space or a special character");
+  // ProtectHome and PrivateTmp hide these.
+  const hidden = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"].find((dir) => isInside(dir, path));
+  if (hidden !== undefined) throw fail(`the service has no access to ${hidden}`);
+}
+
+function hasPrivilegedPorts(member: MemberConfig, flags: ReadonlyMap<string, string>): boolean {
+  const { listenClientUrls, listenClientHttpUrls, listenMetricsUrls, listenPeerUrls } = member;
+  const sidecars = [...flags].filter(([name]) => name.endsWith("-addr")).map(([, address]) => address);
+  return [...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls, ...listenPeerUrls, ...sidecars].some(
+    (address) => Number(/:(\d+)\/?$/.exec(address)?.[1]) < 1024,
+  );
+}

@@ -1,0 +1,35 @@
+// The RBAC user as which the discovery sidecar of a member with managed certificates connects.
+import type { InternalCommand } from "../replica/options.ts";
+import type { Replica } from "../replica/replica.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
+import type { Permission } from "../state/auth/user-role-codec.ts";
+import { StateError } from "../state/errors.ts";
+import { propose } from "./token-store.ts";
+
+export interface SidecarUser {
+  /** The name of the user and of its role, in ASCII. Sidecars that need different permissions have different names. */
+  readonly name: string;
+  readonly permission: Permission;
+}
+
+/**
+ * Creates the user and its role. Does nothing if the user has a role or a password, so an operator's changes stay.
+ * Several members may run it at once, and it resumes after a crash.
+ *
+ * @throws ReplicaError, StateError
+ */
+export async function createSidecarUser(replica: Replica, { name, permission }: SidecarUser): Promise<void> {
+  const user = replica.machine.auth.user(name);
+  if (user !== undefined && (user.roles.length > 0 || !user.hasNoPassword)) return;
+  const commands: readonly InternalCommand[] = [
+    { kind: "role-add", name },
+    { kind: "role-grant-permission", name, permission },
+    { kind: "user-add", name, passwordHash: "", hasNoPassword: true },
+    { kind: "user-grant-role", name, role: name },
+  ];
+  for (const command of commands) {
+    await propose(replica, command, systemUser).catch((error: unknown) => {
+      if (!(error instanceof StateError && ["role-exists", "user-exists"].includes(error.code))) throw error;
+    });
+  }
+}
