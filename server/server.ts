@@ -27,6 +27,7 @@ import { limitGarbage } from "./lib/system-garbage.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
+import { describeCertificatesInUse } from "./member/certificates-in-use.ts";
 import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
 import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
 import type { MemberContext } from "./member/context.ts";
@@ -422,7 +423,7 @@ async function openServices(context: MemberContext, { identity, pki }: Self, { d
     hasDivergedPeer: () => core.peerVerifier.hasDivergedPeer,
     snapshots,
     authComponents: auth,
-    tokenAuthority: pki?.tokenAuthority,
+    pki,
     hub: core.hub,
     responsePool: memory.transportPools.sendQuota.large,
     serving,
@@ -520,7 +521,8 @@ async function listenForClients(
   const certificates = await certificatesOf(config.clientTls, dirs.dir, "client", allUrls, env.clock);
   const tls = await openTls(context, "client", certificates);
   const clock = callClock;
-  const clientMux = new ConnectionMux({ grpc, http: clientHttp, tls, reusePort, isStarting: true, logger, clock });
+  const onClientCertificate = describeCertificatesInUse(metrics, replica, env.clock);
+  const clientMux = new ConnectionMux({ grpc, http: clientHttp, tls, onClientCertificate, reusePort, isStarting: true, logger, clock });
   memory.trackConnections(() => clientMux.connectionCount, tls !== undefined);
   const metricsGrpc = createGrpc(connections.metrics);
   const metricsMux = new ConnectionMux({ grpc: metricsGrpc, http: metricsHttp, tls, reusePort, logger, clock });

@@ -48,6 +48,7 @@ const rules: readonly Rule[] = [
     prefix: "server/pki/",
     may: [
       "server/peers/line-reader.ts",
+      "package:jose",
       "server/replica/",
       "server/state/",
       "server/transport/",
@@ -317,7 +318,7 @@ const rules: readonly Rule[] = [
 /** Packages that only the listed files may import. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
-  jose: ["server/services/auth/jwt-tokens.ts", "recipes/config/release-secrets.ts"],
+  jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/release-secrets.ts"],
   lmdb: ["server/storage/lmdb-"],
   "prom-client": ["server/services/metrics.ts"],
   yargs: ["server/cli/"],
@@ -401,7 +402,7 @@ function moduleOf(file: string): string {
 
 function allows(rule: Rule, file: string, target: string): boolean {
   if (!target.includes(":") && moduleOf(target) === moduleOf(file)) return true;
-  if (target === "sdk/internal/backoff.ts") return true;
+  if (target === "sdk/internal/backoff.ts" || target === "sdk/internal/renewable-certificate.ts") return true;
   if (target.endsWith("/internal.ts") && rule.may.includes(target.replace("internal", "index"))) return true;
   if (target === "sdk/internal/clock.ts" && rule.may.includes("sdk/index.ts")) return true;
   return rule.may.some((allowed) => {

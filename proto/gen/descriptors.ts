@@ -480,6 +480,47 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   "quoratepb.BindResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
   ],
+  "quoratepb.CertificateRenewRequest": [
+    {"name":"certificate","jsonName":"certificate","number":1,"type":"string"},
+    {"name":"can_store","jsonName":"canStore","number":2,"type":"bool"},
+  ],
+  "quoratepb.CertificateRenewResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"certificate","jsonName":"certificate","number":2,"type":"string"},
+    {"name":"ca","jsonName":"ca","number":3,"type":"string"},
+  ],
+  "quoratepb.CertificateRecordRequest": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
+    {"name":"serial_number","jsonName":"serialNumber","number":2,"type":"string"},
+    {"name":"expires_ms","jsonName":"expiresMs","number":3,"type":"uint64"},
+    {"name":"is_renewable","jsonName":"isRenewable","number":4,"type":"bool"},
+  ],
+  "quoratepb.CertificateRecordResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+  ],
+  "quoratepb.CertificateInfo": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
+    {"name":"serial_number","jsonName":"serialNumber","number":2,"type":"string"},
+    {"name":"issued_ms","jsonName":"issuedMs","number":3,"type":"uint64"},
+    {"name":"expires_ms","jsonName":"expiresMs","number":4,"type":"uint64"},
+    {"name":"is_renewable","jsonName":"isRenewable","number":5,"type":"bool"},
+    {"name":"renewed_by","jsonName":"renewedBy","number":6,"type":"string"},
+    {"name":"is_stored","jsonName":"isStored","number":7,"type":"bool"},
+  ],
+  "quoratepb.CertificateListRequest": [
+  ],
+  "quoratepb.CertificateListResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"certificates","jsonName":"certificates","number":2,"type":"quoratepb.CertificateInfo","isRepeated":true},
+    {"name":"has_managed_certificates","jsonName":"hasManagedCertificates","number":3,"type":"bool"},
+    {"name":"recovery_key_id","jsonName":"recoveryKeyId","number":4,"type":"string"},
+  ],
+  "quoratepb.RecoverySetRequest": [
+    {"name":"sealed_cas","jsonName":"sealedCas","number":1,"type":"string"},
+  ],
+  "quoratepb.RecoverySetResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+  ],
   "quoratepb.LeaseGrantCommand": [
     {"name":"id","jsonName":"id","number":1,"type":"int64"},
     {"name":"ttl_seconds","jsonName":"ttlSeconds","number":2,"type":"int64"},
@@ -850,6 +891,10 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/grpc.health.v1.Health/Check": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
   "/quoratepb.LeaseBinding/Bind": {"request":"quoratepb.BindRequest","response":"quoratepb.BindResponse","requestStream":true,"responseStream":true},
+  "/quoratepb.Certificates/CertificateRenew": {"request":"quoratepb.CertificateRenewRequest","response":"quoratepb.CertificateRenewResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Certificates/CertificateRecord": {"request":"quoratepb.CertificateRecordRequest","response":"quoratepb.CertificateRecordResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Certificates/CertificateList": {"request":"quoratepb.CertificateListRequest","response":"quoratepb.CertificateListResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Certificates/RecoverySet": {"request":"quoratepb.RecoverySetRequest","response":"quoratepb.RecoverySetResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Lineage/Get": {"request":"quoratepb.LineageRequest","response":"quoratepb.LineageResponse","requestStream":false,"responseStream":false},

@@ -5,7 +5,7 @@
 //     authUsers, authRoles  -> the buckets of the same names, unchanged
 //     meta                  -> meta      consistent index, term and compact revision
 //                           -> auth      whether auth is enabled, and the auth revision
-//     meta, members         -> quorate   the lineage ID and the peer URLs (snapshot-origin.ts)
+//     meta, members         -> quorate   the lineage ID, the peer URLs and the encrypted CAs (snapshot-origin.ts)
 //
 // etcd's membership buckets stay empty, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
@@ -26,6 +26,7 @@ import { readUint32, readUint48 } from "../lib/wire-get.ts";
 import { decodeCheckedRow } from "../state/checked-row.ts";
 import { lineageOf } from "../state/cluster/lineage.ts";
 import { decodeMember } from "../state/cluster/member-codec.ts";
+import { readSetting, recoverySetting } from "../state/cluster/settings-table.ts";
 import { decodeLeaseRow } from "../state/lease/lease-store.ts";
 import { type MetaReader, readAuthPosition, readHistoryId, readPosition } from "../state/meta.ts";
 import { checkKeyAndEventRow, eventCrcBytes, eventHeaderBytes, isPutEventRow } from "../state/mvcc/record.ts";
@@ -120,7 +121,8 @@ export class SnapshotExporter {
 
   /** Available after the last chunk. It is not written by {@link finish}, because it is no part of etcd's hash. */
   get origin(): SnapshotOrigin {
-    return { lineageId: lineageOf(readHistoryId(this.#metaReader)), peerUrls: this.#peerUrls };
+    const sealedCas = readSetting(this.#metaReader, recoverySetting);
+    return { lineageId: lineageOf(readHistoryId(this.#metaReader)), peerUrls: this.#peerUrls, ...(sealedCas && { sealedCas }) };
   }
 
   /** Writes the `meta` and `auth` buckets. Call this after the last chunk. */

@@ -10,6 +10,7 @@ import { AuthStore } from "../state/auth/auth-store.ts";
 import { decodeRole, decodeUser, textOfName } from "../state/auth/user-role-codec.ts";
 import { LeaseStore } from "../state/lease/lease-store.ts";
 import { initialAuthPosition, writeAuthPosition, writePosition } from "../state/meta.ts";
+import { recoverySetting, SettingsTable } from "../state/cluster/settings-table.ts";
 import { HistoryImporter } from "../state/mvcc/history-importer.ts";
 import { decodeKeyValue, type KeyValue } from "../state/mvcc/key-value.ts";
 import { MvccStore } from "../state/mvcc/mvcc-store.ts";
@@ -27,6 +28,8 @@ export interface ImportOptions {
    * bump. Undefined keeps all leases.
    */
   readonly sessionTtlMs: number | undefined;
+  /** The encrypted CAs that the new cluster's snapshots contain. */
+  readonly sealedCas?: string | undefined;
   readonly clock: Clock;
   readonly signal: AbortSignal;
 }
@@ -108,6 +111,8 @@ export async function importSnapshot(
       sweptSub: 0,
     },
   });
+  // The first backup of the new cluster is taken at once, and must be as complete as this one.
+  if (options.sealedCas !== undefined) new SettingsTable(backend).apply({ kind: "setting", name: recoverySetting, value: options.sealedCas });
   await backend.flush(() => undefined);
   const alarmCount = [...file.rows("alarm")].length;
   const leaseCounts = { revokedLeaseCount: sessions.length, keptLeaseCount: leases.size };

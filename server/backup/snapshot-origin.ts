@@ -10,6 +10,8 @@ export interface SnapshotOrigin {
   readonly lineageId: number;
   /** The peer URLs of all members at the time of the snapshot. Empty if unknown. */
   readonly peerUrls: readonly string[];
+  /** The CAs, encrypted to the cluster's recovery key. */
+  readonly sealedCas?: string;
 }
 
 const originBucket = "quorate";
@@ -34,10 +36,10 @@ export function readOrigin(file: BboltReader): SnapshotOrigin {
   if (ids.length > 0) return { lineageId: lineageOf(clusterIdOf(ids)), peerUrls };
   for (const { key, value } of file.rows(originBucket)) {
     if (key.toString("latin1") !== originKey) continue;
-    const { lineageId, peerUrls } = parse(originBucket, value);
+    const { lineageId, peerUrls, sealedCas } = parse(originBucket, value);
     if (typeof lineageId !== "number" || lineageId !== lineageId >>> 0)
       throw new CorruptFileError(`bucket ${originBucket}: invalid lineage ID`);
-    return { lineageId, peerUrls: urlsOf(originBucket, peerUrls) };
+    return { lineageId, peerUrls: urlsOf(originBucket, peerUrls), ...(typeof sealedCas === "string" && { sealedCas }) };
   }
   return { lineageId: 0, peerUrls: [] };
 }

@@ -21,6 +21,10 @@ import {
 import { noMetrics } from "../lib/metrics.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { openForReading } from "../lib/system-read-file.ts";
+import { PkiDir } from "../pki/pki-dir.ts";
+import { caNames } from "../pki/pki-paths.ts";
+import { openCas } from "../pki/recovery.ts";
+import { endRetirement, settleRetirement } from "../pki/retire.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../storage/generations.ts";
 import { LmdbStore } from "../storage/lmdb-store.ts";
@@ -36,6 +40,8 @@ export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> 
    * makes an independent copy with all leases, as etcdutl does.
    */
   readonly takeover: Takeover | undefined;
+  /** Decrypts the CAs in the snapshot with `key`, and writes them to the PKI directory `pkiDir`. */
+  readonly recovery?: { readonly key: string; readonly pkiDir: string } | undefined;
   /** Accept a snapshot whose hash is missing or does not match. */
   readonly skipsHashCheck: boolean;
   /** Called periodically with the completed fraction, from 0 to 1. */
@@ -51,6 +57,8 @@ export interface Takeover {
 export interface RestoreResult extends ImportResult {
   /** What the member does at its first start. Undefined without a takeover. */
   readonly record: RestoreRecord | undefined;
+  /** Whether the snapshot contains encrypted CAs. */
+  readonly hasCas: boolean;
 }
 
 /** The default session TTL of etcd's Go client. The SDK's is shorter. */
@@ -157,6 +165,8 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   const snapshot = new BboltReader(file);
   const bumpRevision = chooseBump(new BboltReader(plainFile), options);
   const sessionTtlMs = takeover && (takeover.maxSessionTtlMs ?? defaultSessionTtlMs);
+  const { sealedCas } = readOrigin(snapshot);
+  if (options.recovery !== undefined) await restoreCas(sealedCas, options.recovery);
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
   const parents = parentsToSync(resolve(dataDir));
@@ -171,7 +181,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     // The cluster ID depends on this, so members restored from different data cannot join each other.
     const settings = ` ${bumpRevision} ${bumpRevision > 0}${sessionTtlMs === undefined ? "" : ` ${sessionTtlMs}`}`;
     await writeOriginalIdentity(systemDisk, dir, member, Buffer.concat([digest, Buffer.from(settings)]));
-    const imported = await fillStore(join(dir, "store"), snapshot, { bumpRevision, sessionTtlMs, clock, signal });
+    const imported = await fillStore(join(dir, "store"), snapshot, { bumpRevision, sessionTtlMs, sealedCas, clock, signal });
     const record = takeover && recordOf(readOrigin(snapshot), options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
     await lock.release();
@@ -181,13 +191,30 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     isRenamed = true;
     await systemDisk.syncDir(dataDir);
     await fsyncParents(parents);
-    return { ...imported, record };
+    return { ...imported, record, hasCas: sealedCas !== undefined };
   } catch (error) {
     await lock.release();
     // Undo the rename first, so that an interrupted removal cannot leave a partial `member` directory.
     if (isRenamed) renameSync(memberDir, dir);
     rmSync(isOurs ? dataDir : dir, { recursive: true, force: true });
     throw error;
+  }
+}
+
+/** Runs before the data is restored, so that a wrong key leaves nothing behind. It can be repeated. */
+async function restoreCas(sealedCas: string | undefined, { key, pkiDir }: NonNullable<RestoreOptions["recovery"]>): Promise<void> {
+  const dir = new PkiDir(pkiDir);
+  try {
+    const files = await openCas(sealedCas, key);
+    if (!dir.canSign) {
+      await dir.writeCaFiles(files);
+      // The machine may be that of a removed member.
+      if (await settleRetirement(pkiDir)) await endRetirement(pkiDir);
+    } else if (caNames.some((ca) => dir.readCaFiles()[ca].key !== files[ca].key)) {
+      throw new Error("that directory has other CAs; move it away, or set --pki-dir");
+    }
+  } catch (cause) {
+    throw new RestoreError(`failed to restore the CAs into ${pkiDir}: ${(cause as Error).message}`, { cause });
   }
 }
 

@@ -4,7 +4,7 @@ import type { Client } from "../../sdk/index.ts";
 import { sleep, systemClock } from "../../sdk/internal/clock.ts";
 import { readTls } from "../../sdk/internal.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
-import { checkCertificates } from "./doctor/certificates.ts";
+import { checkCertificates, checkRecoveryKey } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
@@ -38,6 +38,7 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkPrefixQuotas,
   checkBackups,
   checkBackupLocation,
+  checkRecoveryKey,
   checkDisks,
   checkClocks,
   checkDescriptors,

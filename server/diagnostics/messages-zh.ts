@@ -178,6 +178,7 @@ export const messagesZh = {
     "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
   "backup.foreign":
     "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并移走或删除旧集群的文件；quorate snapshot list 可列出它们。",
+  "backup.noCas": "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert recovery-key。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---
@@ -201,6 +202,8 @@ export const messagesZh = {
   "certificate.file": "{member} 的 {flag} 中有证书的有效期截至 {date}。请替换它，无需重启。",
   "certificate.untrusted": "本机不信任 {url} 的证书：{reason}。请用 --cacert 指定集群的 CA 证书。",
   "certificate.name": "{url} 的证书与其主机名不匹配，它适用于：{names}。请使用其中一个名称，或重新签发证书。",
+  "certificate.client":
+    "位于 {address} 的客户端 {user} 所用证书的有效期只到 {date}，此后它将无法重新连接。请为它换发证书；若已换发，重启它即可消除此项。",
   "certificate.own": "客户端证书将于 {date} 过期，还剩 {leftSeconds}。请签发新证书。",
   "certificate.ownExpired": "客户端证书已于 {date} 过期。请签发新证书。",
   "certificate.good": "证书正常。最早过期的是 {url} 的证书，日期为 {date}。",

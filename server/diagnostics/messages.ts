@@ -196,6 +196,8 @@ export const texts = {
     "{member} has no --backup-location, although other members do. Backups stop while it is the leader, so restart it with that flag.",
   "backup.foreign":
     "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and move or delete the files of former clusters; quorate snapshot list shows them.",
+  "backup.noCas":
+    "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert recovery-key on a member.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---
@@ -224,6 +226,8 @@ export const texts = {
     "The certificate at {url} is not trusted: {reason}. Pass the cluster's CA certificate with --cacert.",
   "certificate.name":
     "The certificate at {url} does not match its hostname; it is valid for {names}. Use one of these names, or reissue it.",
+  "certificate.client":
+    "The client {user} at {address} is connected with a certificate that is valid only until {date}, and cannot reconnect after that. Give it a new one. If you have, restart it to clear this finding.",
   "certificate.own": "The client certificate expires on {date}, in {leftSeconds}. Issue a new one.",
   "certificate.ownExpired": "The client certificate expired on {date}. Issue a new one.",
   "certificate.good": "All certificates are valid. The first to expire is at {url}, on {date}.",

@@ -33,11 +33,13 @@ import {
   writePrivateFile,
 } from "../pki/pki-dir.ts";
 import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
+import { recoveryKeyIdOf } from "../pki/recovery.ts";
 import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
 import { createSidecarUser } from "../pki/sidecar-user.ts";
 import { unsealedFromMsOf } from "../pki/x509.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
+import { recoverySetting } from "../state/cluster/settings-table.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import type { MemberContext } from "./context.ts";
@@ -147,6 +149,10 @@ export class ManagedPki {
   /** Whether this start has created the CAs. No existing member can then complete a handshake with this one. */
   get hasNewCas(): boolean {
     return this.#hasNewCas;
+  }
+
+  get dir(): PkiDir {
+    return this.#dir;
   }
 
   /** Reads the files each time, so that a step of a rotation takes effect at once. */
@@ -289,6 +295,10 @@ export class ManagedPki {
     await this.#renew();
     await this.#recordEndpoints();
     this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints());
+    const hasCas = this.#options.metrics.gauge("quorate_snapshot_has_cas", { pki: "managed" });
+    this.#options.metrics.beforeScrape(() =>
+      hasCas.set(recoveryKeyIdOf(replica.machine.settings.get(recoverySetting), this.#dir) === undefined ? 0 : 1),
+    );
     await this.#createSidecarUser(replica);
     return config.pki?.isInit === true
       ? initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs())

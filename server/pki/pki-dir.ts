@@ -28,6 +28,9 @@ const leafRenewalMs = 60 * dayMs;
 /** A CA is extended this long before it expires: two client certificate lifetimes, so clients get it in time. */
 const caRenewalMs = 730 * dayMs;
 
+/** The organizational unit of the client certificates that a member issues to itself. */
+export const localUnit = "local client";
+
 const issuers: { readonly [leaf in LeafName]: CaName } = {
   peer: "peer",
   server: "client",
@@ -211,10 +214,10 @@ export class PkiDir {
     const profiles: [LeafName, LeafProfile][] = [
       ["peer", { unit: "peer", hosts: hosts.peer, ttlMs: leafTtlMs }],
       ["server", { unit: "server", hosts: hosts.server, ttlMs: leafTtlMs }],
-      ["root", { unit: "client", commonName: "root", hosts: [], ttlMs: leafTtlMs }],
+      ["root", { unit: localUnit, commonName: "root", hosts: [], ttlMs: leafTtlMs }],
     ];
     if (sidecarUser === undefined) rmSync(leafFileOf(this.path, "discovery"), { force: true });
-    else profiles.push(["discovery", { unit: "client", commonName: sidecarUser, hosts: [], ttlMs: leafTtlMs }]);
+    else profiles.push(["discovery", { unit: localUnit, commonName: sidecarUser, hosts: [], ttlMs: leafTtlMs }]);
     for (const [name, profile] of profiles) {
       if (this.#isFresh(name, profile, nowMs)) continue;
       const { privateKey, publicKey } = generateKeys();

@@ -290,6 +290,16 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Unix time at which a certificate in use expires: client or peer (the ports' own), peer-client, client-ca or peer-ca.",
     labels: ["use"],
   },
+  quorate_client_certificate_expiry_timestamp_seconds: {
+    kind: "gauge",
+    help: "Unix time at which the certificate of a connected client expires. Exported only in the last quarter of its lifetime, for at most 30 days and 100 clients.",
+    labels: ["user", "address"],
+  },
+  quorate_snapshot_has_cas: {
+    kind: "gauge",
+    help: "1 if snapshots contain the current CAs, encrypted to a recovery key. Exported only with managed certificates.",
+    labels: ["pki"],
+  },
   quorate_certificate_renewals_total: {
     kind: "counter",
     help: "Managed certificates that this member issued to itself.",

@@ -83,6 +83,13 @@ export class PrometheusMetrics implements Metrics {
     );
   }
 
+  /** Replaces all series of a gauge whose label values come and go. The caller limits their number. */
+  replaceGauges(name: string, series: readonly (readonly [labels: MetricLabels, value: number])[]): void {
+    const metric = this.#metrics.get(name) as prometheus.Gauge;
+    metric.reset();
+    for (const [labels, value] of series) metric.set(labels, value);
+  }
+
   #seriesOf<Metric extends AnyMetric, Created extends Series>(
     name: string,
     labels: MetricLabels | undefined,

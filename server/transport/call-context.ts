@@ -18,6 +18,9 @@ export interface ConnectionInfo {
   readonly clientCertificate: ClientCertificate | undefined;
 }
 
+/** Removes the port from {@link ConnectionInfo.peer}. */
+export const addressOf = (peer: string): string => peer.replace(/:\d+$/, "");
+
 /** Request headers by lowercase name. Repeated headers are joined with a comma. */
 export type RequestMetadata = ReadonlyMap<string, string>;
 

@@ -1,6 +1,8 @@
 // Listens on the client URLs, terminates TLS, detects each connection's protocol, and passes the connection to the gRPC
 // server (HTTP/2) or to the HTTP/1.1 adapter.
 
+import type { X509Certificate } from "node:crypto";
+import { addressOf, type ClientCertificate, type ConnectionInfo } from "./call-context.ts";
 import { once } from "node:events";
 import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
@@ -8,7 +10,6 @@ import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { systemClock } from "../lib/system-clock.ts";
-import type { ClientCertificate, ConnectionInfo } from "./call-context.ts";
 import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter } from "./http/http1-adapter.ts";
@@ -23,6 +24,8 @@ import { createTlsAcceptor } from "./tls/tls-acceptor.ts";
 import type { TlsContext } from "./tls/tls-context.ts";
 
 export interface ConnectionMuxOptions {
+  /** Called for each connection with a verified client certificate. */
+  readonly onClientCertificate?: (socket: Socket, leaf: X509Certificate, commonName: string, address: string) => void;
   readonly grpc: GrpcServer;
   /** Handles HTTP/1.1 requests. Pass the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is rejected. */
   readonly http?: HttpHandler;
@@ -264,7 +267,9 @@ export class ConnectionMux {
       rejectConnection(socket, verification.rejection.reason, this.#clock);
       return;
     }
-    const info = infoOf(socket, true, verification.certificate);
+    const { certificate, chain } = verification;
+    const info = infoOf(socket, true, certificate);
+    if (certificate !== undefined) this.#options.onClientCertificate?.(socket, chain[0]!, certificate.commonName, addressOf(info.peer));
     if (socket.alpnProtocol === "h2") this.#serve("h2", socket, info, serves, undefined);
     else if (socket.alpnProtocol === "http/1.1") this.#serve("http/1.1", socket, info, serves, undefined);
     else this.#sniff(socket, info, serves);

@@ -12,12 +12,12 @@ export const tokenList = method(JoinTokensDefinition, methods.tokenList, "read")
 export const tokenRevoke = method(JoinTokensDefinition, methods.tokenRevoke, "write");
 
 /** Connects to the cluster of a PKI directory, whatever the global flags name. */
-export function connectAsRoot(dir: string): Promise<Client> {
+export function connectAsRoot(dir: string, connectTimeoutMs = 10_000): Promise<Client> {
   const root = leafFileOf(dir, "root");
   return connect({
     endpoints: readEndpoints(dir),
     tls: { caFile: caFileOf(dir, "client"), certFile: root, keyFile: root },
-    lazy: true,
+    connectTimeout: connectTimeoutMs, lazy: true,
   });
 }
 

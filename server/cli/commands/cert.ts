@@ -1,16 +1,15 @@
-// `cert issue|list|create-ca|rotate-ca`. They work on the PKI directory of a member, also while the cluster is down.
+// `cert issue|issued|list|recovery-key|create-ca|rotate-ca`. Except for `issued`, they work on the PKI directory of a member.
 
-import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
-import { expiryMsOf, isNotYetValid, PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
+import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
-import { signLeaf } from "../../pki/x509.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
-import { generateKeys, keyPem } from "../../transport/tls/x509-library.ts";
+import { certificateList, createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
+import { callExtension } from "../client/extension-call.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -36,7 +35,6 @@ function openDir(path: string | undefined): PkiDir {
 }
 
 const ownDir = ({ flags, io }: CommandContext): PkiDir => openDir(pkiDirOf(flags, io.environment));
-const expiryOf = (certificate: X509Certificate): string => shortTime(new Date(expiryMsOf(certificate)).toISOString());
 
 /** Reports file system and parse errors without a stack trace. */
 const explained =
@@ -55,33 +53,23 @@ const issue: Command = {
     "so create it with `user add <user> --no-password` and grant it a role.",
   flags: [
     flag.duration("ttl", "Lifetime of the certificate", "8760h"),
+    flag.boolean("renewable", "Let the SDK renew it, for the same lifetime, for as long as the user exists"),
     flag.string("out", "Directory for the files; defaults to <user>-cert"),
   ],
   run: explained("issue the certificate", async (context) => {
     const user = context.onlyArgument("cert issue takes one user name");
-    // RFC 5280 limits a common name to 64 characters.
-    if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
     const dir = ownDir(context);
-    // Renew a CA that is not yet valid first: the client gets a copy of it and would keep that.
-    if (isNotYetValid(dir.authority("client").certificate, Date.now())) await dir.renewAuthorities(Date.now());
-    const authority = dir.authority("client");
-    const [ttlMs, nowMs] = [context.flags.durationMs("ttl"), Date.now()];
-    if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {
-      throw badArguments(`--ttl must be positive and end before the CA expires at ${expiryOf(authority.certificate)}`);
-    }
+    const { ca, cert, key, serialNumber, expires } = await issueCertificate(context, dir, user, context.flags.boolean("renewable"));
     const out = context.flags.string("out") || `${encodeURIComponent(user)}-cert`;
-    const { privateKey, publicKey } = generateKeys();
-    const pem = await signLeaf(authority, publicKey, { unit: "client", commonName: user, hosts: [], ttlMs }, nowMs);
     const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
-    await writePrivateFile(files.cacert, dir.trusted("client").join(""));
-    await writePrivateFile(files.key, keyPem(privateKey));
-    await writePrivateFile(files.cert, pem);
-    const certificate = new X509Certificate(pem);
-    const [expires, endpoints] = [expiryOf(certificate), readEndpoints(dir.path)];
+    await writePrivateFile(files.cacert, ca);
+    await writePrivateFile(files.key, key);
+    await writePrivateFile(files.cert, cert);
+    const endpoints = readEndpoints(dir.path);
     const variables = Object.entries({ endpoints: endpoints.join(), ...files }).map(
       ([name, value]) => `  QUORATECTL_${name.toUpperCase()}=${shellQuote(value)}`,
     );
-    await print(context, { user, serialNumber: certificate.serialNumber, expires, endpoints, ...files }, () =>
+    await print(context, { user, serialNumber, expires, endpoints, ...files }, () =>
       lines([`Issued a certificate for ${user} that expires at ${expires}. To use it, set:`, "", ...variables]),
     );
   }),
@@ -107,6 +95,38 @@ const list: Command = {
   }),
 };
 
+const issued: Command = {
+  name: "cert issued",
+  summary: "Lists the client certificates that were issued, and the latest renewal of each client",
+  async run(context) {
+    context.expectAtMost(0, "cert issued takes no arguments");
+    const { certificates } = await callExtension(context, "certificate records", certificateList, {});
+    const timeOf = (unixMs: bigint): string => shortTime(new Date(Number(unixMs)).toISOString());
+    const entries = certificates.map(({ issuedMs, expiresMs, renewedBy, isStored, ...rest }) => ({
+      ...rest,
+      issued: timeOf(issuedMs),
+      expires: timeOf(expiresMs),
+      renewal: renewedBy === "" ? null : { address: renewedBy, isStored },
+    }));
+    const rows = entries.map(({ user, serialNumber, issued, expires, isRenewable, renewal }) => [
+      ...[user, serialNumber, issued, expires, isRenewable ? "yes" : "no"],
+      renewal === null ? "" : `${renewal.address}${renewal.isStored ? "" : " (not stored)"}`,
+    ]);
+    await print(context, entries, () => table(["User", "Serial number", "Issued", "Expires", "Renewable", "Renewed by"], rows));
+  },
+};
+
+const recoveryKey: Command = {
+  name: "cert recovery-key",
+  summary: "Prints a new recovery key, to which later snapshots encrypt the CAs",
+  details: "Run it if the key is lost, and after rotate-ca. Earlier snapshots still need the earlier key.",
+  run: explained("create the recovery key", async (context) => {
+    context.expectAtMost(0, "cert recovery-key takes no arguments");
+    const key = await createRecoveryKey(ownDir(context).path);
+    await print(context, { recoveryKey: key }, () => `${recoveryKeyText(key)}\n`);
+  }),
+};
+
 const createCa: Command = {
   name: "cert create-ca",
   usage: "<dir>",
@@ -123,7 +143,7 @@ const nextSteps = {
   trust: "When every member has done this, and every client trusts the new ca/client-ca.pem, run the step `sign`.",
   sign: "When every member has done this, issue new certificates to all clients and run the step `finish`.",
   finish:
-    "When every member has done this, restart them one at a time and replace the backup of the CAs. Members can join again after the restarts.",
+    "When every member has done this, restart them one at a time and run `quorate cert recovery-key`. Members can join again after the restarts.",
 } as const;
 
 /**
@@ -171,4 +191,4 @@ const rotateCa: Command = {
   }),
 };
 
-export const commands: readonly Command[] = [issue, list, createCa, rotateCa];
+export const commands: readonly Command[] = [issue, issued, list, recoveryKey, createCa, rotateCa];

@@ -1,7 +1,7 @@
 // `install` and `uninstall`: a member as a systemd service.
 import { existsSync, rmSync } from "node:fs";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { caDirOf } from "../../pki/pki-paths.ts";
+import { ensureRecoveryKey } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -62,9 +62,11 @@ const install: Command = {
     await apply(context, steps);
     if (starts) await awaitMember(context, plan, state);
     const joinCommand = starts && command === "init" ? await createJoinCommand(plan) : undefined;
+    const recovery = joinCommand === undefined ? undefined : await ensureRecoveryKey(plan.config.member.pki!.dir);
+    if (recovery?.key === undefined && recovery !== undefined) context.warn(recovery.text);
     const { name, advertiseClientUrls: clientUrls, dataDir, pki } = plan.config.member;
-    const result = { steps: describe(steps), name, clientUrls, dataDir, pkiDir: pki?.dir, joinCommand };
-    await print(context, result, () => summary(plan, starts, joinCommand));
+    const result = { steps: describe(steps), name, clientUrls, dataDir, pkiDir: pki?.dir, joinCommand, recoveryKey: recovery?.key };
+    await print(context, result, () => summary(plan, starts, joinCommand, recovery?.key && recovery.text));
   },
 };
 
@@ -161,13 +163,13 @@ async function createJoinCommand({ config, flags }: Plan): Promise<string | unde
   return `sudo quorate install --join ${joinUrls.join()} --token ${token}${shared.join("")}`;
 }
 
-function summary({ config: { member, sidecars } }: Plan, hasStarted: boolean, joinCommand: string | undefined): string {
+function summary({ config: { member, sidecars } }: Plan, hasStarted: boolean, joinCommand: string | undefined, recovery: string | undefined): string {
   const state = hasStarted ? "is ready" : "is already running with these settings";
   const text = ["", `The member ${member.name} ${state}, at ${member.advertiseClientUrls.join(", ")}.`];
   if (joinCommand !== undefined) {
-    const backup = `Back up ${caDirOf(member.pki!.dir)} and keep it secret: snapshots do not contain the CAs.`;
-    text.push("To add a member, run this on its machine within 24 hours:", "", `  ${joinCommand}`, "", backup);
+    text.push("To add a member, run this on its machine within 24 hours:", "", `  ${joinCommand}`);
   }
+  if (recovery !== undefined) text.push("", ...recovery.split("\n"));
   if (member.pki !== undefined) {
     text.push("", "On this machine, client commands authenticate as root:", "", "  sudo quorate doctor");
     if (sidecars.some(({ name }) => name === "console")) {

@@ -8,13 +8,17 @@ import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { openForReading } from "../../lib/system-read-file.ts";
+import { PkiDir } from "../../pki/pki-dir.ts";
 import { caDirOf } from "../../pki/pki-paths.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
+import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { onStop } from "../client/until-signal.ts";
+import { defaultDataDir, defaultPkiDir } from "../install/unit.ts";
 import { programName } from "../program-name.ts";
+import { isInside } from "../serve/resolve-join.ts";
 
 /** These have the same meaning and defaults as the server flags of the same names. */
 const identityFlags = [
@@ -61,6 +65,8 @@ const restore: Command = {
     "revoked with their keys, and the first start waits until the old sessions have expired.",
   flags: [
     ...identityFlags,
+    flag.string("recovery-key", "Key that `init` printed; restores the CAs into --pki-dir (default <data-dir>.pki)"),
+    flag.string("recovery-key-file", "File that contains --recovery-key, such as /dev/stdin"),
     flag.boolean("exact", "Restore as etcdutl does: no automatic bump, keep all leases, and start without waiting"),
     flag.duration(
       "max-session-ttl",
@@ -78,6 +84,7 @@ const restore: Command = {
     const url = context.onlyArgument("snapshot restore requires exactly one argument");
     const mode = modeOf(context);
     const member = await memberOf(context);
+    const recovery = recoveryOf(context, member.dataDir);
     const { RestoreError, restoreMember } = await import("../../bootstrap/restore.ts");
     const { openRestoreSource } = await import("../../backup/restore-source.ts");
     const { BackupLocationError } = await import("../../backup/location.ts");
@@ -93,6 +100,7 @@ const restore: Command = {
         path,
         member,
         ...mode,
+        recovery,
         skipsHashCheck: context.flags.boolean("skip-hash-check"),
         clock: systemClock,
         signal: stop.signal,
@@ -100,7 +108,7 @@ const restore: Command = {
       });
       progress.clear();
       context.warn(`Restored ${source.url} at revision ${result.revision} into ${member.dataDir}.`);
-      await printNextSteps(context, member, result);
+      await printNextSteps(context, member, result, recovery?.pkiDir);
     } catch (cause) {
       progress.clear();
       if (cause instanceof RestoreError || cause instanceof BackupLocationError)
@@ -110,6 +118,20 @@ const restore: Command = {
     }
   },
 };
+
+function recoveryOf({ flags }: CommandContext, dataDir: string): RestoreOptions["recovery"] {
+  const [isInline, isFile] = [flags.isSet("recovery-key"), flags.isSet("recovery-key-file")];
+  if (isInline && isFile) throw badArguments("--recovery-key and --recovery-key-file are mutually exclusive");
+  if (!isInline && !isFile) return undefined;
+  const key = isInline ? flags.string("recovery-key") : readInputFile(flags.string("recovery-key-file")).toString();
+  // The variable names the directory of a running member, for client commands.
+  const pkiDir = flags.isTyped("pki-dir") ? resolve(flags.string("pki-dir")) : pkiDirBeside(dataDir);
+  if (isInside(dataDir, pkiDir)) throw badArguments("--pki-dir must be outside the data directory");
+  return { key, pkiDir };
+}
+
+const isInstalledDir = (dataDir: string): boolean => resolve(dataDir) === defaultDataDir;
+const pkiDirBeside = (dataDir: string): string => (isInstalledDir(dataDir) ? defaultPkiDir : `${resolve(dataDir)}.pki`);
 
 function modeOf({ flags }: CommandContext): Pick<RestoreOptions, "bumpRevision" | "takeover"> {
   const bump = Number(flags.integer("bump-revision"));
@@ -136,6 +158,7 @@ async function printNextSteps(
   context: CommandContext,
   member: RestoreOptions["member"],
   result: RestoreResult,
+  restoredPkiDir: string | undefined,
 ): Promise<void> {
   const { alarmCount, revokedLeaseCount, keptLeaseCount, record } = result;
   for (const line of describeUsers(result)) context.warn(line);
@@ -158,7 +181,10 @@ async function printNextSteps(
     const running = await findListening(record.oldPeerUrls, systemClock);
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
   }
-  for (const line of startInstructions(member, record?.oldPeerUrls ?? [])) context.warn(line);
+  if (result.hasCas && restoredPkiDir === undefined && !new PkiDir(pkiDirBeside(member.dataDir)).canSign) {
+    context.warn("The snapshot contains the CAs. To keep them, delete the data directory and restore with --recovery-key.");
+  }
+  for (const line of startInstructions(member, record?.oldPeerUrls ?? [], restoredPkiDir)) context.warn(line);
 }
 
 /** A restore also undoes revocations, so the operator has to see who has access again. */
@@ -175,19 +201,32 @@ function describeUsers({ isAuthEnabled, users }: RestoreResult): string[] {
 }
 
 /** A snapshot does not record whether its cluster managed its certificates, but https peer URLs suggest it. */
-function startInstructions(member: RestoreOptions["member"], oldPeerUrls: readonly string[]): string[] {
+function startInstructions(member: RestoreOptions["member"], oldPeerUrls: readonly string[], restoredPkiDir: string | undefined): string[] {
   const { name, dataDir, walDir, initialAdvertisePeerUrls: peerUrls } = member;
   const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
-    Object.entries({ name, "data-dir": dataDir, ...(walDir && { "wal-dir": walDir }), ...urlFlags }).reduce(
+    Object.entries({
+      // `init` names a member after its address, and `install` has its own default directory.
+      ...(!(restoredPkiDir && name === "default") && { name }),
+      ...(!words.includes("install") && { "data-dir": dataDir }),
+      ...(walDir && { "wal-dir": walDir }),
+      ...urlFlags,
+    }).reduce(
       (text, [flagName, value]) => `${text} --${flagName} ${shellQuote(value)}`,
       `  ${programName()}${words}`,
     );
   const isHttps = (url: string): boolean => url.startsWith("https:");
   const advertised = { "initial-advertise-peer-urls": peerUrls.join() };
+  if (restoredPkiDir !== undefined) {
+    const flags = { ...(restoredPkiDir !== pkiDirBeside(dataDir) && { "pki-dir": restoredPkiDir }), ...(peerUrls.every(isHttps) && advertised) };
+    return [
+      `Restored the CAs into ${restoredPkiDir}, so existing client certificates remain valid. Start the member, with its other flags:`,
+      command(isInstalledDir(dataDir) ? " install init" : " init", flags),
+    ];
+  }
   if ([...peerUrls, ...oldPeerUrls].some(isHttps)) {
     return [
       `Start the member with \`init\` if the cluster was created with it. First copy the backup of its CAs to ` +
-        `${caDirOf(`${resolve(dataDir)}.pki`)}; otherwise every client needs a new certificate:`,
+        `${caDirOf(pkiDirBeside(dataDir))}; otherwise every client needs a new certificate:`,
       command(" init", peerUrls.every(isHttps) ? advertised : {}),
       "With your own certificates, leave out `init` and add the member's usual TLS, listen and advertise flags.",
     ];

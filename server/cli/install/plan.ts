@@ -9,7 +9,7 @@ import { parseFlags } from "../serve/parse-flags.ts";
 import { resolveConfig, type ServeConfig } from "../serve/resolve-config.ts";
 import { isInside } from "../serve/resolve-join.ts";
 import { formatProblems, type Setting } from "../serve/setting.ts";
-import { defaultPkiDir, environmentText, stateDir, unitText } from "./unit.ts";
+import { defaultDataDir, defaultPkiDir, environmentText, stateDir, unitText } from "./unit.ts";
 
 export interface Plan {
   readonly config: ServeConfig;
@@ -25,7 +25,7 @@ export interface Plan {
   readonly backupDir: string | undefined;
 }
 
-const defaults = { QUORATE_DEFAULT_DATA_DIR: `${stateDir}/data`, QUORATE_DEFAULT_PKI_DIR: defaultPkiDir };
+const defaults = { QUORATE_DEFAULT_DATA_DIR: defaultDataDir, QUORATE_DEFAULT_PKI_DIR: defaultPkiDir };
 
 /**
  * @param args Server flags. Server variables in `environment` are installed too.

@@ -10,6 +10,7 @@ export const localFile = "/etc/quorate/local.env";
 export const tokenFile = "/run/quorate-token.env";
 /** The data volume. The data directory is below it, so that a restore can replace that directory. */
 export const stateDir = "/var/lib/quorate";
+export const defaultDataDir = `${stateDir}/data`;
 /** Not on the data volume, because a member that has lost its data needs the CAs and the rejoin file. */
 export const defaultPkiDir = "/var/lib/quorate.pki";
 

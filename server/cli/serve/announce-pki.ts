@@ -3,7 +3,6 @@ import { fstatSync } from "node:fs";
 import { resolve } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { caDirOf } from "../../pki/pki-paths.ts";
 import { linkPkiDir } from "../client/local-credentials.ts";
 import { programName } from "../program-name.ts";
 import { flagsByName } from "./flags-table.ts";
@@ -12,20 +11,21 @@ import { flagsByName } from "./flags-table.ts";
  * Makes the member's credentials the default of client commands. Returns how to invoke them and, after an
  * initialization, the text to print.
  */
-export function announcePki(
+export async function announcePki(
   config: MemberConfig,
   joinToken: string | undefined,
-): { readonly clientCommand: string; readonly banner: string | undefined } {
+): Promise<{ readonly clientCommand: string; readonly banner: string | undefined }> {
   const [dir, program] = [resolve(config.pki?.dir ?? ""), programName()];
   const clientCommand = linkPkiDir(dir, process.env) ? program : `${program} --pki-dir=${shellQuote(dir)}`;
   if (joinToken === undefined) return { clientCommand, banner: undefined };
-  const banner = isJournal()
-    ? "Created a cluster with mutual TLS and RBAC. `quorate token create` prints a join command.\n"
-    : initializedText(config, joinToken, program, clientCommand);
-  return { clientCommand, banner };
+  if (isJournal()) return { clientCommand, banner: "Created a cluster with mutual TLS and RBAC.\n" };
+  // Imported lazily, because it depends on the SDK.
+  const { ensureRecoveryKey } = await import("../client/certificates.ts");
+  const { text } = await ensureRecoveryKey(dir);
+  return { clientCommand, banner: `${initializedText(config, joinToken, program, clientCommand)}${text}\n\n` };
 }
 
-/** Whether stdout is the journal of systemd, which would store a token. The variable alone may be inherited. */
+/** Whether stdout is the journal of systemd, which would store the secrets. The variable alone may be inherited. */
 function isJournal(): boolean {
   const { dev, ino } = fstatSync(1, { bigint: true });
   return process.env["JOURNAL_STREAM"] === `${dev}:${ino}`;
@@ -54,8 +54,6 @@ On this machine, client commands authenticate as root:
   ${client} member list
   ${client} token create      # a new join command
   ${client} cert issue USER   # a certificate for an application
-
-Back up ${resolve(caDirOf(config.pki?.dir ?? ""))} and keep it secret: snapshots do not contain the CAs.
 
 `;
 }

@@ -227,7 +227,7 @@ interface LogTarget {
 /** Reports that the member is ready. Tools wait for "ready to serve client requests", so every format includes it. */
 async function announce(member: Member, config: MemberConfig, { logger, format, write }: LogTarget): Promise<void> {
   const { name, dataDir, pki } = config;
-  const managed = pki && (await import("./announce-pki.ts")).announcePki(config, member.joinToken);
+  const managed = pki && (await (await import("./announce-pki.ts")).announcePki(config, member.joinToken));
   const client = managed?.clientCommand;
   logger.log("info", "ready to serve client requests", {
     name,

@@ -208,6 +208,14 @@ groups:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in less than 2 days, or has expired."
           runbook_url: docs/operations/runbooks.md#quoratecertificateexpiryimminent
 
+      - alert: QuorateClientCertificateExpiring
+        expr: min by (job, user, address) (quorate_client_certificate_expiry_timestamp_seconds{job=~"quorate.*"}) - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of the client {{ $labels.user }} at {{ $labels.address }} expires within 14 days, or has expired."
+          runbook_url: docs/operations/runbooks.md#quorateclientcertificateexpiring
+
       - alert: QuorateAuditLogFailing
         expr: increase(quorate_audit_events_dropped_total{job=~"quorate.*", reason="write_error"}[15m]) > 0
         labels: { severity: warning }

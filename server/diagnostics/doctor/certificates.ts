@@ -17,6 +17,9 @@ const fileFlags: { readonly [use: string]: string } = {
   "peer-ca": "--peer-trusted-ca-file",
 };
 
+export const checkRecoveryKey = ({ report }: CheckContext): readonly Finding[] =>
+  report.members.some(({ metrics }) => metrics?.lacksRecoveryKey) ? [finding("warning", "backup.noCas", {})] : [];
+
 export function checkCertificates(context: CheckContext): readonly Finding[] {
   const { report, certificates, skipsVerification, ownCertificateEndsAtMs } = context;
   const findings: Finding[] = [];
@@ -56,6 +59,12 @@ export function checkCertificates(context: CheckContext): readonly Finding[] {
       const values = { member: nameOf(member), flag: fileFlags[use] ?? use, date: dateOf(endsAtMs) };
       if (expiry !== undefined) findings.push(finding(expiry.level, "certificate.file", values));
     }
+  }
+  // A client may be connected to several members.
+  const clients = report.members.flatMap(({ metrics }) => metrics?.clientCertificates ?? []);
+  for (const { user, address, endsAtMs } of new Map(clients.map((one) => [`${one.address} ${one.user}`, one])).values()) {
+    const level = expiryOf(endsAtMs)?.level ?? "warning";
+    findings.push(finding(level, "certificate.client", { user: JSON.stringify(user), address, date: dateOf(endsAtMs) }));
   }
   const own = ownCertificateEndsAtMs === undefined ? undefined : expiryOf(ownCertificateEndsAtMs);
   if (own?.isOver) findings.push(finding("problem", "certificate.ownExpired", own.values));

@@ -13,7 +13,7 @@ const loggedFields: ReadonlySet<string> = new Set([
   ...idFields,
   ...["name", "user", "role", "perm", "permType", "options", "noPassword", "key", "rangeEnd", "leader", "TTL"],
   ...["peerURLs", "isLearner", "size", "action", "alarm", "version", "revision"],
-  ...["id", "ttlSeconds", "ttlMs", "description", "commonName"],
+  ...["id", "ttlSeconds", "ttlMs", "description", "commonName", "serialNumber", "expiresMs", "isRenewable"],
   ...["prefix", "quota", "maxBytes", "maxKeys", "rateLimit", "requestsPerSecond", "writeBytesPerSecond"],
 ]);
 

@@ -68,6 +68,12 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/quoratepb.JoinTokens/TokenList": "root",
   "/quoratepb.JoinTokens/TokenRevoke": "root",
 
+  // The service also requires a certificate of the same user.
+  "/quoratepb.Certificates/CertificateRenew": "user",
+  "/quoratepb.Certificates/CertificateRecord": "root",
+  "/quoratepb.Certificates/CertificateList": "root",
+  "/quoratepb.Certificates/RecoverySet": "root",
+
   "/etcdserverpb.Maintenance/Status": "user",
   "/etcdserverpb.Maintenance/Alarm": ({ action }: AlarmRequest) =>
     action === AlarmRequest_AlarmAction.GET ? "user" : "root",

@@ -7,6 +7,7 @@ import type { Deferred } from "../../lib/deferred.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import { startThread } from "../../lib/system-thread.ts";
 import { ReplicaError } from "../../replica/errors.ts";
+import { addressOf } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
@@ -150,8 +151,6 @@ function reject({ waiters }: PasswordJob, reason: "timed-out" | "stopped" | "too
 
 /** The thread takes about 10 MiB, and most members see logins only when clients start. */
 const maxIdleMs = 5000;
-
-const addressOf = (peer: string): string => peer.replace(/:\d+$/, "");
 
 // A fair queue of bcrypt jobs, each of which takes about 100 ms. Jobs are scheduled round-robin by client address and
 // then by user, so a brute-force attack cannot starve other logins. Identical jobs are coalesced: many clients that

@@ -11,6 +11,7 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { LeaseBindingDefinition } from "../../../proto/gen/quoratepb/binding.ts";
+import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
@@ -29,6 +30,7 @@ export const serviceDefinitions = [
   MaintenanceDefinition,
   AuthDefinition,
   JoinTokensDefinition,
+  CertificatesDefinition,
   LockDefinition,
   ElectionDefinition,
   QuotaDefinition,

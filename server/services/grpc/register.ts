@@ -4,7 +4,6 @@ import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
-import type { TokenAuthority } from "../../pki/join-token.ts";
 import type { ReplicaConfig } from "../../replica/options.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
 import type { AuthComponents } from "../auth/auth-components.ts";
@@ -31,6 +30,7 @@ import { createMaintenanceService, type MaintenanceServiceOptions } from "./main
 import { createMembershipService } from "./membership-service.ts";
 import { createQuotaService } from "./quota-service.ts";
 import { RangeReads } from "./range-reads.ts";
+import { type CertificateServiceOptions, createCertificateService } from "./certificate-service.ts";
 import { createTokenService } from "./token-service.ts";
 import { createWatchService } from "./watch-service.ts";
 
@@ -51,8 +51,7 @@ export interface ServicesOptions
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
   readonly quotaMonitor: QuotaMonitor;
-  /** Returns the hash of the peer CA, for join tokens. Absent unless the member manages its certificates. */
-  readonly tokenAuthority?: (() => TokenAuthority) | undefined;
+  readonly pki?: CertificateServiceOptions["pki"];
   /** The memory pool for large responses. Default: unlimited. */
   readonly responsePool?: MemoryBudget;
   readonly serving: ServingState;
@@ -75,7 +74,7 @@ export const pipelinedPaths = [
 /** Returns the services for a GrpcServer and for local calls. */
 export function createServices(options: ServicesOptions): BoundService[] {
   const { config, replica, hub, snapshots, quotaMonitor, clock, random, logger, metrics } = options;
-  const { checkPeerUrls, tokenAuthority, storeSizeBytes, hasDivergedPeer } = options;
+  const { checkPeerUrls, pki, storeSizeBytes, hasDivergedPeer } = options;
   const { electionTimeoutMs, maxTxnOps, initialClusterToken, maxLearners, apiVersion, quotaBytes } = config;
   const header = new Header({
     clusterId: options.clusterId,
@@ -144,7 +143,8 @@ export function createServices(options: ServicesOptions): BoundService[] {
     createLockService({ interceptor, store, queues }),
     createElectionService({ interceptor, store, queues }),
     createMembershipService({ replica, header, interceptor }),
-    createTokenService({ replica, header, interceptor, clock, tokenAuthority }),
+    createTokenService({ replica, header, interceptor, clock, tokenAuthority: pki?.tokenAuthority }),
+    createCertificateService({ replica, header, interceptor, clock, logger, pki }),
     createHistoryService({ replica, header, interceptor }),
     createQuotaService({ replica, header, interceptor, quotaMonitor, clock }),
     createLineageService({ replica, header, interceptor }),

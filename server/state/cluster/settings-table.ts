@@ -6,9 +6,12 @@ import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import type { SettingCommand } from "../command.ts";
 import { StateError } from "../errors.ts";
+import type { MetaReader } from "../meta.ts";
 
 /** Settings share the `meta` table, so that they need no new storage schema. */
 const rowPrefix = "setting/";
+/** The CAs, encrypted to the recovery key (pki/recovery.ts). It is the only setting that snapshots in etcd's format carry. */
+export const recoverySetting = "pki/recovery";
 const maxSettings = 10_000;
 /** Keeps a row's key within LMDB's limit. */
 const maxNameBytes = 1024;
@@ -25,6 +28,12 @@ export function readSettings(backend: Backend): Map<string, string> {
     settings.set(name, Buffer.from(decodeCheckedRow("meta", key, value)).toString());
   }
   return settings;
+}
+
+/** Reads one setting, whose name is ASCII. @throws CorruptRecordError */
+export function readSetting(meta: MetaReader, name: string): string | undefined {
+  const row = meta.get("meta", rowPrefix + name);
+  return row && Buffer.from(decodeCheckedRow("meta", rowPrefix + name, row)).toString();
 }
 
 export class SettingsTable {

@@ -46,7 +46,7 @@ test("three commands in network namespaces give three members with mutual TLS an
     createMachine(4),
   ]);
   const joinFlagsOf = async (founder: TestProcess): Promise<string[]> => {
-    await founder.waitForOutput("Back up");
+    await founder.waitForOutput("recovery key");
     return /--join \S+ --token \S+/.exec(founder.stdout)![0].split(" ");
   };
   const ready = "ready to serve client requests";

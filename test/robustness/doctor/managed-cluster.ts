@@ -32,7 +32,7 @@ export async function testManagedCluster(t: TestContext): Promise<void> {
   const logs = (): string => [...processes.values()].map(({ stderr }) => stderr.slice(-2500)).join("\n\n");
 
   const founder = start(1, ["init"]);
-  await founder.waitForOutput("Back up");
+  await founder.waitForOutput("recovery key");
   await diagnose(["quorum.single"], flags, logs);
   const joinFlags = joinFlagsOf(founder.stdout);
   for (const number of [2, 3]) start(number, joinFlags);

@@ -39,7 +39,7 @@ test("join tokens, removal and rotation during and after an upgrade from 0.3", a
   };
   const founder = await define("founder", "init");
   const first = await founder.start(oldProgram);
-  await first.waitForOutput("Back up");
+  await first.waitForOutput(/Back up|recovery key/);
   const token = /--token (\S+)/.exec(first.stdout)![1]!;
   const joiner = (name: string, text: string) => define(name, `--join=${founder.peerUrl}`, `--token=${text}`);
   const memberAt = async (peerUrl: string): Promise<string[]> => {

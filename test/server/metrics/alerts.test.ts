@@ -154,6 +154,10 @@ const cases: { readonly [alert: string]: { readonly firing: readonly Series[]; r
       firing: [{ [`${expiry}{use="client"}`]: day }, { [`${expiry}{use="client"}`]: 1 }],
       silent: [{ [`${expiry}{use="client"}`]: 3 * day }],
     },
+    QuorateClientCertificateExpiring: {
+      firing: [{ 'quorate_client_certificate_expiry_timestamp_seconds{user="shop",address="10.0.0.9"}': 13 * day }],
+      silent: [{ 'quorate_client_certificate_expiry_timestamp_seconds{user="shop",address="10.0.0.9"}': 15 * day }],
+    },
     QuorateAuditLogFailing: {
       firing: [{ 'quorate_audit_events_dropped_total{reason="write_error"}': recently(0, 1, 2) }],
       silent: [

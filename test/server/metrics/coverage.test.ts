@@ -28,6 +28,8 @@ const constants: { readonly [metric: string]: string } = {
 const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_storage_stalled: "robustness/chaos/degraded-disk.test.ts",
   quorate_certificate_expiry_timestamp_seconds: "server/pki/renewal.test.ts",
+  quorate_client_certificate_expiry_timestamp_seconds: "server/pki/applications.test.ts",
+  quorate_snapshot_has_cas: "server/pki/recovery.test.ts",
   quorate_certificate_renewals_total: "server/pki/renewal.test.ts",
   quorate_certificate_renewal_failures_total: "server/pki/renewal.test.ts",
   quorate_external_compactor_active: "server/replica/auto-compactor.test.ts",

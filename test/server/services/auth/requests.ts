@@ -267,6 +267,11 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.JoinTokens/TokenCreate",
   "/quoratepb.JoinTokens/TokenList",
   "/quoratepb.JoinTokens/TokenRevoke",
+  // In test/server/pki/applications.test.ts.
+  "/quoratepb.Certificates/CertificateRenew",
+  "/quoratepb.Certificates/CertificateRecord",
+  "/quoratepb.Certificates/CertificateList",
+  "/quoratepb.Certificates/RecoverySet",
   // In test/recipes/crash-detection.test.ts.
   "/quoratepb.LeaseBinding/Bind",
   // In ../history.test.ts.

@@ -1,0 +1,85 @@
+// Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
+import { X509Certificate } from "node:crypto";
+import { renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import type { Replica } from "../replica/replica.ts";
+import { type Principal, systemUser } from "../state/auth/auth-command.ts";
+import type { SettingsTable } from "../state/cluster/settings-table.ts";
+import { certificateNames } from "../transport/tls/certificate.ts";
+import { expiryMsOf } from "./pki-dir.ts";
+import { propose } from "./token-store.ts";
+import { type Authority, signLeaf } from "./x509.ts";
+
+export interface CertificateRecord {
+  readonly user: string;
+  readonly serialNumber: string;
+  readonly issuedMs: number;
+  readonly expiresMs: number;
+  readonly isRenewable: boolean;
+  /** Set for a renewal: the client's address, and whether it keeps the certificate across a restart. */
+  readonly renewal?: { readonly address: string; readonly isStored: boolean };
+}
+
+type Settings = Pick<SettingsTable, "get" | "list">;
+
+const prefix = "certificate/";
+/** Leaves room for other cluster settings. */
+const maxRecords = 2000;
+const expiredRetentionMs = 7 * 24 * 3600_000;
+const maxPrunedRecords = 16;
+
+/** Only the latest renewal of a user at an address is kept, so that a client cannot fill the table. */
+const renewalSetting = (user: string, address: string): string => `${prefix}renewed/${address}/${user}`;
+const settingOf = ({ user, serialNumber, renewal }: CertificateRecord): string =>
+  renewal === undefined ? `${prefix}issued/${serialNumber}` : renewalSetting(user, renewal.address);
+
+/** Returns the records, soonest expiry first. */
+export const listCertificates = (settings: Settings): CertificateRecord[] =>
+  settings
+    .list(prefix)
+    .map(([, value]): CertificateRecord => JSON.parse(value))
+    .sort((a, b) => a.expiresMs - b.expiresMs);
+
+/** Returns the expiry of the certificate that a client would use after a restart, if it has stored a renewal. */
+export function storedExpiryMsOf(settings: Settings, user: string, address: string): number | undefined {
+  const record: CertificateRecord | undefined = JSON.parse(settings.get(renewalSetting(user, address)) ?? "null") ?? undefined;
+  return record?.renewal?.isStored === true ? record.expiresMs : undefined;
+}
+
+/**
+ * Stores a record, and deletes some that expired long ago. A full table loses renewals first.
+ *
+ * @throws ReplicaError, StateError
+ */
+export async function recordCertificate(replica: Replica, record: CertificateRecord, principal: Principal): Promise<void> {
+  const all = listCertificates(replica.machine.settings);
+  const stale = all.filter(({ expiresMs }) => expiresMs + expiredRetentionMs < record.issuedMs);
+  const surplus = [...all.filter(({ renewal }) => renewal), ...all].slice(0, Math.max(0, all.length + 1 - maxRecords));
+  const pruned = (stale.length > 0 ? stale : surplus).slice(0, maxPrunedRecords);
+  await Promise.all(pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, systemUser)));
+  await propose(replica, { kind: "setting", name: settingOf(record), value: JSON.stringify(record) }, principal);
+}
+
+/**
+ * Returns a certificate with the same key, user and lifetime, or the reason for refusing one. The request needs no proof
+ * of the key, because the result is of use only to the key's holder.
+ */
+export async function renewCertificate(
+  authority: Authority,
+  pem: string,
+  user: string,
+  nowMs: number,
+): Promise<X509Certificate | string> {
+  let current: X509Certificate;
+  try {
+    current = new X509Certificate(pem);
+  } catch {
+    return "it is malformed";
+  }
+  if (!current.verify(authority.certificate.publicKey)) return "the cluster's CA has not signed it";
+  if (certificateNames(current).commonName !== user) return "it is for another user than the connection's certificate";
+  const ttlMs = renewalTtlMsOf(current);
+  if (ttlMs === undefined) return "it is not renewable";
+  if (expiryMsOf(current) <= nowMs) return "it has expired";
+  const profile = { unit: renewableUnit(ttlMs), commonName: user, hosts: [], ttlMs };
+  return new X509Certificate(await signLeaf(authority, current.publicKey, profile, nowMs));
+}

@@ -1,0 +1,90 @@
+// The Certificates service: renews and records client certificates, and stores the encrypted CAs for snapshots.
+
+import { ServerError, Status } from "nice-grpc-common";
+import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import { byteStringFrom } from "../../lib/byte-string.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { listCertificates, recordCertificate, renewCertificate } from "../../pki/client-certificates.ts";
+import type { TokenAuthority } from "../../pki/join-token.ts";
+import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
+import { recoveryKeyIdOf } from "../../pki/recovery.ts";
+import { propose } from "../../pki/token-store.ts";
+import { systemUser } from "../../state/auth/auth-command.ts";
+import { recoverySetting } from "../../state/cluster/settings-table.ts";
+import { addressOf } from "../../transport/call-context.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
+
+export interface CertificateServiceOptions extends ServiceOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Undefined without managed certificates. */
+  readonly pki?: { readonly dir: PkiDir; readonly tokenAuthority: () => TokenAuthority } | undefined;
+}
+
+const path = (method: string): string => `/${CertificatesDefinition.fullName}/${method}`;
+const maxCertificateBytes = 4096;
+const unmanaged = "the cluster does not manage its certificates";
+
+export function createCertificateService(options: CertificateServiceOptions): BoundService {
+  const { replica, header, interceptor, clock, logger, pki } = options;
+  const refusal = (action: string, cause: string) =>
+    new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${cause}`);
+
+  return bindService(CertificatesDefinition, {
+    certificateRenew: interceptor.unary(path("CertificateRenew"), async ({ certificate: pem, canStore }, context) => {
+      const refuse = (cause: string) => refusal("renew the certificate", cause);
+      if (pki === undefined) throw refuse(unmanaged);
+      if (pem.length > maxCertificateBytes) throw refuse("it is too large");
+      // A partitioned member must not renew for a user that was deleted.
+      await replica.readBarrier();
+      const user = context.connection.clientCertificate?.commonName ?? "";
+      if (replica.machine.auth.user(byteStringFrom(Buffer.from(user))) === undefined) throw refuse("its user does not exist");
+      // A thief of the old CA keys can connect as any user until the rotation is complete.
+      if (pki.tokenAuthority().isRotating) throw refuse("the CAs are being replaced");
+      const [authority, issuedMs] = [pki.dir.authority("client"), clock.wallMs()];
+      const renewed = await renewCertificate(authority, pem, user, issuedMs);
+      if (typeof renewed === "string") throw refuse(renewed);
+      const [{ serialNumber }, expiresMs] = [renewed, expiryMsOf(renewed)];
+      const renewal = { address: addressOf(context.peer), isStored: canStore };
+      await recordCertificate(replica, { user, serialNumber, issuedMs, expiresMs, isRenewable: true, renewal }, systemUser);
+      const fields = { user, serialNumber, expires: new Date(expiresMs).toISOString(), ...renewal };
+      logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
+      return { header: header.fields(0), certificate: renewed.toString(), ca: authority.certificate.toString() };
+    }),
+    certificateRecord: interceptor.unary(path("CertificateRecord"), async (request, _context, caller) => {
+      const { user, serialNumber, expiresMs, isRenewable } = request;
+      if (!/^[0-9A-F]{1,40}$/.test(serialNumber) || user.length > 128 || expiresMs > 2n ** 48n) {
+        throw new ServerError(Status.INVALID_ARGUMENT, "failed to record the certificate: a field is out of range");
+      }
+      const record = { user, serialNumber, issuedMs: clock.wallMs(), expiresMs: Number(expiresMs), isRenewable };
+      await recordCertificate(replica, record, caller.principal);
+      return { header: header.fields(0) };
+    }),
+    certificateList: interceptor.unary(path("CertificateList"), async (_request, _context, caller) => {
+      await replica.readBarrier();
+      caller.check("root");
+      const { settings } = replica.machine;
+      return {
+        header: header.fields(0),
+        certificates: listCertificates(settings).map(({ issuedMs, expiresMs, renewal, ...record }) => ({
+          ...record,
+          issuedMs: BigInt(Math.floor(issuedMs)),
+          expiresMs: BigInt(expiresMs),
+          renewedBy: renewal?.address ?? "",
+          isStored: renewal?.isStored ?? false,
+        })),
+        hasManagedCertificates: pki !== undefined,
+        recoveryKeyId: (pki && recoveryKeyIdOf(settings.get(recoverySetting), pki.dir)) ?? "",
+      };
+    }),
+    recoverySet: interceptor.unary(path("RecoverySet"), async ({ sealedCas: value }, _context, caller) => {
+      const refuse = (cause: string) => refusal("set the recovery key", cause);
+      if (pki === undefined) throw refuse(unmanaged);
+      if (recoveryKeyIdOf(value, pki.dir) === undefined) throw refuse("it is for other CAs than this member signs with");
+      await propose(replica, { kind: "setting", name: recoverySetting, value }, caller.principal);
+      return { header: header.fields(0) };
+    }),
+  });
+}
