@@ -32,6 +32,7 @@ import { type Random, systemRandom } from "./internal/random.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
+import { WireNamespace } from "./keys/wire-namespace.ts";
 import { type CollectionOptions, Keyspace } from "./keyspace.ts";
 import { Leases } from "./lease/lease.ts";
 import { formatLeaseId } from "./lease/lease-handle.ts";
@@ -151,6 +152,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
     this.#mux = new WatchMux(this.#invoker, childLogger(this.#logger, { part: "watch" }), settings);
+    const prefix = options.namespace === undefined ? empty : Uint8Array.from(keyBytes(options.namespace));
+    const namespace = prefix.length === 0 ? undefined : new WireNamespace(prefix);
     this.#root = new Keyspace(
       {
         invoker: this.#invoker,
@@ -159,18 +162,19 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
         onWatch: (watch) => this.#onWatch(watch),
         onWatchEnd: (watch) => this.#watches.delete(watch),
       },
-      options.namespace === undefined ? empty : keyBytes(options.namespace),
+      prefix,
     );
     this.kv = this.#root.kv;
     this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), {
       ...settings,
+      namespace,
       isClosing: () => this.isClosing,
       hasLogger: options.logger !== undefined,
     });
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);
     this.maintenance = new Maintenance(this.#invoker, settings.connectTimeoutMs);
-    this.raw = new RawApi(this.#invoker);
+    this.raw = new RawApi(this.#invoker, namespace);
   }
 
   /** The connection status. Changes are emitted as `status` events. */
@@ -204,6 +208,11 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
    */
   get lineageId(): number | undefined {
     return this.#guard.lineageId;
+  }
+
+  /** The `namespace` option, decoded as UTF-8; empty if there is none. */
+  get prefix(): string {
+    return this.#root.prefix;
   }
 
   /** Starts a transaction. See {@link Txn}. */

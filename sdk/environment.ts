@@ -1,4 +1,5 @@
 // Reads connection settings from the environment variables of the command line client.
+import { type Context, checkNamespace, clusterSettings, endpointsIn, readContext } from "./context.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import type { ClientOptions, TlsOptions } from "./options.ts";
 
@@ -17,12 +18,18 @@ type Read = (name: string) => string | undefined;
  * | `CACERT`, `CERT`, `KEY` | Paths of PEM files, which are read again for each new connection. |
  * | `INSECURE_TRANSPORT` | `false` uses TLS for endpoints without a scheme, as any other TLS setting does. |
  * | `INSECURE_SKIP_TLS_VERIFY` | `true` accepts any server certificate: for tests only. |
+ * | `NAMESPACE` | A prefix for all keys, which must end with a slash. It has only the prefix `QUORATECTL_`. |
+ * | `CONTEXT` | The name of a context, or the path of its file. It has only the prefix `QUORATECTL_`. |
+ *
+ * A context supplies the endpoints, TLS settings, login and namespace. Other settings may replace its login and
+ * namespace, and select some of its endpoints. The current context of the command line is never used.
  *
  * @param overrides Options that take precedence. `credentials` or `token` replaces all three auth variables, and `tls`
  *   all TLS files.
  * @param env Default: `process.env`.
  * @throws {InvalidArgumentError} The variables are incomplete or contradictory, or the endpoints would have to come
- *   from `DISCOVERY_SRV`, which only the command line supports.
+ *   from `DISCOVERY_SRV`, which only the command line supports. The context is missing or invalid, or is combined with
+ *   other endpoints or with TLS variables.
  *
  * @example
  * await using client = await connect(clientOptionsFromEnv({ requestTimeout: "5s" }));
@@ -32,6 +39,35 @@ export function clientOptionsFromEnv(
   env: { readonly [name: string]: string | undefined } = process.env,
 ): ClientOptions {
   const read: Read = (name) => env[`QUORATECTL_${name}`] || env[`ETCDCTL_${name}`] || undefined;
+  const context = env["QUORATECTL_CONTEXT"] ? readContext(env["QUORATECTL_CONTEXT"], env) : undefined;
+  const namespace = overrides.namespace ?? checkNamespace(env["QUORATECTL_NAMESPACE"] || context?.namespace || "");
+  const hasAuth = (overrides.credentials ?? overrides.token) !== undefined;
+  return {
+    ...overrides,
+    ...(context === undefined ? readCluster(overrides, read) : clusterOf(context, overrides, read)),
+    ...(hasAuth ? {} : readAuth(read, context)),
+    ...(namespace === "" ? {} : { namespace }),
+  };
+}
+
+type Cluster = Pick<ClientOptions, "endpoints" | "tls">;
+
+function clusterOf(context: Context, overrides: Partial<ClientOptions>, read: Read): Cluster {
+  const conflict = clusterSettings.map((flag) => flag.toUpperCase().replaceAll("-", "_")).find(read);
+  if (conflict !== undefined) throw invalid(conflict, "it cannot be combined with QUORATECTL_CONTEXT");
+  const given = overrides.endpoints ?? read("ENDPOINTS") ?? context.endpoints;
+  const endpoints = endpointsIn(context, typeof given === "string" ? given.split(",") : given);
+  if (endpoints === undefined) {
+    throw new InvalidArgumentError(
+      `failed to use context ${context.name}: ${String(given)} is not among its endpoints; ` +
+        `unset QUORATECTL_CONTEXT or ${overrides.endpoints === undefined ? "QUORATECTL_ENDPOINTS" : "the option endpoints"}`,
+    );
+  }
+  const tls = overrides.tls ?? context.tls;
+  return { ...(tls === undefined ? {} : { tls }), endpoints };
+}
+
+function readCluster(overrides: Partial<ClientOptions>, read: Read): Cluster {
   if (overrides.endpoints === undefined && read("DISCOVERY_SRV") !== undefined) {
     throw invalid("DISCOVERY_SRV", "the SDK does not read SRV records; unset it and set QUORATECTL_ENDPOINTS");
   }
@@ -41,18 +77,24 @@ export function clientOptionsFromEnv(
   const endpoints = (typeof given === "string" ? given.split(",") : given)
     .map((endpoint) => endpoint.trim())
     .map((endpoint) => (isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint));
-  const hasAuth = (overrides.credentials ?? overrides.token) !== undefined;
-  return { ...overrides, ...(hasAuth ? {} : readAuth(read)), ...(tls === undefined ? {} : { tls }), endpoints };
+  return { ...(tls === undefined ? {} : { tls }), endpoints };
 }
 
-function readAuth(read: Read): Pick<ClientOptions, "credentials" | "token"> {
-  const [user, password, token] = [read("USER"), read("PASSWORD"), read("AUTH_JWT_TOKEN")];
+function readAuth(read: Read, context: Context | undefined): Pick<ClientOptions, "credentials" | "token"> {
+  // A password alone completes the context's username.
+  const stored = (read("USER") ?? read("AUTH_JWT_TOKEN")) === undefined ? context : undefined;
+  const user = read("USER") ?? stored?.username;
+  const password = read("PASSWORD") ?? stored?.password;
+  const token = read("AUTH_JWT_TOKEN") ?? stored?.token;
   if (user === undefined) {
     if (password !== undefined) throw invalid("PASSWORD", "it requires QUORATECTL_USER");
     return token === undefined ? {} : { token };
   }
   if (token !== undefined) throw invalid("AUTH_JWT_TOKEN", "it cannot be combined with QUORATECTL_USER");
   if (password !== undefined) return { credentials: { username: user, password } };
+  if (stored !== undefined) {
+    throw new InvalidArgumentError(`failed to use context ${stored.name}: it has no password; set QUORATECTL_PASSWORD`);
+  }
   const colon = user.indexOf(":");
   if (colon < 0) throw invalid("USER", "missing password; set QUORATECTL_PASSWORD");
   return { credentials: { username: user.slice(0, colon), password: user.slice(colon + 1) } };

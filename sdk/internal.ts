@@ -6,6 +6,7 @@ export { readTls } from "./connection/tls-source.ts";
 export { toMs } from "./duration.ts";
 export { decodeValue, encodeValue, validate } from "./keys/codec.ts";
 export { prefixEnd } from "./keys/keys.ts";
+export { WireNamespace } from "./keys/wire-namespace.ts";
 export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
 export { graceMsOf } from "./lease/lease.ts";
 export { formatLeaseId } from "./lease/lease-handle.ts";

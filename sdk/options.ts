@@ -61,7 +61,10 @@ export interface ClientOptions {
   readonly credentials?: Credentials;
   /** An auth token obtained elsewhere, such as a JWT. It is never renewed. Cannot be combined with `credentials`. */
   readonly token?: string;
-  /** A prefix for all keys. See {@link Client.namespace}. */
+  /**
+   * A prefix for all keys, such as `"staging/"`. No separator is added, so end it with a slash: `"prod"` would contain the
+   * keys of `"production"`. Leases, users and permissions belong to the whole cluster. See {@link Client.namespace}.
+   */
   readonly namespace?: string | Uint8Array;
   /** Default `"sticky"`. */
   readonly loadBalancingPolicy?: LoadBalancingPolicy;

@@ -18,6 +18,7 @@ import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import type { StreamCall, StreamHandlers } from "../connection/stream-call.ts";
 import { checkCallOptions } from "../internal/options.ts";
+import type { WireNamespace } from "../keys/wire-namespace.ts";
 import { renewOnce } from "../lease/renew-once.ts";
 import type { CallOptions } from "../options.ts";
 
@@ -42,21 +43,26 @@ export const rpcMethods = {
  */
 export class RawApi {
   readonly #invoker: UnaryInvoker;
+  readonly #namespace: WireNamespace | undefined;
 
   /** @internal */
-  constructor(invoker: UnaryInvoker) {
+  constructor(invoker: UnaryInvoker, namespace: WireNamespace | undefined) {
     this.#invoker = invoker;
+    this.#namespace = namespace;
   }
 
   /**
-   * Makes a unary call with the usual load balancing, timeout, retries and store checks. The namespace does not apply.
+   * Makes a unary call with the usual load balancing, timeout, retries and store checks. The client's namespace applies to
+   * the keys of key-value calls and of `LeaseTimeToLive`. The keys of permissions are absolute.
    */
-  call<Request, Response extends ResponseWithHeader>(
+  async call<Request, Response extends ResponseWithHeader>(
     method: RpcMethod<Request, Response>,
     request: Request,
     options: CallOptions = {},
   ): Promise<Response> {
-    return this.#invoker.unary(method, request, options);
+    const rule = this.#namespace?.rules.get(method.path);
+    const response = await this.#invoker.unary(method, (rule?.request?.(request) ?? request) as Request, options);
+    return (rule?.response?.(response) ?? response) as Response;
   }
 
   /** Sends one keepalive. The response has TTL 0 if the lease does not exist. */

@@ -13,6 +13,7 @@ import type { Random } from "../internal/random.ts";
 import { ttlToMs } from "../internal/ttl.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
+import type { WireNamespace } from "../keys/wire-namespace.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions } from "../options.ts";
 import { KeepAlive } from "./keep-alive.ts";
@@ -68,8 +69,10 @@ export interface LeaseInfo {
   /** The remaining TTL in milliseconds, which the server reports in whole seconds. */
   readonly remainingMs: number;
   readonly grantedTtlMs: number;
-  /** The attached keys, including any namespace prefix. Empty unless the `keys` option was set. */
+  /** The attached keys in the client's namespace, without its prefix. Empty unless the `keys` option was set. */
   readonly keys: readonly string[];
+  /** The number of attached keys outside the client's namespace. 0 unless the `keys` option was set. */
+  readonly outsideKeyCount: number;
 }
 
 /** If a grant takes less than this fraction of the TTL, the lease is timed from the start of the grant. */
@@ -82,6 +85,7 @@ const freshShare = 0.1;
 export class Leases {
   readonly #invoker: UnaryInvoker;
   readonly #keepAlive: KeepAlive;
+  readonly #namespace: WireNamespace | undefined;
   readonly #ttlMinMs: number;
   readonly #deadlineMs: number;
   readonly #keeper: LeaseKeeper;
@@ -93,10 +97,17 @@ export class Leases {
   constructor(
     invoker: UnaryInvoker,
     logger: Logger,
-    options: { electionTimeoutMs: number; deadlineMs: number; isClosing: () => boolean; hasLogger: boolean },
+    options: {
+      electionTimeoutMs: number;
+      deadlineMs: number;
+      isClosing: () => boolean;
+      hasLogger: boolean;
+      namespace: WireNamespace | undefined;
+    },
   ) {
     this.#invoker = invoker;
     this.#keepAlive = new KeepAlive(invoker, logger);
+    this.#namespace = options.namespace;
     this.#ttlMinMs = 4 * options.electionTimeoutMs;
     this.#deadlineMs = options.deadlineMs;
     this.#isClosing = options.isClosing;
@@ -266,11 +277,8 @@ export class Leases {
     options: { readonly keys?: boolean } & CallOptions = {},
   ): Promise<LeaseInfo | undefined> {
     const request = { ID: id, keys: options.keys ?? false };
-    const { header, TTL, grantedTTL, keys } = await this.#invoker.unary(
-      leaseMethods.timeToLive,
-      request,
-      checkCallOptions(options, ["keys"]),
-    );
+    const response = await this.#invoker.unary(leaseMethods.timeToLive, request, checkCallOptions(options, ["keys"]));
+    const { header, TTL, grantedTTL, keys } = this.#namespace?.stripLease(response) ?? response;
     if (TTL < 0n) return undefined;
     return {
       header: toHeader(header),
@@ -278,6 +286,7 @@ export class Leases {
       remainingMs: Number(TTL) * 1000,
       grantedTtlMs: Number(grantedTTL) * 1000,
       keys: keys.map(keyText),
+      outsideKeyCount: response.keys.length - keys.length,
     };
   }
 

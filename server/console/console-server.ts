@@ -27,6 +27,8 @@ export interface ConsoleOptions {
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
   /** Host names allowed in the `Host` header, in addition to IP addresses and `localhost`. */
   readonly hostNames: readonly string[];
+  /** The namespace of those clients, which the UI shows. Default: none. */
+  readonly namespace?: string;
   /** If false, the console is read-only. */
   readonly canWrite: boolean;
   /** Directory that contains the built UI. */
@@ -89,6 +91,7 @@ export class ConsoleServer {
       // Cookies are not scoped by port, so the name keeps two consoles on one host apart.
       cookieName: `quorate-console-${port}`,
       isSecure: tls !== undefined,
+      namespace: options.namespace || undefined,
       canWrite: options.canWrite,
       version: options.version,
       clock,

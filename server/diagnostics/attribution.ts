@@ -17,8 +17,7 @@ const causes: { readonly [cause: number]: Attribution["cause"] } = {
 };
 
 /**
- * Returns the metadata of changes, by revision. A change without metadata is omitted, and on etcd all of them are. The
- * client's namespace is not applied.
+ * Returns the metadata of changes, by revision. A change without metadata is omitted, and on etcd all of them are.
  */
 export async function readAttributions(
   client: Client,

@@ -57,7 +57,7 @@ export async function explain(
   } catch (error) {
     if (!isDenied(error)) throw error;
     const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
-    return { ...nothing, findings: grants(kind, name, role) };
+    return { ...nothing, findings: grants(kind, client.prefix + name, role) };
   }
 }
 

@@ -2,7 +2,15 @@
 // transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
 
 import type { KeyWithLease } from "../../recipes/internal/ownership/waiter-spec.ts";
-import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, type LeaseInfo } from "../../sdk/index.ts";
+import {
+  bytesCodec,
+  type Client,
+  ClientError,
+  compare,
+  type KeyInfo,
+  type KeyOrRange,
+  type LeaseInfo,
+} from "../../sdk/index.ts";
 import { isDenied } from "./client-errors.ts";
 
 const maxKeysPerRead = 64;
@@ -46,6 +54,17 @@ export async function readLease(client: Client, id: bigint, signal?: AbortSignal
     const lease = await client.lease.timeToLive(id, { signal });
     return lease === undefined ? undefined : { ...lease, areKeysHidden: true };
   }
+}
+
+/**
+ * Leases belong to the whole cluster, so a tool must check a lease ID from its user before it acts on that lease.
+ *
+ * @throws ClientError `FAILED_PRECONDITION` if the lease has keys outside the client's namespace.
+ */
+export async function checkLeaseNamespace(client: Client, id: bigint, signal?: AbortSignal): Promise<void> {
+  if (client.prefix === "") return;
+  if (!(await client.lease.timeToLive(id, { keys: true, signal }))?.outsideKeyCount) return;
+  throw new ClientError("FAILED_PRECONDITION", `the lease has keys outside the namespace ${client.prefix}`);
 }
 
 export type VisibleLease = LeaseInfo & { readonly areKeysHidden?: true };

@@ -61,6 +61,7 @@ export const messagesZh = {
   "lease.none": "租约 {lease} 不存在：它已到期、已被撤销，或从未存在。",
   "lease.badName": "{name} 不是租约编号：应为十六进制数字，如 quorate lease list 所示。",
   "lease.left": "租约 {lease} 还剩 {leftSeconds}（共 {ttlSeconds}），除非续期。",
+  "lease.outside": "该租约关联了命名空间 {namespace} 之外的键。",
   "lease.empty": "没有键绑定到该租约。",
   "lease.hidden": "该租约绑定了当前用户无权读取的键。",
   "lease.key": "键 {key} 绑定到该租约。",

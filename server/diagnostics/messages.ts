@@ -65,6 +65,7 @@ export const texts = {
   "lease.none": "Lease {lease} was not found. It may have expired or been revoked.",
   "lease.badName": "Invalid lease ID {name}: expected hexadecimal digits, as printed by quorate lease list.",
   "lease.left": "Lease {lease} expires in {leftSeconds} unless it is renewed (TTL {ttlSeconds}).",
+  "lease.outside": "It has keys outside the namespace {namespace}.",
   "lease.empty": "No keys are attached.",
   "lease.hidden": "The user lacks permission to read some of the attached keys.",
   "lease.key": "Key {key} is attached.",

@@ -1,5 +1,8 @@
 // Tests of clientOptionsFromEnv.
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { clientOptionsFromEnv, InvalidArgumentError } from "../../sdk/index.ts";
 
@@ -59,4 +62,26 @@ test("incomplete or contradictory variables are rejected by name, without the pa
         !/secret/.test(error.message),
     );
   }
+});
+
+test("QUORATECTL_NAMESPACE must end with a slash, and the option overrides it", () => {
+  assert.equal(fromEnv({ QUORATECTL_NAMESPACE: "prod/" }).namespace, "prod/");
+  assert.equal(fromEnv({ ETCDCTL_NAMESPACE: "prod/" }).namespace, undefined);
+  assert.equal(clientOptionsFromEnv({ namespace: "" }, { QUORATECTL_NAMESPACE: "prod/" }).namespace, "");
+  assert.throws(() => fromEnv({ QUORATECTL_NAMESPACE: "prod" }), /must end with a slash; use "prod\/"/);
+});
+
+test("a context is used only with its own endpoints and TLS settings", (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const env = { QUORATECTL_CONTEXT: join(dir, "app") };
+  const file = { version: 1, endpoints: ["a:1"], tls: { caFile: "ca.pem" }, token: "t" };
+  writeFileSync(env.QUORATECTL_CONTEXT, JSON.stringify(file));
+  assert.deepEqual(fromEnv(env), { endpoints: ["https://a:1"], tls: { caFile: join(dir, "ca.pem") }, token: "t" });
+  for (const endpoints of ["a:1,b:1", "http://a:1"]) {
+    assert.throws(() => clientOptionsFromEnv({ endpoints }, env), /not among its endpoints/);
+    assert.throws(() => fromEnv({ ...env, ETCDCTL_ENDPOINTS: endpoints }), /not among its endpoints/);
+  }
+  assert.throws(() => fromEnv({ ...env, ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true" }), /cannot be combined/);
+  assert.equal(fromEnv({ ...env, ETCDCTL_USER: "u:p" }).token, undefined);
 });

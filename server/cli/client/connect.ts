@@ -1,12 +1,14 @@
 // Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 
 import { readFileSync, statSync } from "node:fs";
+import { checkNamespace, readContext } from "../../../sdk/context.ts";
 import type { Logger } from "../../../sdk/index.ts";
 import { type Client, type ClientOptions, type Credentials, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { promptPassword } from "./prompt.ts";
+import { toBytes } from "./raw-text.ts";
 import { type Side, withTlsFlags } from "./tls-advice.ts";
 
 /** Returns --endpoints, or the endpoints in the SRV records of --discovery-srv if that flag is set. */
@@ -23,7 +25,15 @@ export async function findEndpoints(flags: FlagValues): Promise<readonly string[
 }
 
 /** Returns all client options except the endpoints. May prompt for a password, so callers should cache the result. */
-export async function readClientOptions(flags: FlagValues, io: Io): Promise<Omit<ClientOptions, "endpoints">> {
+export async function readClientOptions({
+  flags,
+  io,
+  namespace,
+}: {
+  readonly flags: FlagValues;
+  readonly io: Io;
+  readonly namespace: string;
+}): Promise<Omit<ClientOptions, "endpoints">> {
   const token = flags.string("auth-jwt-token");
   if (token !== "" && flags.string("user") !== "")
     throw badArguments("--user and --auth-jwt-token are mutually exclusive");
@@ -33,6 +43,7 @@ export async function readClientOptions(flags: FlagValues, io: Io): Promise<Omit
   return {
     ...readTimes(flags),
     loadBalancingPolicy: "pickFirst",
+    ...(namespace === "" ? {} : { namespace: toBytes(namespace) }),
     ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
@@ -58,7 +69,10 @@ export function connectTo(
   flags: FlagValues,
   options: Omit<ClientOptions, "endpoints">,
 ): Promise<Client> {
-  const isTls = options.tls !== undefined || !flags.boolean("insecure-transport");
+  const isTls =
+    options.tls !== undefined ||
+    !flags.boolean("insecure-transport") ||
+    flags.context?.endpoints.some((url) => url.startsWith("https:")) === true;
   return connect({ ...options, ...reloadingTls(flags, options), endpoints: withScheme(endpoints, isTls) });
 }
 
@@ -68,12 +82,26 @@ export function connectTo(
  */
 function reloadingTls(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): Pick<ClientOptions, "tls"> {
   const file = flags.string("cert");
-  if (typeof tls !== "object" || tls.cert === undefined || file !== flags.string("key")) return {};
+  if (typeof tls !== "object" || tls.cert === undefined || file === "" || file !== flags.string("key")) return {};
   const { ca: _ca, cert: _cert, key: _key, ...rest } = tls;
   const caFile = flags.string("cacert");
   // Reload only regular files: a pipe, such as `<(...)`, can be read once.
   if (![file, caFile || file].every((path) => statSync(path, { throwIfNoEntry: false })?.isFile())) return {};
   return { tls: { ...rest, certFile: file, keyFile: file, ...(caFile === "" ? {} : { caFile }) } };
+}
+
+/** Connects to a context. Only the timeouts come from the global flags. Prompts for a password that is not stored. */
+export async function connectToContext(name: string, flags: FlagValues, io: Io, namespace?: string): Promise<Client> {
+  const { endpoints, tls, username, password, token, ...context } = readContext(name, io.environment);
+  const prompt = (): Promise<string> => promptPassword(`Password for context ${name}:`, io);
+  return connect({
+    ...readTimes(flags),
+    endpoints,
+    namespace: toBytes(checkNamespace(namespace ?? context.namespace ?? "")),
+    ...(tls === undefined ? {} : { tls }),
+    ...(username === undefined ? {} : { credentials: { username, password: password ?? (await prompt()) } }),
+    ...(token === undefined ? {} : { token }),
+  });
 }
 
 /** Connects to the cluster described by the `--dest-*` flags. Timeouts come from the global flags. */
@@ -94,8 +122,9 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
   });
 }
 
-/** Returns the TLS options from the flags, or undefined if no TLS flag is set. */
+/** Returns the TLS options from the context or the flags, or undefined if there are none. */
 export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
+  if (side === "" && flags.context !== undefined) return flags.context.tls;
   const [ca, cert, key] = [flags.string(`${side}cacert`), flags.string(`${side}cert`), flags.string(`${side}key`)];
   if ((cert === "") !== (key === "")) {
     throw badArguments(

@@ -5,7 +5,7 @@ import type { Done, Printable } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
 import { badArguments } from "./command-error.ts";
-import { connectTo, connectToDestination, findEndpoints, readClientOptions } from "./connect.ts";
+import { connectTo, connectToContext, connectToDestination, findEndpoints, readClientOptions } from "./connect.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import type { Output } from "./output.ts";
@@ -19,6 +19,7 @@ export interface CommandContextOptions {
   readonly io: Io;
   readonly out: Output;
   readonly printer: Printer;
+  readonly namespace: string;
 }
 
 export class CommandContext implements AsyncDisposable {
@@ -31,18 +32,21 @@ export class CommandContext implements AsyncDisposable {
   readonly flags: FlagValues;
   readonly io: Io;
   readonly out: Output;
+  /** The namespace of this command's clients; empty if there is none, or if the command has no keys. */
+  readonly namespace: string;
   readonly #printer: Printer;
   readonly #clients: Client[] = [];
   #options: Promise<Omit<ClientOptions, "endpoints">> | undefined;
   #client: Promise<Client> | undefined;
 
-  constructor({ commandTable, args, dashAt, flags, io, out, printer }: CommandContextOptions) {
+  constructor({ commandTable, args, dashAt, flags, io, out, printer, namespace }: CommandContextOptions) {
     this.commandTable = commandTable;
     this.args = args;
     this.dashAt = dashAt;
     this.flags = flags;
     this.io = io;
     this.out = out;
+    this.namespace = namespace;
     this.#printer = printer;
   }
 
@@ -104,15 +108,25 @@ export class CommandContext implements AsyncDisposable {
   /** Creates a client for the given endpoints only. It is closed when the command ends. */
   async connect(
     endpoints: readonly string[],
-    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy" | "onStoreReplaced"> = {},
+    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy" | "onStoreReplaced" | "namespace"> = {},
   ): Promise<Client> {
-    this.#options ??= readClientOptions(this.flags, this.io);
+    this.#options ??= readClientOptions(this);
     return this.#keep(await connectTo(endpoints, this.flags, { ...(await this.#options), ...more }));
   }
 
   /** Creates a client for the cluster described by the `--dest-*` flags. It is closed when the command ends. */
   async connectToDestination(endpoint: string): Promise<Client> {
     return this.#keep(await connectToDestination(endpoint, this.flags, this.io));
+  }
+
+  /**
+   * Creates a client for another context, whatever the connection flags and variables of this command are. It is closed
+   * when the command ends.
+   *
+   * @param namespace Replaces the namespace of the context.
+   */
+  async connectToContext(nameOrPath: string, namespace?: string): Promise<Client> {
+    return this.#keep(await connectToContext(nameOrPath, this.flags, this.io, namespace));
   }
 
   #keep(client: Client): Client {

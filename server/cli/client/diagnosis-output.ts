@@ -5,6 +5,7 @@ import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { withNpxPrefix } from "../program-name.ts";
 import type { CommandContext } from "./context.ts";
+import { scopeOf } from "./scope.ts";
 
 export async function printFindings(
   { flags, io, out }: CommandContext,
@@ -23,6 +24,7 @@ export async function printFindings(
 
 /** Connection flags whose values are not secret. */
 const connectionFlags = [
+  "context",
   "endpoints",
   "cacert",
   "cert",
@@ -43,7 +45,7 @@ export const rootCommands = /^quorate (?:alarm|compaction|defrag|endpoint|member
  *
  * @param isRoot Whether the current credentials have the root role. Default: guessed from the username.
  */
-export function adviceWithFlags({ flags }: CommandContext, advice: string, isRoot?: boolean): string {
+export function adviceWithFlags({ flags, namespace }: CommandContext, advice: string, isRoot?: boolean): string {
   const typed = connectionFlags
     .filter((name) => flags.isTyped(name))
     .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.string(name)] as const);
@@ -52,6 +54,14 @@ export function adviceWithFlags({ flags }: CommandContext, advice: string, isRoo
   const complete = (command: string): string => {
     if (!command.startsWith("quorate ")) return command;
     const values = new Map<string, string>(typed);
+    // Otherwise a command that names a member would bypass the current context and lose its credentials.
+    if (flags.context !== undefined && !flags.isSet("context")) values.set("context", flags.context.name);
+    const scope = scopeOf(command.slice("quorate ".length));
+    if (scope === "local") values.delete("context");
+    // The advice must act in this command's namespace, whatever a variable or the context selects.
+    const isNamespaced = flags.isSet("namespace") || flags.context?.namespace !== undefined;
+    if (isNamespaced && scope === "namespaced") values.set("namespace", namespace);
+    if (isNamespaced && scope === "absolute") values.set("namespace", "");
     if (lacksRoot && rootCommands.test(command)) values.set("user", "root");
     else if (flags.isTyped("user")) values.set("user", user);
     // SRV discovery would override the command's own endpoints.

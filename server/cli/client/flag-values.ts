@@ -1,4 +1,5 @@
 // Typed access to the flags of a client command. Precedence: command line, environment variable, default.
+import type { Context } from "../../../sdk/context.ts";
 import { parseDurationMs } from "../../lib/go-text.ts";
 import { parseBoolean } from "../serve/flag-value.ts";
 import type { ClientFlag, ClientFlagType } from "./command-description.ts";
@@ -25,6 +26,8 @@ function faultOf(type: ClientFlagType, value: string): string | undefined {
 export const isInt64 = (value: bigint): boolean => value >= -(2n ** 63n) && value < 2n ** 63n;
 
 export class FlagValues {
+  /** The selected context. Its TLS settings stand in for the TLS flags, which cannot hold inline PEM. */
+  readonly context: Context | undefined;
   readonly #flags: ReadonlyMap<string, ClientFlag>;
   readonly #given: ReadonlyMap<string, readonly string[]>;
   readonly #environment: Environment;
@@ -40,7 +43,9 @@ export class FlagValues {
     given: ReadonlyMap<string, readonly string[]>,
     environment: Environment,
     globals: readonly string[],
+    context?: Context,
   ) {
+    this.context = context;
     this.#flags = new Map(flags.map((flag) => [flag.name, flag]));
     this.#given = given;
     this.#environment = environment;

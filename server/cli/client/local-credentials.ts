@@ -2,6 +2,7 @@
 // and the root user's certificate. A member links its directory from the user's configuration directory.
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { configDirOf } from "../../../sdk/context.ts";
 import { caFileOf, endpointsFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { Environment, FlagValues } from "./flag-values.ts";
 
@@ -10,9 +11,9 @@ const servingCommands = ["console", "discovery"];
 /** These commands act on every endpoint, or accept only one, so they get only the local member. */
 const localCommands = ["defrag", "snapshot save"];
 
-function linkOf({ XDG_CONFIG_HOME, HOME }: Environment): string | undefined {
-  const configDir = XDG_CONFIG_HOME || (HOME ? join(HOME, ".config") : undefined);
-  return configDir === undefined ? undefined : join(configDir, "quorate", "pki");
+function linkOf(environment: Environment): string | undefined {
+  const configDir = configDirOf(environment);
+  return configDir === undefined ? undefined : join(configDir, "pki");
 }
 
 /** Returns --pki-dir, or else the linked directory if it exists. */

@@ -12,6 +12,7 @@ import type { Io } from "./io.ts";
 import { localCredentials, pkiDirOf } from "./local-credentials.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
+import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
 import { withTlsFlags } from "./tls-advice.ts";
 
 /** Resolves with the exit status. */
@@ -38,17 +39,30 @@ async function runCommand(
 ): Promise<void> {
   const globals = command.isStandalone ? [] : globalFlags.map(({ name }) => name).filter((name) => name !== "help");
   const explicit = new FlagValues(flagsOf(command), given, io.environment, globals);
-  const local = command.isStandalone ? undefined : localCredentials(command.name, explicit, io.environment);
-  const flags = local ? new FlagValues(flagsOf(command), given, { ...io.environment, ...local }, globals) : explicit;
+  const selection = command.isStandalone ? undefined : selectContext(command.name, explicit, io.environment);
+  // A context never gains the root certificate of the local member.
+  const local = selection && !selection.context ? localCredentials(command.name, explicit, io.environment) : undefined;
+  const flags = new FlagValues(
+    flagsOf(command),
+    given,
+    { ...selection?.environment, ...local },
+    globals,
+    selection?.context,
+  );
+  const namespace = selection === undefined ? "" : resolveNamespace(command.name, flags);
+  const notice = selection && targetNotice(command.name, flags, selection, namespace);
   const printer = command.isStandalone
     ? await createPrinter("simple", false)
     : await createPrinter(flags.string("write-out"), flags.boolean("hex"));
-  await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, printer });
+  await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, printer, namespace });
+  if (notice !== undefined) context.warn(notice);
   try {
     await command.run(context);
   } catch (error) {
-    if (local?.["QUORATECTL_ENDPOINTS"] === undefined || !isUnreachable(error)) throw error;
-    const advice = `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
+    if ((flags.context ?? local?.["QUORATECTL_ENDPOINTS"]) === undefined || !isUnreachable(error)) throw error;
+    const advice = flags.context
+      ? `The endpoints are those of context ${flags.context.name}; for another cluster, set --context.`
+      : `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
     throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });
   }
 }

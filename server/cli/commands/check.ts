@@ -1,6 +1,7 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
 
 import { type Client, rpcMethods } from "../../../sdk/index.ts";
+import { readTls as loadTls } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
 import { httpGetText } from "../../lib/system-http-get.ts";
 import type { Command } from "../client/command.ts";
@@ -144,7 +145,7 @@ export const commands: readonly Command[] = [perf, datascale];
 
 /** Reads the resident memory from a member's /metrics endpoint. Returns undefined if that fails. */
 async function readMemoryBytes({ flags }: CommandContext, endpoint: string): Promise<number | undefined> {
-  const page = await httpGetText(endpoint, "/metrics", readTls(flags, "")).catch(() => "");
+  const page = await httpGetText(endpoint, "/metrics", await loadTls(readTls(flags, ""))).catch(() => "");
   const found = /^process_resident_memory_bytes (\S+)$/m.exec(page)?.[1];
   return found === undefined ? undefined : Number(found);
 }
@@ -157,7 +158,8 @@ const longCall = { timeout: 600_000 } as const;
 async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<void> {
   if ((await client.kv.count({ prefix })) === 0) return;
   const shown = Buffer.from(prefix).toString();
-  const text = `prefix ${goQuote(prefix)} has keys. Delete with quorate del --prefix ${shown} first`;
+  const where = client.prefix === "" ? "" : ` --namespace ${client.prefix}`;
+  const text = `prefix ${goQuote(prefix)} has keys. Delete with quorate del --prefix ${shown}${where} first`;
   throw new CommandError(text, exitStatus.invalidInput);
 }
 
@@ -181,6 +183,9 @@ async function cleanUp(context: CommandContext, client: Client, prefix: Uint8Arr
 
 /** Returns the workload selected by --load: `s`, `m`, `l`, `xl` or their long names. */
 function readLoad<Load>(context: CommandContext, loads: { readonly [size in Size]: Load }): Load {
+  if (context.namespace !== "" && context.flags.boolean("auto-compact")) {
+    throw new CommandError('--auto-compact discards the history of all namespaces; to allow that, add --namespace=""');
+  }
   const given = context.flags.string("load");
   const sizes = { s: "s", small: "s", m: "m", medium: "m", l: "l", large: "l", xl: "xl", xLarge: "xl" } as const;
   if (!Object.hasOwn(sizes, given)) throw new CommandError(`unknown load option ${given}`, exitStatus.unsupported);

@@ -39,7 +39,7 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "console takes no arguments");
-  const { flags, io } = context;
+  const { flags } = context;
   if (flags.string("user") !== "" || flags.string("auth-jwt-token") !== "") {
     throw badArguments("console does not accept --user or --auth-jwt-token: users log in from the browser");
   }
@@ -47,7 +47,7 @@ async function run(context: CommandContext): Promise<void> {
   const hostNames = readSites(flags, "allowed-hosts", parseHost);
   const tls = readListenerTls(flags);
   const endpoints = await findEndpoints(flags);
-  const options = await readClientOptions(flags, io);
+  const options = await readClientOptions(context);
   const { ConsoleServer } = await import("../../console/console-server.ts");
   await runService(context, async (logger) => {
     const server = await ConsoleServer.start({
@@ -64,6 +64,7 @@ async function run(context: CommandContext): Promise<void> {
       port,
       tls,
       hostNames,
+      namespace: context.namespace,
       canWrite: flags.boolean("console-write"),
       assetsDir,
       version: productVersion,

@@ -91,7 +91,7 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "discovery takes no arguments");
-  const { flags, io } = context;
+  const { flags } = context;
   const dns = readDns(flags);
   const http = readHttp(flags);
   const checker = await readChecker(flags);
@@ -110,7 +110,7 @@ async function run(context: CommandContext): Promise<void> {
     throw badArguments(`invalid --self-preservation-threshold: expected a number from 0 to 1, got ${threshold}`);
   }
   const endpoints = await findEndpoints(flags);
-  const options = await readClientOptions(flags, io);
+  const options = await readClientOptions(context);
   // The clients of Consul callers share the connection settings, but never this process's identity.
   const { credentials: _credentials, token: _token, ...shared } = options;
   const { DiscoveryServer } = await import("../../discovery/discovery-server.ts");
@@ -121,7 +121,8 @@ async function run(context: CommandContext): Promise<void> {
     const connect = (identity: CallerOptions) =>
       connectTo(endpoints, flags, { ...shared, ...identity, lazy: true, onStoreReplaced: "follow" });
     const client = await connect(options);
-    const consul = { connect, hasCertificate: flags.string("cert") !== "", registration, kvPrefixes };
+    const hasCertificate = (flags.context?.tls?.cert ?? flags.context?.tls?.certFile ?? flags.string("cert")) !== "";
+    const consul = { connect, hasCertificate, registration, kvPrefixes };
     const memberUrls = async (): Promise<readonly string[]> =>
       (await client.cluster.list({ timeout: "3s" })).members.flatMap((one) => [...one.peerUrls, ...one.clientUrls]);
     const localHost = createLocalHost({

@@ -2,6 +2,7 @@
 
 import { rpcMethods } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
 import { leaseId } from "../../lib/go-text.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -34,6 +35,7 @@ const revoke: Command = {
     const text = context.onlyArgument("lease revoke command needs 1 argument");
     const id = parseLeaseId(text, badId);
     const client = await context.client();
+    await checkLeaseNamespace(client, id).catch(failedTo("revoke"));
     const call = client.raw.call(rpcMethods.lease.revoke, { ID: id }, context.callOptions);
     const response = await call.catch(failedTo("revoke"));
     await context.print({ kind: "lease-revoke", response, id });
@@ -73,6 +75,7 @@ const keepAlive: Command = {
     const text = context.onlyArgument("lease keep-alive command needs lease ID as argument");
     const id = parseLeaseId(text, badId);
     const client = await context.client();
+    await checkLeaseNamespace(client, id).catch(failedTo("renew"));
     for (;;) {
       const response = await client.raw.keepAliveOnce(id, context.callOptions);
       if (response.TTL <= 0n) {

@@ -1,5 +1,6 @@
 // `make-mirror`: replicates a key prefix to another cluster until interrupted.
 
+import { checkNamespace } from "../../../sdk/context.ts";
 import { ClientError } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
@@ -24,6 +25,7 @@ export const commands: readonly Command[] = [
     flags: [
       flag.string("prefix", "Key prefix to mirror"),
       flag.string("dest-prefix", "Prefix that replaces --prefix at the destination"),
+      flag.string("dest-namespace", "Namespace at the destination; defaults to that of the source"),
       flag.boolean("no-dest-prefix", "Strip --prefix from the keys at the destination"),
       flag.integer("rev", "Skip the initial copy and mirror the changes from this revision on"),
       flag.boolean("delete", "Delete destination keys that do not exist in the source"),
@@ -42,7 +44,8 @@ export const commands: readonly Command[] = [
 async function run(context: CommandContext): Promise<void> {
   const { flags } = context;
   const endpoint = context.onlyArgument("make-mirror takes one destination argument");
-  const prefix = toBytes(flags.string("prefix"));
+  // The prefixes are absolute, so that they can be compared across namespaces.
+  const prefix = toBytes(context.namespace + flags.string("prefix"));
   const destinationPrefix = readDestinationPrefix(context);
   const startRevision = flags.integer("rev");
   if (startRevision < 0n) throw badArguments(`invalid --rev: expected a non-negative revision, got ${startRevision}`);
@@ -51,7 +54,7 @@ async function run(context: CommandContext): Promise<void> {
 
   using stop = onStop();
   // After a restore of the source, the mirror cannot tell which keys to delete at the destination.
-  const source = await context.connect(await context.endpoints(), { onStoreReplaced: "reject" });
+  const source = await context.connect(await context.endpoints(), { onStoreReplaced: "reject", namespace: "" });
   const destination = await context.connectToDestination(endpoint);
   // Unrelated clusters can have the same cluster ID. Only Quorate's have a lineage ID that tells them apart.
   const lineageIds = new Set([source.lineageId, destination.lineageId].filter((id) => id !== undefined));
@@ -82,14 +85,15 @@ async function run(context: CommandContext): Promise<void> {
   }
 }
 
-/** Returns the destination prefix, which defaults to the source prefix. */
-function readDestinationPrefix({ flags }: CommandContext): Uint8Array {
+/** Returns the absolute destination prefix, which defaults to that of the source. */
+function readDestinationPrefix({ flags, namespace }: CommandContext): Uint8Array {
   const given = flags.string("dest-prefix");
   const isNone = flags.boolean("no-dest-prefix");
   if (isNone && given !== "") {
     throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
-  return toBytes(isNone ? "" : given === "" ? flags.string("prefix") : given);
+  const base = flags.isTyped("dest-namespace") ? checkNamespace(flags.string("dest-namespace")) : namespace;
+  return toBytes(base + (isNone ? "" : given === "" ? flags.string("prefix") : given));
 }
 
 function isOverlapping(one: Uint8Array, other: Uint8Array): boolean {

@@ -38,7 +38,7 @@ const list: Command = {
     const [prefix = ""] = context.args;
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
-    await using services = await registry.services({ prefix, timeout }).catch(advise("read", prefix));
+    await using services = await registry.services({ prefix, timeout }).catch(advise(context, "read", prefix));
     await print(context, { kind: "service-list", services: services.services });
     const unchecked = services.services.filter(({ isCheckerMissing }) => isCheckerMissing).map(({ name }) => name);
     if (unchecked.length > 0) context.warn(noCheckerWarning(unchecked));
@@ -58,7 +58,7 @@ const show: Command = {
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
     const service = checked(() => checkedService(name));
-    const instances = await registry.inspect(service, { timeout }).catch(advise("read", `${service}/`));
+    const instances = await registry.inspect(service, { timeout }).catch(advise(context, "read", `${service}/`));
     if (instances.length === 0) {
       throw new CommandError(`service ${name} has no instances: run quorate service list to see all services`);
     }
@@ -89,7 +89,7 @@ const register: Command = {
     const registry = registryFor(context, await context.client());
     const registration = await registry.register({ ...options, signal: stop.signal }).catch((error: unknown) => {
       if (stop.signal.aborted) throw new SilentExit(0);
-      return advise("readwrite", `${options.service}/`)(error);
+      return advise(context, "readwrite", `${options.service}/`)(error);
     });
     await context.out.write(`${registration.key}\n`);
     reportStates(context, registration);
@@ -155,7 +155,7 @@ const run: Command = {
         context.warn("registration failed; stopping the program");
         program.stop();
         await program.ended;
-        return advise("readwrite", `${options.service}/`)(error);
+        return advise(context, "readwrite", `${options.service}/`)(error);
       });
     if (registration !== undefined) {
       context.warn(`${options.service} at ${registration.address} is registered`);

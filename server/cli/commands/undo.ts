@@ -151,6 +151,8 @@ async function apply(
   const client = await context.client();
   const path = context.flags.string("plan-file") || `quorate-undo-${to}-${from}.jsonl`;
   const fields = [client.clusterId, Buffer.from(prefix).toString("hex"), to, from, includesLeased].map(String);
+  // The keys of a plan are relative to its namespace.
+  if (context.namespace !== "") fields.push(context.namespace);
   // Unrelated clusters can have the same cluster ID. The plans of release 0.3 have no lineage ID.
   const headers = [JSON.stringify([...fields, client.lineageId]), JSON.stringify(fields)] as const;
   async function* writes(): AsyncGenerator<Difference> {

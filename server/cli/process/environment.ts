@@ -3,13 +3,14 @@ import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { connectionVariables, currentContextOf } from "../client/select-context.ts";
 
 /**
  * Variables of the client and of the server that hold a credential or the path of one. The suffixes follow the flag names,
  * so they also cover flags that are added later. `WATCH_KEY` and `LOCK_KEY` name keys in the store.
  */
 const credentialVariable =
-  /^(QUORATE|ETCD)(CTL)?_(?!(WATCH|LOCK)_KEY$)(\w+_)?(USER|PASSWORD|TOKEN|SECRET|KEYS?|CERT|PKI_DIR|REJOIN)(_FILE)?$/i;
+  /^(QUORATE|ETCD)(CTL)?_(?!(WATCH|LOCK)_KEY$)(\w+_)?(USER|PASSWORD|TOKEN|SECRET|KEYS?|CERT|PKI_DIR|CONTEXT|REJOIN)(_FILE)?$/i;
 
 /** Returns `environment` without credentials, except for the variables in `passed`. */
 export const withoutCredentials = (environment: Environment, passed: readonly string[] = []): Environment =>
@@ -19,7 +20,7 @@ export const withoutCredentials = (environment: Environment, passed: readonly st
 
 export const passEnvFlag = flag.list(
   "pass-env",
-  "Credential variables that child processes inherit, such as QUORATECTL_USER,QUORATECTL_PASSWORD; by default none",
+  "Credential variables that child processes inherit, such as QUORATECTL_CONTEXT or QUORATECTL_USER,QUORATECTL_PASSWORD; by default none",
 );
 
 export const stopTimeoutFlag = flag.duration("stop-timeout", "Time between a termination signal and SIGKILL", "30s");
@@ -30,6 +31,27 @@ export function rejectProgramFlags({ flags }: CommandContext, requirement: strin
   if (unused !== undefined) throw badArguments(`--${unused.name} requires ${requirement}`);
 }
 
-/** Returns the environment for the child processes of a command that has {@link passEnvFlag}. */
-export const programEnvironment = ({ io, flags }: CommandContext): Environment =>
-  withoutCredentials(io.environment, flags.list("pass-env"));
+/**
+ * Returns the environment for the child processes of a command that has {@link passEnvFlag}. They get the command's
+ * namespace, and the endpoints of its context. The context itself holds credentials, so --pass-env must name it.
+ *
+ * @throws CommandError if the context would put them in another namespace.
+ */
+export function programEnvironment({ io, flags, namespace }: CommandContext): Environment {
+  const [{ context }, passed] = [flags, flags.list("pass-env")];
+  const environment = { ...withoutCredentials(io.environment, passed) };
+  // With --context this command ignores the connection variables, which describe another cluster.
+  for (const name of context && flags.isTyped("context") ? connectionVariables : []) delete environment[name];
+  delete environment["QUORATECTL_CONTEXT"];
+  delete environment["QUORATECTL_NAMESPACE"];
+  if (namespace !== "") environment["QUORATECTL_NAMESPACE"] = namespace;
+  // The variable also keeps a `quorate` command in the program from using the current context.
+  if (flags.isSet("endpoints") && (context ?? currentContextOf(io.environment)) !== "") {
+    environment["QUORATECTL_ENDPOINTS"] = flags.list("endpoints").join();
+  }
+  if (context === undefined || !passed.includes("QUORATECTL_CONTEXT")) return environment;
+  if (namespace === "" && context.namespace !== undefined) {
+    throw badArguments(`--namespace="" cannot be passed on with context ${context.name}, which has a namespace`);
+  }
+  return { ...environment, QUORATECTL_CONTEXT: context.path };
+}

@@ -515,6 +515,18 @@ export const flagGroups: readonly FlagGroup[] = [
       used("console-addr", "string", "127.0.0.1:2390", "Listen address of the web console."),
       used("console-write", "boolean", "false", "Run the web console with write access. Implies --console."),
       used(
+        "console-namespace",
+        "string",
+        "",
+        "Namespace that the web console shows, such as staging/. Implies --console.",
+      ),
+      used(
+        "registry-namespace",
+        "string",
+        "",
+        "Namespace that DNS, the Consul API and the checker serve, such as staging/.",
+      ),
+      used(
         "registry-dns-addr",
         "string",
         "",

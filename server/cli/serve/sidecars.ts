@@ -4,6 +4,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
+import { isNamespace } from "../../../sdk/context.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
@@ -23,7 +24,10 @@ export interface Sidecar {
 
 const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
 const domain = { expected: "a domain name", isValid: (text: string) => isDomainName(canonicalDomain(text)) };
+const namespace = { example: "staging/", expected: "a key prefix that ends with a slash", isValid: isNamespace };
 const checks = [
+  { name: "console-namespace", ...namespace },
+  { name: "registry-namespace", ...namespace },
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
@@ -73,6 +77,16 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       expected,
       type: typedAs(`--${name}`, example),
     }));
+  const served = table.setting("registry-namespace");
+  if (served !== undefined && !resolveSidecars(table).some(({ name }) => name === "discovery")) {
+    const type = "--registry-dns-addr=127.0.0.1:8600";
+    missing.push({
+      label: served.label,
+      found: "set, but the registry is not served",
+      expected: "an address for it",
+      type,
+    });
+  }
   return [...invalid, ...missing];
 }
 
@@ -92,7 +106,7 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   // Unset flags are omitted, so that the sidecar's own environment variables apply.
   const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
-  const forwarded = ["max-udp-payload-bytes", "check-allow", ...consul].flatMap((name) => {
+  const forwarded = ["namespace", "max-udp-payload-bytes", "check-allow", ...consul].flatMap((name) => {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });
@@ -102,17 +116,22 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   ] as const) {
     if (table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
   }
+  const consoleNamespace = table.setting("console-namespace");
   const mayWrite = table.boolean("console-write");
   const console: Sidecar = {
     name: "console",
-    flags: [`--listen-addr=${table.string("console-addr")}`, `--console-write=${mayWrite}`],
+    flags: [
+      `--listen-addr=${table.string("console-addr")}`,
+      `--console-write=${mayWrite}`,
+      ...(consoleNamespace === undefined ? [] : [`--namespace=${consoleNamespace.text}`]),
+    ],
   };
   const discovery: Sidecar = {
     name: "discovery",
     flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`, ...forwarded],
   };
   return [
-    ...(table.boolean("console") || mayWrite ? [console] : []),
+    ...(table.boolean("console") || mayWrite || consoleNamespace !== undefined ? [console] : []),
     ...(dns !== "" || http !== "" || table.string("registry-check-allow") !== "" ? [discovery] : []),
   ];
 }
@@ -188,7 +207,8 @@ export class SidecarProcess {
     const { name, flags } = this.#sidecar;
     this.#startedMs = this.#clock.nowMs();
     // The IPC channel closes when this process exits for any reason, which stops the sidecar.
-    const child = fork(program, [name, ...this.#connection, ...flags], {
+    // An empty --context keeps the sidecar from using the current context of the member's user.
+    const child = fork(program, [name, "--context=", ...this.#connection, ...flags], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
       env: sidecarEnvironment(name),
     });

@@ -70,10 +70,10 @@ export function checked<T>(read: () => T): T {
 
 /** Returns an error handler that adds the required `role grant-permission` command to a permission error. */
 export const advise =
-  (permission: "read" | "readwrite", prefix: string) =>
+  ({ namespace }: CommandContext, permission: "read" | "readwrite", prefix: string) =>
   (error: unknown): never => {
     if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
-    const grant = `quorate role grant-permission ROLE ${permission} "${prefix}" --prefix`;
+    const grant = `quorate role grant-permission ROLE ${permission} "${namespace}${prefix}" --prefix`;
     const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
     throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);
   };

@@ -31,7 +31,7 @@ async function select(context: CommandContext, { name: command, usage }: Command
   const service = checked(() => checkedService(name));
   const registry = new Registry(await context.client());
   const wait = { timeout: context.flags.durationMs("command-timeout") };
-  const all = await registry.inspect(service, wait).catch(advise("readwrite", `${service}/`));
+  const all = await registry.inspect(service, wait).catch(advise(context, "readwrite", `${service}/`));
   const byId = all.filter(({ id, key }) => id === wanted || key === wanted);
   const instances = byId.length > 0 ? byId : all.filter(({ address }) => address === wanted);
   if (instances.length === 0) {
@@ -55,7 +55,7 @@ async function request(
   [verb, done]: readonly [verb: string, done: string],
   send: (instance: InstanceInspection) => Promise<DrainResult>,
 ): Promise<void> {
-  const results = await Promise.all(instances.map(send)).catch(advise("readwrite", `${service}/`));
+  const results = await Promise.all(instances.map(send)).catch(advise(context, "readwrite", `${service}/`));
   const errors: string[] = [];
   for (const [index, result] of results.entries()) {
     const subject = `${service} at ${instances[index]!.address}`;
@@ -128,7 +128,7 @@ const add: Command = {
     const timeout = context.flags.durationMs("command-timeout");
     const { service, id } = await registry.persistent
       .add({ ...instance, checks, timeout })
-      .catch(advise("readwrite", `${instance.service}/`));
+      .catch(advise(context, "readwrite", `${instance.service}/`));
     const next = checks.length === 0 ? "" : "; it receives traffic while a health checker finds it healthy";
     await context.out.write(`instance ${id} of ${service} is added${next}\n`);
   },
@@ -147,7 +147,7 @@ const remove: Command = {
       throw new CommandError(`failed to remove ${service} at ${instances[0]!.address}: ${reason}`);
     }
     for (const { id } of persistent) {
-      await registry.persistent.remove({ service, id }, wait).catch(advise("readwrite", `${service}/`));
+      await registry.persistent.remove({ service, id }, wait).catch(advise(context, "readwrite", `${service}/`));
       await context.out.write(`instance ${id} of ${service} is removed\n`);
     }
   },
@@ -182,7 +182,7 @@ const checker: Command = {
           ...{ prefix, allow, minInterval: flags.durationMs("check-min-interval") },
           maxConcurrency: Number(flags.integer("check-max-concurrency")),
         })
-        .catch(advise("readwrite", prefix))
+        .catch(advise(context, "readwrite", prefix))
         .catch((error: Error) => {
           throw error instanceof CommandError ? error : new CommandError(error.message, 1, { cause: error });
         });

@@ -44,7 +44,8 @@ type Version = KeyValue<Uint8Array> | undefined;
 
 const maxCachedLeases = 10_000;
 
-const keysUnder = (prefix: Uint8Array) => (prefix.length === 0 ? ({ all: true } as const) : { prefix });
+/** Omits the key that equals the namespace: it is the empty key there, which no request can name. */
+const keysUnder = (prefix: Uint8Array) => (prefix.length === 0 ? { from: new Uint8Array(1) } : { prefix });
 
 /**
  * Yields the keys that differ between the two revisions, in key order, with constant memory.

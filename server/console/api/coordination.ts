@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { type Client, compare, op } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
+import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
@@ -130,5 +131,7 @@ async function release(client: Client, { key, token, leaseId, scope }: z.output<
   const stillExists = client.txn().if(compare(key).createRevision("==", BigInt(token)));
   const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit();
   if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");
-  if (scope === "lease") await client.lease.revoke(leaseId);
+  if (scope !== "lease") return;
+  await checkLeaseNamespace(client, leaseId);
+  await client.lease.revoke(leaseId);
 }

@@ -4,7 +4,7 @@ import { z } from "zod";
 import { type Client, ClientError } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
-import { listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { checkLeaseNamespace, listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { leaseIdSchema, validate } from "../http/validate.ts";
@@ -68,6 +68,7 @@ export const leaseRoutes: readonly Route[] = [
     async write(context): Promise<Record<string, never>> {
       const id = idOf(context);
       try {
+        await checkLeaseNamespace(context.client, id, context.signal);
         await context.client.lease.revoke(id, { signal: context.signal });
       } catch (error) {
         if (error instanceof ClientError && error.code === "LEASE_NOT_FOUND") throw notFound(context);

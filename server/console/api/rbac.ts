@@ -4,6 +4,7 @@ import { z } from "zod";
 import type { Client } from "../../../sdk/index.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { bytesOf } from "../../lib/byte-string.ts";
+import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString as name, validate } from "../http/validate.ts";
 import { keyOf } from "../keys/key-id.ts";
@@ -64,6 +65,10 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
       return roles.remove(request.role, { signal });
     case "grant": {
       const { role, access, scope, path } = request;
+      if (!(scope === "all" ? "" : path).startsWith(client.prefix)) {
+        const cause = `permissions name absolute keys, and this console manages the namespace ${client.prefix}`;
+        throw new ApiError("INVALID", `failed to grant the permission: ${cause}; start the key with that prefix`);
+      }
       const keys = scope === "all" ? ({ all: true } as const) : scope === "prefix" ? { prefix: path } : path;
       return roles.grantPermission(role, access, keys, { signal });
     }

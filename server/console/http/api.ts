@@ -24,6 +24,7 @@ export interface ConsoleApiOptions {
   readonly cookieName: string;
   /** Whether the console serves HTTPS. Sets the cookie's `Secure` attribute. */
   readonly isSecure: boolean;
+  readonly namespace?: string | undefined;
   readonly canWrite: boolean;
   readonly version: string;
   readonly clock: Clock;
@@ -53,7 +54,7 @@ export class ConsoleApi {
   constructor(options: ConsoleApiOptions) {
     this.#options = options;
     const { app } = this;
-    const { authenticator, cookieName, isSecure, canWrite, version } = options;
+    const { authenticator, cookieName, isSecure, namespace, canWrite, version } = options;
     const cookie = { path: "/ui", httpOnly: true, sameSite: "Strict", secure: isSecure } as const;
 
     app.onError((error, c) => this.#respondWithError(c, error));
@@ -72,7 +73,7 @@ export class ConsoleApi {
     app.get("/session", checkCsrf(), async (c) => {
       const user = authenticator.userOf(getCookie(c, cookieName));
       const isLoginRequired = user === undefined && (await authenticator.isAuthEnabled());
-      return json(c, { isLoginRequired, user, canWrite, version });
+      return json(c, { isLoginRequired, user, namespace, canWrite, version });
     });
     app.post("/login", checkCsrf(), limitBody(maxLoginBytes), async (c) => {
       const { name: username, password } = validate(loginSchema, await readJson(c));

@@ -50,13 +50,13 @@ export class LeaseReader {
     const { atMs, value } = this.#lease(id);
     const found = await value;
     if (found === undefined) return undefined;
-    const { areKeysHidden, remainingMs, grantedTtlMs: ttlMs, keys } = found;
+    const { areKeysHidden, remainingMs, grantedTtlMs: ttlMs, keys, outsideKeyCount } = found;
     const ageMs = this.#clock.nowMs() - atMs;
     return {
       id: formatLeaseId(id),
       ttlMs,
       remainingMs: Math.max(0, Math.round(remainingMs - ageMs)),
-      keyCount: areKeysHidden ? undefined : keys.length,
+      keyCount: areKeysHidden ? undefined : keys.length + outsideKeyCount,
       keys: await Promise.all(keys.slice(0, maxKeys).map((key) => this.#use(key, id))),
     };
   }

@@ -2,7 +2,7 @@
 // roles.
 import type { Client } from "../../../sdk/index.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
-import { bytesOf } from "../../lib/byte-string.ts";
+import { byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { keyOf } from "../keys/key-id.ts";
 import { after, type KeySpan, spanOf } from "../keys/key-span.ts";
 import { readRbacState } from "./read-state.ts";
@@ -18,14 +18,19 @@ export const spanOfRoot = ({ key, isPrefix }: Root): KeySpan =>
 
 /**
  * Returns the user's readable keys and prefixes, sorted, omitting those covered by another prefix. A range that is not
- * a prefix is represented by its start key.
+ * a prefix is represented by its start key. Permissions are absolute, and the result is relative to the client's namespace.
  */
 export async function readableRoots(client: Client, user: string, signal: AbortSignal): Promise<readonly Root[]> {
   const { roles } = await readRbacState(client, user, signal);
+  const namespace = byteStringFrom(Buffer.from(client.prefix));
   const roots = roles
     .flatMap(({ permissions }) => permissions)
     .filter(({ access }) => access !== "write")
     .map(({ scope, key }): Root => ({ key: keyOf(key.id), isPrefix: scope === "prefix" }))
+    .flatMap(({ key, isPrefix }): Root[] => {
+      if (isPrefix && namespace.startsWith(key)) return [{ key: "", isPrefix }];
+      return key.startsWith(namespace) && key !== namespace ? [{ key: key.slice(namespace.length), isPrefix }] : [];
+    })
     .sort((a, b) => (a.key < b.key || (a.key === b.key && a.isPrefix) ? -1 : 1));
   const shown: Root[] = [];
   for (const root of roots) {

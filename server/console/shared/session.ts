@@ -4,6 +4,8 @@ export interface SessionState {
   /** True if auth is enabled and the browser has no session. */
   readonly isLoginRequired: boolean;
   readonly user?: string;
+  /** The prefix that all keys on the pages are relative to. */
+  readonly namespace?: string;
   readonly canWrite: boolean;
   readonly version: string;
 }

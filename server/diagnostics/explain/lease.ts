@@ -40,8 +40,10 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
   }
   return answer(true, [
     finding("good", "lease.left", values),
-    ...(lease.keys.length === 0 ? [finding("note", "lease.empty", {})] : listed),
+    ...(lease.keys.length + lease.outsideKeyCount === 0 ? [finding("note", "lease.empty", {})] : listed),
     ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${typable} --keys`)] : []),
-    finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
+    lease.outsideKeyCount > 0
+      ? finding("note", "lease.outside", { namespace: client.prefix })
+      : finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
   ]);
 }

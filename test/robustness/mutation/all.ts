@@ -1,5 +1,6 @@
 import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
+import { namespaceMutants } from "./namespaces.ts";
 import { peersMutants } from "./peers.ts";
 import { pkiMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
@@ -15,6 +16,7 @@ import { watchMutants } from "./watch.ts";
 export const allMutants: readonly Mutant[] = [
   ...walMutants,
   ...membershipMutants,
+  ...namespaceMutants,
   ...peersMutants,
   ...pkiMutants,
   ...raftMutants,

@@ -23,6 +23,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ],
   ["storage/commit-failure-ignored", "server/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
+  ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
+  ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
   // Each of these runs a cluster.
   ...(isLongRun ? pkiMutants : []).map(
     ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,

@@ -8,17 +8,19 @@ import { repositoryRoot } from "../../support/paths.ts";
 export interface TestConsoleOptions {
   readonly endpoints: string | readonly string[];
   readonly tls?: TlsSource;
+  readonly namespace?: string;
   readonly canWrite?: boolean;
   readonly sessionIdleTimeoutMs?: number;
   readonly hostNames?: readonly string[];
 }
 
 export async function startConsole(options: TestConsoleOptions): Promise<ConsoleServer & AsyncDisposable> {
-  const { endpoints, tls, canWrite = true, sessionIdleTimeoutMs, hostNames = [] } = options;
+  const { endpoints, tls, namespace = "", canWrite = true, sessionIdleTimeoutMs, hostNames = [] } = options;
   const server = await ConsoleServer.start({
     connect: (identity) =>
       connect({
         endpoints,
+        namespace,
         ...(tls === undefined ? {} : { tls }),
         lazy: true,
         onStoreReplaced: "follow",
@@ -28,6 +30,7 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
     host: "127.0.0.1",
     port: 0,
     hostNames,
+    namespace,
     canWrite,
     assetsDir: join(repositoryRoot, "dist", "server", "console", "assets"),
     version: "test",

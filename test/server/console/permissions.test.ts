@@ -1,6 +1,7 @@
 // Cached views must not be served to a user whose permissions were revoked.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Mutex, openSession } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import type { ServiceListUpdate } from "../../../server/console/shared/services.ts";
 import type { ErrorResponse } from "../../../server/console/shared/session.ts";
@@ -34,3 +35,31 @@ for (const target of targets()) {
     assert.equal((await open()).error?.code, "FORBIDDEN");
   });
 }
+
+test("in a namespace, a restricted user sees the prefixes and locks that the role has inside it", async (context) => {
+  const member = await targets()[0]!.start({ args: ["--bcrypt-cost=4"] });
+  context.after(() => member.dispose());
+  await using root = await connect({
+    endpoints: member.endpoint,
+    credentials: { username: "root", password: "secret" },
+  });
+  for (const name of ["root", "ann", "bob"]) {
+    await root.auth.roles.add(name);
+    await root.auth.users.add(name, "secret");
+    await root.auth.users.grantRole(name, name);
+  }
+  for (const prefix of ["staging/shop/", "other/"]) await root.auth.roles.grantPermission("ann", "read", { prefix });
+  await root.auth.roles.grantPermission("bob", "read", { prefix: "staging/" });
+  await root.auth.enable();
+  await using session = await openSession(root);
+  for (const name of ["staging/shop/a", "staging/b", "other/c"]) await new Mutex(root, name, { session }).acquire();
+  await using server = await startConsole({ endpoints: member.endpoint, namespace: "staging/" });
+  for (const [name, expected] of [
+    ["ann", ["shop/a"]],
+    ["bob", ["b", "shop/a"]],
+  ] as const) {
+    const { cookie } = await callApi(server, "/login", { body: { name, password: "secret" } });
+    const { body } = await callApi<{ locks: { name: string }[] }>(server, "/coordination", { cookie });
+    assert.deepEqual(body.locks.map((lock) => lock.name).sort(), expected);
+  }
+});

@@ -11,6 +11,9 @@ const text = texts({
     language: "Language",
     theme: "Theme",
     themes: { system: "System", light: "Light", dark: "Dark" },
+    namespace: "Namespace",
+    namespaceHint:
+      "Keys, services and locks are relative to this prefix. Members, leases and users belong to the whole cluster",
     readOnly: "Read-only",
     readOnlyHint: "Start the console with --console-write to enable editing",
     logOut: "Log out",
@@ -19,6 +22,8 @@ const text = texts({
     language: "语言",
     theme: "主题",
     themes: { system: "跟随系统", light: "浅色", dark: "深色" },
+    namespace: "命名空间",
+    namespaceHint: "键、服务和锁都相对于此前缀。成员、租约和用户属于整个集群",
     readOnly: "只读",
     readOnlyHint: "使用 --console-write 启动控制台以启用编辑",
     logOut: "退出登录",
@@ -30,6 +35,11 @@ export function HeaderControls(): JSX.Element {
   const state = session.value;
   return (
     <div class="account">
+      {state?.namespace !== undefined && (
+        <span class="badge" title={text().namespaceHint}>
+          {text().namespace} {state.namespace}
+        </span>
+      )}
       {state !== undefined && !state.canWrite && (
         <span class="badge" title={readOnlyHint}>
           {readOnly}

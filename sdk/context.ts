@@ -1,0 +1,153 @@
+// Contexts: files that hold the endpoints of one cluster, the credentials for it and a namespace.
+
+import { readFileSync, statSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { parseAddress } from "./connection/address.ts";
+import { InvalidArgumentError } from "./errors.ts";
+import { checkOptions } from "./internal/options.ts";
+
+export type Environment = { readonly [name: string]: string | undefined };
+
+/** The contents of a context file, in JSON. A change that an older reader must not ignore needs a new field or version. */
+export interface ContextFile {
+  readonly version: 1;
+  readonly endpoints: readonly string[];
+  readonly namespace?: string;
+  /** As in `TlsOptions`. A relative path starts at the directory of the context file. */
+  readonly tls?: { readonly [Name in (typeof tlsFields)[number]]?: string };
+  readonly username?: string;
+  readonly password?: string;
+  readonly token?: string;
+}
+
+/** A valid context. Its endpoints are normalized URLs, and its paths are absolute. */
+export interface Context extends ContextFile {
+  /** The name or path that selected the context. */
+  readonly name: string;
+  readonly path: string;
+}
+
+const tlsFields = ["ca", "cert", "key", "caFile", "certFile", "keyFile", "serverName"] as const;
+const maxFileBytes = 1024 * 1024;
+
+/**
+ * The flags, and with them the variables, that choose a cluster or decide which servers to trust. With a context, they
+ * could send its credentials to another cluster.
+ */
+export const clusterSettings = [
+  "cacert",
+  "cert",
+  "key",
+  "discovery-srv",
+  "insecure-transport",
+  "insecure-skip-tls-verify",
+] as const;
+
+/** Returns the user's configuration directory for Quorate; `undefined` without a home directory. */
+export function configDirOf({ XDG_CONFIG_HOME, HOME, USERPROFILE }: Environment): string | undefined {
+  const home = HOME || USERPROFILE;
+  const base = XDG_CONFIG_HOME || (home ? join(home, ".config") : undefined);
+  return base === undefined ? undefined : resolve(base, "quorate");
+}
+
+/** Whether `text` is the name of a context. Anything else is taken as a path. */
+export const isContextName = (text: string): boolean => /^\w[\w.-]{0,127}$/.test(text) && !text.endsWith(".json");
+
+/** Returns the absolute path of a context's file. @throws {InvalidArgumentError} For a name without a home directory. */
+export function contextPathOf(nameOrPath: string, env: Environment): string {
+  // A variable may have been set to the contents of the file, which no error message may quote.
+  if (/^\s*\{|\n/.test(nameOrPath)) {
+    throw new InvalidArgumentError("invalid context: expected a name or the path of a file, not its contents");
+  }
+  if (!isContextName(nameOrPath)) return resolve(nameOrPath);
+  const dir = configDirOf(env);
+  if (dir !== undefined) return join(dir, "contexts", `${nameOrPath}.json`);
+  throw new InvalidArgumentError(`failed to find context ${nameOrPath}: HOME is not set; give the path of its file`);
+}
+
+/** @throws {InvalidArgumentError} If the file is missing or invalid. The message contains no secrets. */
+export function readContext(nameOrPath: string, env: Environment): Context {
+  const path = contextPathOf(nameOrPath, env);
+  try {
+    const stats = statSync(path, { throwIfNoEntry: false });
+    if (stats === undefined) throw new Error(`${path} does not exist; create it with quorate context set`);
+    if (!stats.isFile() || stats.size > maxFileBytes) throw new Error("expected a regular file of at most 1 MiB");
+    return { ...parseContext(readFileSync(path, "utf8"), dirname(path)), name: nameOrPath, path };
+  } catch (cause) {
+    throw new InvalidArgumentError(`failed to read context ${nameOrPath}: ${(cause as Error).message}`, { cause });
+  }
+}
+
+/**
+ * Validates the text of a context file, and normalizes its endpoints and paths.
+ *
+ * @param dir The directory at which relative paths start.
+ * @throws {InvalidArgumentError} Naming the invalid field.
+ */
+export function parseContext(text: string, dir: string): ContextFile {
+  let file: ContextFile;
+  try {
+    file = JSON.parse(text);
+  } catch {
+    // The parser's message quotes the text, which holds secrets.
+    throw new InvalidArgumentError("the file is not valid JSON");
+  }
+  if (file?.version !== 1) {
+    throw new InvalidArgumentError('expected "version": 1; a later version needs a later release of Quorate');
+  }
+  checkOptions(file, ["version", "endpoints", "namespace", "tls", "username", "password", "token"], "context");
+  const { version: _, endpoints, tls, ...texts } = file;
+  if (typeof tls === "string") throw new InvalidArgumentError("invalid tls: expected an object");
+  checkOptions(tls, tlsFields, "tls");
+  for (const [name, value] of [...Object.entries(texts), ...Object.entries(tls ?? {})]) {
+    if (typeof value !== "string" || value === "") {
+      throw new InvalidArgumentError(`invalid ${name}: expected a non-empty string`);
+    }
+  }
+  if (!Array.isArray(endpoints) || endpoints.length === 0 || endpoints.some((url) => typeof url !== "string")) {
+    throw new InvalidArgumentError("invalid endpoints: expected at least one client URL");
+  }
+  if (file.username === undefined ? file.password !== undefined : file.token !== undefined) {
+    throw new InvalidArgumentError("invalid login: expected a username with an optional password, or a token");
+  }
+  checkNamespace(file.namespace ?? "");
+  const urls = endpoints.map((endpoint) => urlOf(endpoint, tls !== undefined));
+  if (tls !== undefined && !urls.every((url) => parseAddress(url).isTls)) {
+    throw new InvalidArgumentError("invalid endpoints: the context has TLS settings, so they must use https://");
+  }
+  const absolute = Object.entries(tls ?? {}).map(([name, value]) => [
+    name,
+    name.endsWith("File") ? resolve(dir, value) : value,
+  ]);
+  return {
+    ...file,
+    endpoints: urls,
+    ...(tls === undefined ? {} : { tls: Object.fromEntries(absolute) }),
+  };
+}
+
+const urlOf = (endpoint: string, isTls: boolean): string =>
+  parseAddress(isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint).url;
+
+/** Returns the URLs of `endpoints` if all are endpoints of `context`. Only those may receive its credentials. */
+export function endpointsIn(context: Context, endpoints: readonly string[]): readonly string[] | undefined {
+  const isTls = context.endpoints.some((url) => url.startsWith("https:"));
+  const urls = endpoints.map((endpoint) => urlOf(endpoint.trim(), isTls));
+  return urls.every((url) => context.endpoints.includes(url)) ? urls : undefined;
+}
+
+/** Whether `namespace` is empty or ends with a slash. Otherwise `prod` would contain the keys of `production`. */
+export const isNamespace = (namespace: string): boolean => namespace === "" || namespace.endsWith("/");
+
+/**
+ * Returns `namespace`. The slash is not added, because the client's `namespace` option uses the same text unchanged.
+ *
+ * @throws {InvalidArgumentError} Unless {@link isNamespace}.
+ */
+export function checkNamespace(namespace: string): string {
+  if (isNamespace(namespace)) return namespace;
+  throw new InvalidArgumentError(
+    `invalid namespace ${JSON.stringify(namespace)}: a namespace is a key prefix, so it must end with a slash; ` +
+      `use ${JSON.stringify(`${namespace}/`)}`,
+  );
+}

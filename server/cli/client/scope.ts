@@ -1,0 +1,26 @@
+// How each command relates to namespaces and contexts. A command that is not listed manages the cluster: it has no keys to
+// which a namespace could apply.
+
+/** Commands that act inside the namespace. Their clients apply it to every call. */
+const namespaced =
+  /^(get|put|del|txn|watch|lease|undo|lock|elect|make-mirror|check|top|history|explain|service|config|console|discovery)\b/;
+/** Commands that act on the keys of all namespaces, or take absolute keys. They fail if a namespace is set. */
+const absolute = /^(compaction|snapshot save|lease list|quota|role (grant|revoke)-permission)\b/;
+/** Commands that use neither a context nor a namespace, because they work on local files. */
+const local =
+  /^(context|cert|completion|options|version|hashkv|snapshot (status|restore|list)|token generate|config keygen)\b/;
+
+export type Scope = "namespaced" | "absolute" | "cluster" | "local";
+
+/** @param command A command's words, optionally followed by arguments. */
+export function scopeOf(command: string): Scope {
+  if (local.test(command)) return "local";
+  if (absolute.test(command)) return "absolute";
+  return namespaced.test(command) ? "namespaced" : "cluster";
+}
+
+/** Commands that overwrite and delete nothing. All others show the context, so that a new command does so by default. */
+const harmless =
+  /^(get|watch|lock|elect|top|history|explain|doctor|endpoint|console|discovery|snapshot save|lease (grant|timetolive|keep-alive)|service (register|run|checker)|config (render|exec))\b| (list|get|show|status|diff|history|export)$/;
+
+export const isDestructive = (command: string): boolean => !harmless.test(command);
