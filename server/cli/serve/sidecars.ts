@@ -2,11 +2,14 @@
 // so its load and its crashes do not affect the member.
 
 import { type ChildProcess, fork } from "node:child_process";
+import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
+import { isNamespace } from "../../../sdk/context.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
+import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { hostsOfUrls, isLoopback } from "../../pki/pki-dir.ts";
@@ -27,7 +30,10 @@ export interface Sidecar {
 
 const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
 const domain = { expected: "a domain name", isValid: (text: string) => isDomainName(canonicalDomain(text)) };
+const namespace = { example: "staging/", expected: "a key prefix that ends with a slash", isValid: isNamespace };
 const checks = [
+  { name: "console-namespace", ...namespace },
+  { name: "registry-namespace", ...namespace },
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
@@ -77,6 +83,16 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       expected,
       type: typedAs(`--${name}`, example),
     }));
+  const served = table.setting("registry-namespace");
+  if (served !== undefined && !hasDiscovery(table)) {
+    const type = "--registry-dns-addr=127.0.0.1:8600";
+    missing.push({
+      label: served.label,
+      found: "set, but the registry is not served",
+      expected: "an address for it",
+      type,
+    });
+  }
   return [...invalid, ...missing, ...checkConsoleTls(table)];
 }
 
@@ -98,7 +114,7 @@ function checkConsoleTls(table: SettingsTable): Problem[] {
   ];
 }
 
-const hasConsole = (table: SettingsTable): boolean => table.boolean("console") || table.boolean("console-write");
+const hasConsole = (table: SettingsTable): boolean => table.boolean("console") || table.boolean("console-write") || table.setting("console-namespace") !== undefined;
 const hasDiscovery = (table: SettingsTable): boolean =>
   ["dns-addr", "http-addr", "check-allow"].some((name) => table.string(`registry-${name}`) !== "");
 
@@ -109,10 +125,15 @@ const hasDiscovery = (table: SettingsTable): boolean =>
 export function sidecarUserOf(table: SettingsTable, environment: Environment): SidecarUser | undefined {
   const hasCredentials = ["user", "auth-jwt-token"].flatMap(variablesOf).some((name) => environment[name]);
   if (!hasDiscovery(table) || hasCredentials) return undefined;
-  const range = { kind: "interval", from: "\0", to: undefined } as const;
+  const prefix = table.setting("registry-namespace")?.text ?? environment["QUORATECTL_NAMESPACE"] ?? "";
+  const from = byteStringFrom(Buffer.from(prefix));
+  const range = { kind: "interval", from: from || "\0", to: endOfPrefix(from) } as const;
+  // The name must fit in a certificate.
+  const label = /^[\w./-]{0,40}$/.test(prefix) ? prefix : createHash("sha256").update(prefix).digest("hex").slice(0, 40);
+  const suffix = prefix === "" ? "" : `@${label}`;
   return table.string("registry-check-allow") === ""
-    ? { name: "sidecar-discovery", permission: { type: "read", range } }
-    : { name: "sidecar-checker", permission: { type: "read-write", range } };
+    ? { name: `sidecar-discovery${suffix}`, permission: { type: "read", range } }
+    : { name: `sidecar-checker${suffix}`, permission: { type: "read-write", range } };
 }
 
 async function isAllowList(text: string): Promise<boolean> {
@@ -131,7 +152,7 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   // Unset flags are omitted, so that the sidecar's own environment variables apply.
   const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
-  const forwarded = ["max-udp-payload-bytes", "check-allow", ...consul].flatMap((name) => {
+  const forwarded = ["namespace", "max-udp-payload-bytes", "check-allow", ...consul].flatMap((name) => {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });
@@ -163,6 +184,7 @@ function consoleOf(table: SettingsTable): Sidecar {
     flags: [
       `--listen-addr=${listenAddress}`,
       `--console-write=${table.boolean("console-write")}`,
+      ...(table.setting("console-namespace") === undefined ? [] : [`--namespace=${table.string("console-namespace")}`]),
       `--allowed-hosts=${hosts.join()}`,
       `--plaintext=${isPlaintext}`,
       `--cert-file=${cert}`,
@@ -249,7 +271,8 @@ export class SidecarProcess {
     const { name, flags } = this.#sidecar;
     this.#startedMs = this.#clock.nowMs();
     // The IPC channel closes when this process exits for any reason, which stops the sidecar.
-    const child = fork(program, [name, ...this.#connection, ...flags], {
+    // An empty --context keeps the sidecar from using the current context of the member's user.
+    const child = fork(program, [name, "--context=", ...this.#connection, ...flags], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
       env: sidecarEnvironment(name),
     });
