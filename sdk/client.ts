@@ -5,6 +5,7 @@ import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { RawApi } from "./admin/raw.ts";
+import { CertificateRenewer } from "./call/certificate-renewer.ts";
 import { handshake } from "./call/handshake.ts";
 import { methodsByPath } from "./call/methods.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
@@ -101,6 +102,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly #invoker: UnaryInvoker;
   readonly #guard = new StoreGuard();
   readonly #budget: RetryBudget;
+  readonly #renewer: CertificateRenewer | undefined;
   readonly #mux: WatchMux;
   readonly #watches = new Set<Watch<unknown>>();
   readonly #logger: Logger;
@@ -171,6 +173,17 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       isClosing: () => this.isClosing,
       hasLogger: options.logger !== undefined,
     });
+    const { tls: source } = options;
+    const logger = options.logger && this.#logger;
+    if (typeof source === "function" || (source?.cert ?? source?.certFile) !== undefined) {
+      this.#renewer = new CertificateRenewer({
+        source: source!,
+        invoker: this.#invoker,
+        clock: this.clock,
+        random: this.random,
+        logger,
+      });
+    }
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);
     this.maintenance = new Maintenance(this.#invoker, settings.connectTimeoutMs);
@@ -348,6 +361,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     const timeoutMs = toMs(options.timeout ?? 2000, "timeout");
     for (const watch of [...this.#watches]) watch.endWith(undefined);
     if (options.release ?? true) await this.#releaseLeases(timeoutMs);
+    if (this.#renewer !== undefined) await this.#renewer.close(timeoutMs);
     this.lease.close();
     this.#mux.close();
     this.#pool.close();
@@ -412,6 +426,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     if (this.#status === status || this.#status === "closed") return;
     const previous = this.#status;
     this.#status = status;
+    if (status === "connected" && !this.isClosing) this.#renewer?.start();
     this.#logger.info({ status, previous, reason: this.lostReason?.message }, "status");
     if (this.lostReason !== undefined) this.#warnOfReplacement(this.lostReason);
     this.emit("status", status, previous);

@@ -1,8 +1,10 @@
 // Contexts: files that hold the endpoints of one cluster, the credentials for it and a namespace.
 
+import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { parseAddress } from "./connection/address.ts";
+import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { checkOptions } from "./internal/options.ts";
 
@@ -67,7 +69,26 @@ export function contextPathOf(nameOrPath: string, env: Environment): string {
 
 /** @throws {InvalidArgumentError} If the file is missing or invalid. The message contains no secrets. */
 export function readContext(nameOrPath: string, env: Environment): Context {
-  const path = contextPathOf(nameOrPath, env);
+  const context = readContextFile(nameOrPath, contextPathOf(nameOrPath, env));
+  const { tls, path } = context;
+  if (tls !== undefined) rememberContext(tls, path, () => replacementOf(context));
+  return context;
+}
+
+/** Returns the TLS settings that the file has now, if they are newer credentials of the same user. */
+function replacementOf({ name, path, tls }: Context): ContextFile["tls"] {
+  if (tls?.cert === undefined) return undefined;
+  const userOf = (pem: string): string | undefined => /^CN=.*$/m.exec(new X509Certificate(pem).subject)?.[0];
+  try {
+    const current = readContextFile(name, path).tls;
+    return current?.cert !== undefined && userOf(current.cert) === userOf(tls.cert) ? current : undefined;
+  } catch {
+    // The file was deleted or is being written. The client has its settings in memory.
+    return undefined;
+  }
+}
+
+function readContextFile(nameOrPath: string, path: string): Context {
   try {
     const stats = statSync(path, { throwIfNoEntry: false });
     if (stats === undefined) throw new Error(`${path} does not exist; create it with quorate context set`);

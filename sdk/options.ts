@@ -9,6 +9,9 @@ import type { Logger } from "./logger.ts";
 /**
  * TLS options for `https:` and `unixs:` endpoints. Certificates and keys are in PEM format, inline or in files. Files
  * are read for each new connection, so renewed certificates take effect without a restart.
+ *
+ * The client renews a certificate from `quorate app create` or `quorate cert issue --renewable` after half of its lifetime,
+ * and replaces it in its file if it can write there.
  */
 export interface TlsOptions {
   /** CA certificates to trust instead of the default ones. An intermediate CA works without its root. */

@@ -522,7 +522,16 @@ async function listenForClients(
   const tls = await openTls(context, "client", certificates);
   const clock = callClock;
   const onClientCertificate = describeCertificatesInUse(metrics, replica, env.clock);
-  const clientMux = new ConnectionMux({ grpc, http: clientHttp, tls, onClientCertificate, reusePort, isStarting: true, logger, clock });
+  const clientMux = new ConnectionMux({
+    grpc,
+    http: clientHttp,
+    tls,
+    onClientCertificate,
+    reusePort,
+    isStarting: true,
+    logger,
+    clock,
+  });
   memory.trackConnections(() => clientMux.connectionCount, tls !== undefined);
   const metricsGrpc = createGrpc(connections.metrics);
   const metricsMux = new ConnectionMux({ grpc: metricsGrpc, http: metricsHttp, tls, reusePort, logger, clock });

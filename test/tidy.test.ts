@@ -531,7 +531,6 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/service/stoppable.ts": "waits for the application's real connections",
   "recipes/config/schema-threads.ts": "limits the CPU time of a worker thread",
   "recipes/config/last-good.ts": "dates a real file",
-  "recipes/internal/atomic-file.ts": "names a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
   "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
 };

@@ -1,8 +1,8 @@
 // On-disk cache of the last valid configuration, used at startup when the cluster is unavailable or its values are
 // invalid. Only values from the cluster are saved; the other sources are always available.
 
+import { readFileIfExists, writeFileAtomic } from "../../sdk/internal/atomic-file.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
-import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
 import type { ConfigSourceState, LiveConfigSource } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 import { parseValue, type SourceTexts } from "./config-value.ts";

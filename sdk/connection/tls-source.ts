@@ -1,6 +1,7 @@
 // Loads TLS options. Files and functions are evaluated for each new connection, so renewed certificates take effect
 // without a restart.
 
+import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import { InvalidArgumentError } from "../errors.ts";
@@ -19,13 +20,58 @@ const optionNames = [
   "rejectUnauthorized",
 ];
 
+/** A renewed client certificate, and the certificate that its CA had at the time. */
+export interface Renewal {
+  readonly cert: X509Certificate;
+  readonly ca: X509Certificate;
+}
+
+/** These belong to the `tls` option and not to a client, so that its clones share them. */
+const renewals = new WeakMap<TlsSource, Renewal>();
+const contexts = new WeakMap<TlsSource, { readonly path: string; reread(): TlsOptions | undefined }>();
+
+export const rememberRenewal = (source: TlsSource, renewal: Renewal): void => void renewals.set(source, renewal);
+
+/** Notes that `tls` is from the context file at `path`. `reread` returns its current settings, or `undefined` to keep `tls`. */
+export const rememberContext = (tls: TlsOptions, path: string, reread: () => TlsOptions | undefined): void =>
+  void contexts.set(tls, { path, reread });
+
+/** Returns the files that hold the client certificate and the CAs, if they are from files. */
+export async function filesOf(source: TlsSource) {
+  const { certFile, caFile } = typeof source === "function" ? await source() : source;
+  const fileOf = (pemFile: string | undefined) => {
+    const path = pemFile ?? contexts.get(source)?.path;
+    return path === undefined ? undefined : { path, isContext: pemFile === undefined };
+  };
+  return { cert: fileOf(certFile), ca: fileOf(caFile) };
+}
+
+/** Replaces each certificate in `text` for which `renewal` has a later one with the same key. It adds none, so trust never widens. */
+export const withRenewal = (text: string, { cert, ca }: Renewal): string =>
+  text.replace(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g, (pem) => {
+    const old = new X509Certificate(pem);
+    const isSuccessor = (next: X509Certificate): boolean =>
+      next.subject === old.subject &&
+      next.publicKey.equals(old.publicKey) &&
+      Date.parse(next.validTo) > Date.parse(old.validTo);
+    return [cert, ca].find(isSuccessor)?.toString().trimEnd() ?? pem;
+  });
+
 /**
  * Resolves a {@link TlsSource}, reading `caFile`, `certFile` and `keyFile` into `ca`, `cert` and `key`.
  *
  * @throws {InvalidArgumentError} Naming the file or option that is invalid.
  */
 export async function readTls(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
-  const given = typeof source === "function" ? await source() : source;
+  const tls = await readSource(source);
+  const renewal = source && renewals.get(source);
+  if (tls?.cert === undefined || renewal === undefined) return tls;
+  const update = (pem: string | Uint8Array): string => withRenewal(Buffer.from(pem).toString(), renewal);
+  return { ...tls, cert: update(tls.cert), ...(tls.ca && { ca: [tls.ca].flat().map(update) }) };
+}
+
+async function readSource(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
+  const given = typeof source === "function" ? await source() : source && (contexts.get(source)?.reread() ?? source);
   if (given === undefined) return undefined;
   const { caFile, certFile, keyFile, ...options } = given;
   const hasFiles = (caFile ?? certFile ?? keyFile) !== undefined;

@@ -122,7 +122,11 @@ export class SnapshotExporter {
   /** Available after the last chunk. It is not written by {@link finish}, because it is no part of etcd's hash. */
   get origin(): SnapshotOrigin {
     const sealedCas = readSetting(this.#metaReader, recoverySetting);
-    return { lineageId: lineageOf(readHistoryId(this.#metaReader)), peerUrls: this.#peerUrls, ...(sealedCas && { sealedCas }) };
+    return {
+      lineageId: lineageOf(readHistoryId(this.#metaReader)),
+      peerUrls: this.#peerUrls,
+      ...(sealedCas && { sealedCas }),
+    };
   }
 
   /** Writes the `meta` and `auth` buckets. Call this after the last chunk. */

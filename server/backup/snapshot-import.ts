@@ -8,9 +8,9 @@ import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { AuthStore } from "../state/auth/auth-store.ts";
 import { decodeRole, decodeUser, textOfName } from "../state/auth/user-role-codec.ts";
+import { recoverySetting, SettingsTable } from "../state/cluster/settings-table.ts";
 import { LeaseStore } from "../state/lease/lease-store.ts";
 import { initialAuthPosition, writeAuthPosition, writePosition } from "../state/meta.ts";
-import { recoverySetting, SettingsTable } from "../state/cluster/settings-table.ts";
 import { HistoryImporter } from "../state/mvcc/history-importer.ts";
 import { decodeKeyValue, type KeyValue } from "../state/mvcc/key-value.ts";
 import { MvccStore } from "../state/mvcc/mvcc-store.ts";
@@ -112,7 +112,8 @@ export async function importSnapshot(
     },
   });
   // The first backup of the new cluster is taken at once, and must be as complete as this one.
-  if (options.sealedCas !== undefined) new SettingsTable(backend).apply({ kind: "setting", name: recoverySetting, value: options.sealedCas });
+  if (options.sealedCas !== undefined)
+    new SettingsTable(backend).apply({ kind: "setting", name: recoverySetting, value: options.sealedCas });
   await backend.flush(() => undefined);
   const alarmCount = [...file.rows("alarm")].length;
   const leaseCounts = { revokedLeaseCount: sessions.length, keptLeaseCount: leases.size };

@@ -181,7 +181,13 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     // The cluster ID depends on this, so members restored from different data cannot join each other.
     const settings = ` ${bumpRevision} ${bumpRevision > 0}${sessionTtlMs === undefined ? "" : ` ${sessionTtlMs}`}`;
     await writeOriginalIdentity(systemDisk, dir, member, Buffer.concat([digest, Buffer.from(settings)]));
-    const imported = await fillStore(join(dir, "store"), snapshot, { bumpRevision, sessionTtlMs, sealedCas, clock, signal });
+    const imported = await fillStore(join(dir, "store"), snapshot, {
+      bumpRevision,
+      sessionTtlMs,
+      sealedCas,
+      clock,
+      signal,
+    });
     const record = takeover && recordOf(readOrigin(snapshot), options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
     await lock.release();
@@ -202,7 +208,10 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
 }
 
 /** Runs before the data is restored, so that a wrong key leaves nothing behind. It can be repeated. */
-async function restoreCas(sealedCas: string | undefined, { key, pkiDir }: NonNullable<RestoreOptions["recovery"]>): Promise<void> {
+async function restoreCas(
+  sealedCas: string | undefined,
+  { key, pkiDir }: NonNullable<RestoreOptions["recovery"]>,
+): Promise<void> {
   const dir = new PkiDir(pkiDir);
   try {
     const files = await openCas(sealedCas, key);

@@ -48,7 +48,11 @@ export interface MemberMetrics {
   /** The earliest expiry in each TLS file. `use` is `client`, `peer`, `peer-client`, `client-ca` or `peer-ca`. */
   readonly certificates: readonly { readonly use: string; readonly endsAtMs: number }[];
   /** The certificates of connected clients that expire soon. */
-  readonly clientCertificates: readonly { readonly user: string; readonly address: string; readonly endsAtMs: number }[];
+  readonly clientCertificates: readonly {
+    readonly user: string;
+    readonly address: string;
+    readonly endsAtMs: number;
+  }[];
   /** Whether the member manages its certificates, but snapshots do not contain the CAs. */
   readonly lacksRecoveryKey: boolean;
   /** `undefined` if the member has no backup location. */
@@ -152,11 +156,13 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     certificates: (samples.get("quorate_certificate_expiry_timestamp_seconds") ?? [])
       .filter(({ value }) => value > 0)
       .map(({ labels, value }) => ({ use: labelOf(labels, "use") ?? "", endsAtMs: value * 1000 })),
-    clientCertificates: (samples.get("quorate_client_certificate_expiry_timestamp_seconds") ?? []).map(({ labels, value }) => ({
-      user: labelOf(labels, "user") ?? "",
-      address: labelOf(labels, "address") ?? "",
-      endsAtMs: value * 1000,
-    })),
+    clientCertificates: (samples.get("quorate_client_certificate_expiry_timestamp_seconds") ?? []).map(
+      ({ labels, value }) => ({
+        user: labelOf(labels, "user") ?? "",
+        address: labelOf(labels, "address") ?? "",
+        endsAtMs: value * 1000,
+      }),
+    ),
     lacksRecoveryKey: first("quorate_snapshot_has_cas") === 0,
     backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles } : undefined,
     prefixQuotas: prefixQuotasOf(samples),

@@ -35,7 +35,8 @@ export function describeCertificatesInUse(metrics: PrometheusMetrics, replica: R
       // A renewal does not replace the connection.
       const expiresMs = Math.max(use.expiresMs, storedExpiryMsOf(replica.machine.settings, user, address) ?? 0);
       const key = `${address} ${user}`;
-      if (expiresMs - nowMs <= use.noticeMs && expiresMs < (due.get(key)?.expiresMs ?? Infinity)) due.set(key, { ...use, expiresMs });
+      if (expiresMs - nowMs <= use.noticeMs && expiresMs < (due.get(key)?.expiresMs ?? Infinity))
+        due.set(key, { ...use, expiresMs });
     }
     const soonest = [...due.values()].sort((a, b) => a.expiresMs - b.expiresMs).slice(0, maxSeries);
     metrics.replaceGauges(

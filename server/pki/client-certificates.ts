@@ -41,7 +41,8 @@ export const listCertificates = (settings: Settings): CertificateRecord[] =>
 
 /** Returns the expiry of the certificate that a client would use after a restart, if it has stored a renewal. */
 export function storedExpiryMsOf(settings: Settings, user: string, address: string): number | undefined {
-  const record: CertificateRecord | undefined = JSON.parse(settings.get(renewalSetting(user, address)) ?? "null") ?? undefined;
+  const record: CertificateRecord | undefined =
+    JSON.parse(settings.get(renewalSetting(user, address)) ?? "null") ?? undefined;
   return record?.renewal?.isStored === true ? record.expiresMs : undefined;
 }
 
@@ -50,12 +51,18 @@ export function storedExpiryMsOf(settings: Settings, user: string, address: stri
  *
  * @throws ReplicaError, StateError
  */
-export async function recordCertificate(replica: Replica, record: CertificateRecord, principal: Principal): Promise<void> {
+export async function recordCertificate(
+  replica: Replica,
+  record: CertificateRecord,
+  principal: Principal,
+): Promise<void> {
   const all = listCertificates(replica.machine.settings);
   const stale = all.filter(({ expiresMs }) => expiresMs + expiredRetentionMs < record.issuedMs);
   const surplus = [...all.filter(({ renewal }) => renewal), ...all].slice(0, Math.max(0, all.length + 1 - maxRecords));
   const pruned = (stale.length > 0 ? stale : surplus).slice(0, maxPrunedRecords);
-  await Promise.all(pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, systemUser)));
+  await Promise.all(
+    pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, systemUser)),
+  );
   await propose(replica, { kind: "setting", name: settingOf(record), value: JSON.stringify(record) }, principal);
 }
 

@@ -1,8 +1,8 @@
 // The recovery key, with which snapshots can contain the CAs. The CAs are encrypted once, by the command that prints the
 // key. The cluster stores only the result, so no member can decrypt it, or encrypt anything else to that key.
 import { randomBytes } from "node:crypto";
-import { caNames } from "./pki-paths.ts";
 import { type CaFiles, caHashOf, type PkiDir } from "./pki-dir.ts";
+import { caNames } from "./pki-paths.ts";
 
 /** The JSON value of the cluster setting `recoverySetting`. */
 interface SealedCas {

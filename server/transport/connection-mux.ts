@@ -2,7 +2,6 @@
 // server (HTTP/2) or to the HTTP/1.1 adapter.
 
 import type { X509Certificate } from "node:crypto";
-import { addressOf, type ClientCertificate, type ConnectionInfo } from "./call-context.ts";
 import { once } from "node:events";
 import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
@@ -10,6 +9,7 @@ import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { systemClock } from "../lib/system-clock.ts";
+import { addressOf, type ClientCertificate, type ConnectionInfo } from "./call-context.ts";
 import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter } from "./http/http1-adapter.ts";
@@ -269,7 +269,8 @@ export class ConnectionMux {
     }
     const { certificate, chain } = verification;
     const info = infoOf(socket, true, certificate);
-    if (certificate !== undefined) this.#options.onClientCertificate?.(socket, chain[0]!, certificate.commonName, addressOf(info.peer));
+    if (certificate !== undefined)
+      this.#options.onClientCertificate?.(socket, chain[0]!, certificate.commonName, addressOf(info.peer));
     if (socket.alpnProtocol === "h2") this.#serve("h2", socket, info, serves, undefined);
     else if (socket.alpnProtocol === "http/1.1") this.#serve("http/1.1", socket, info, serves, undefined);
     else this.#sniff(socket, info, serves);

@@ -44,10 +44,15 @@ export class SystemdHost implements AsyncDisposable {
   static async boot(machine: Machine): Promise<SystemdHost> {
     const host = new SystemdHost(machine);
     try {
-      await waitFor("the host has booted", async () => {
-        assert(host.#container.isRunning, host.#container.output);
-        return host.#initPid() !== "" && (await host.run("systemctl is-active basic.target")).status === 0;
-      }, 60_000, 100);
+      await waitFor(
+        "the host has booted",
+        async () => {
+          assert(host.#container.isRunning, host.#container.output);
+          return host.#initPid() !== "" && (await host.run("systemctl is-active basic.target")).status === 0;
+        },
+        60_000,
+        100,
+      );
       await host.must("ln -s /opt/quorate/dist/bin/quorate.js /opt/bin/quorate");
       return host;
     } catch (error) {
@@ -74,7 +79,17 @@ export class SystemdHost implements AsyncDisposable {
   /** Runs a shell command as root. */
   run(script: string): Promise<RunResult> {
     const namespaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--root", "--wd"];
-    return run("nsenter", ["-t", this.#initPid(), ...namespaces, "env", "-i", ...shellEnvironment, "sh", "-ec", script]);
+    return run("nsenter", [
+      "-t",
+      this.#initPid(),
+      ...namespaces,
+      "env",
+      "-i",
+      ...shellEnvironment,
+      "sh",
+      "-ec",
+      script,
+    ]);
   }
 
   /** Returns the stdout of a shell command that must succeed. */
@@ -94,6 +109,7 @@ export class SystemdHost implements AsyncDisposable {
 }
 
 function removeCgroup(path: string): void {
-  for (const entry of readdirSync(path, { withFileTypes: true })) if (entry.isDirectory()) removeCgroup(join(path, entry.name));
+  for (const entry of readdirSync(path, { withFileTypes: true }))
+    if (entry.isDirectory()) removeCgroup(join(path, entry.name));
   rmdirSync(path);
 }

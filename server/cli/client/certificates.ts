@@ -17,7 +17,8 @@ export const certificateList = method(CertificatesDefinition, methods.certificat
 const certificateRecord = method(CertificatesDefinition, methods.certificateRecord, "write");
 const recoverySet = method(CertificatesDefinition, methods.recoverySet, "write");
 
-export const expiryOf = (certificate: X509Certificate): string => shortTime(new Date(expiryMsOf(certificate)).toISOString());
+export const expiryOf = (certificate: X509Certificate): string =>
+  shortTime(new Date(expiryMsOf(certificate)).toISOString());
 
 /** A client renews after half of the lifetime, and needs time to retry. */
 const minRenewableTtlMs = 10_000;
@@ -36,7 +37,8 @@ export async function issueCertificate(context: CommandContext, dir: PkiDir, use
   if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {
     throw badArguments(`--ttl must be positive and end before the CA expires at ${expiryOf(authority.certificate)}`);
   }
-  if (isRenewable && ttlMs < minRenewableTtlMs) throw badArguments("--ttl must be at least 10s for a renewable certificate");
+  if (isRenewable && ttlMs < minRenewableTtlMs)
+    throw badArguments("--ttl must be at least 10s for a renewable certificate");
   const { privateKey, publicKey } = generateKeys();
   const unit = isRenewable ? renewableUnit(ttlMs) : "client";
   const cert = await signLeaf(authority, publicKey, { unit, commonName: user, hosts: [], ttlMs }, nowMs);
@@ -47,9 +49,17 @@ export async function issueCertificate(context: CommandContext, dir: PkiDir, use
     const record = { user, serialNumber, expiresMs: BigInt(expiryMsOf(certificate)), isRenewable };
     await client.raw.call(certificateRecord, record, context.callOptions);
   } catch (error) {
-    context.warn(`failed to record the certificate in the cluster: ${(error as Error).message}; it is valid nevertheless`);
+    context.warn(
+      `failed to record the certificate in the cluster: ${(error as Error).message}; it is valid nevertheless`,
+    );
   }
-  return { ca: dir.trusted("client").join(""), cert, key: keyPem(privateKey), serialNumber, expires: expiryOf(certificate) };
+  return {
+    ca: dir.trusted("client").join(""),
+    cert,
+    key: keyPem(privateKey),
+    serialNumber,
+    expires: expiryOf(certificate),
+  };
 }
 
 /** Makes snapshots contain the CAs of the PKI directory at `path`, and returns the new key that decrypts them. */
@@ -72,7 +82,9 @@ export async function ensureRecoveryKey(path: string): Promise<{ readonly key?: 
     const key = await createRecoveryKey(path);
     return { key, text: recoveryKeyText(key) };
   } catch (error) {
-    return { text: `failed to create the recovery key: ${(error as Error).message}; run \`quorate cert recovery-key\`` };
+    return {
+      text: `failed to create the recovery key: ${(error as Error).message}; run \`quorate cert recovery-key\``,
+    };
   }
 }
 

@@ -31,6 +31,7 @@ export const commandTable: CommandTable<Command> = new Map([
   ["snapshot", () => import("../commands/snapshot.ts")],
   ["hashkv", () => import("../commands/snapshot-file.ts")],
   ["auth", () => import("../commands/auth.ts")],
+  ["app", () => import("../commands/app.ts")],
   ["user", () => import("../commands/user.ts")],
   ["role", () => import("../commands/role.ts")],
   ["quota", () => import("../commands/quota.ts")],

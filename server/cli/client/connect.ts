@@ -76,18 +76,15 @@ export function connectTo(
   return connect({ ...options, ...reloadingTls(flags, options), endpoints: withScheme(endpoints, isTls) });
 }
 
-/**
- * A file that holds both the certificate and its key is replaced atomically, as managed certificates are. It is read for
- * every connection, so that a long-running command outlives the certificate that it started with.
- */
+/** The files are read for every connection, so that a long-running command outlives its certificate, and can renew it. */
 function reloadingTls(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): Pick<ClientOptions, "tls"> {
-  const file = flags.string("cert");
-  if (typeof tls !== "object" || tls.cert === undefined || file === "" || file !== flags.string("key")) return {};
+  const [certFile, keyFile, caFile] = [flags.string("cert"), flags.string("key"), flags.string("cacert")];
+  if (typeof tls !== "object" || tls.cert === undefined || certFile === "") return {};
   const { ca: _ca, cert: _cert, key: _key, ...rest } = tls;
-  const caFile = flags.string("cacert");
   // Reload only regular files: a pipe, such as `<(...)`, can be read once.
-  if (![file, caFile || file].every((path) => statSync(path, { throwIfNoEntry: false })?.isFile())) return {};
-  return { tls: { ...rest, certFile: file, keyFile: file, ...(caFile === "" ? {} : { caFile }) } };
+  if (![certFile, keyFile, caFile || certFile].every((path) => statSync(path, { throwIfNoEntry: false })?.isFile()))
+    return {};
+  return { tls: { ...rest, certFile, keyFile, ...(caFile === "" ? {} : { caFile }) } };
 }
 
 /** Connects to a context. Only the timeouts come from the global flags. Prompts for a password that is not stored. */

@@ -17,7 +17,8 @@ export function connectAsRoot(dir: string, connectTimeoutMs = 10_000): Promise<C
   return connect({
     endpoints: readEndpoints(dir),
     tls: { caFile: caFileOf(dir, "client"), certFile: root, keyFile: root },
-    connectTimeout: connectTimeoutMs, lazy: true,
+    connectTimeout: connectTimeoutMs,
+    lazy: true,
   });
 }
 

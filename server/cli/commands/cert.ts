@@ -8,12 +8,18 @@ import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
-import { certificateList, createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
-import { callExtension } from "../client/extension-call.ts";
+import {
+  certificateList,
+  createRecoveryKey,
+  expiryOf,
+  issueCertificate,
+  recoveryKeyText,
+} from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { callExtension } from "../client/extension-call.ts";
 import {
   connectAsRoot,
   describeToken,
@@ -59,7 +65,12 @@ const issue: Command = {
   run: explained("issue the certificate", async (context) => {
     const user = context.onlyArgument("cert issue takes one user name");
     const dir = ownDir(context);
-    const { ca, cert, key, serialNumber, expires } = await issueCertificate(context, dir, user, context.flags.boolean("renewable"));
+    const { ca, cert, key, serialNumber, expires } = await issueCertificate(
+      context,
+      dir,
+      user,
+      context.flags.boolean("renewable"),
+    );
     const out = context.flags.string("out") || `${encodeURIComponent(user)}-cert`;
     const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
     await writePrivateFile(files.cacert, ca);
@@ -112,7 +123,9 @@ const issued: Command = {
       ...[user, serialNumber, issued, expires, isRenewable ? "yes" : "no"],
       renewal === null ? "" : `${renewal.address}${renewal.isStored ? "" : " (not stored)"}`,
     ]);
-    await print(context, entries, () => table(["User", "Serial number", "Issued", "Expires", "Renewable", "Renewed by"], rows));
+    await print(context, entries, () =>
+      table(["User", "Serial number", "Issued", "Expires", "Renewable", "Renewed by"], rows),
+    );
   },
 };
 

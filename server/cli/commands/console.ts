@@ -3,10 +3,10 @@
 import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
 import { fileURLToPath } from "node:url";
-import { isLoopback } from "../../../recipes/registry/records/address.ts";
 import { parseHost } from "../../lib/foreign-requests.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import type { KeyPairSource } from "../../lib/system-https.ts";
+import { isLoopback } from "../../pki/pki-dir.ts";
 import { productVersion } from "../../version.ts";
 import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";

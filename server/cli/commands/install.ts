@@ -65,7 +65,15 @@ const install: Command = {
     const recovery = joinCommand === undefined ? undefined : await ensureRecoveryKey(plan.config.member.pki!.dir);
     if (recovery?.key === undefined && recovery !== undefined) context.warn(recovery.text);
     const { name, advertiseClientUrls: clientUrls, dataDir, pki } = plan.config.member;
-    const result = { steps: describe(steps), name, clientUrls, dataDir, pkiDir: pki?.dir, joinCommand, recoveryKey: recovery?.key };
+    const result = {
+      steps: describe(steps),
+      name,
+      clientUrls,
+      dataDir,
+      pkiDir: pki?.dir,
+      joinCommand,
+      recoveryKey: recovery?.key,
+    };
     await print(context, result, () => summary(plan, starts, joinCommand, recovery?.key && recovery.text));
   },
 };
@@ -163,7 +171,12 @@ async function createJoinCommand({ config, flags }: Plan): Promise<string | unde
   return `sudo quorate install --join ${joinUrls.join()} --token ${token}${shared.join("")}`;
 }
 
-function summary({ config: { member, sidecars } }: Plan, hasStarted: boolean, joinCommand: string | undefined, recovery: string | undefined): string {
+function summary(
+  { config: { member, sidecars } }: Plan,
+  hasStarted: boolean,
+  joinCommand: string | undefined,
+  recovery: string | undefined,
+): string {
   const state = hasStarted ? "is ready" : "is already running with these settings";
   const text = ["", `The member ${member.name} ${state}, at ${member.advertiseClientUrls.join(", ")}.`];
   if (joinCommand !== undefined) {

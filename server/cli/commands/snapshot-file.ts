@@ -182,7 +182,9 @@ async function printNextSteps(
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
   }
   if (result.hasCas && restoredPkiDir === undefined && !new PkiDir(pkiDirBeside(member.dataDir)).canSign) {
-    context.warn("The snapshot contains the CAs. To keep them, delete the data directory and restore with --recovery-key.");
+    context.warn(
+      "The snapshot contains the CAs. To keep them, delete the data directory and restore with --recovery-key.",
+    );
   }
   for (const line of startInstructions(member, record?.oldPeerUrls ?? [], restoredPkiDir)) context.warn(line);
 }
@@ -201,7 +203,11 @@ function describeUsers({ isAuthEnabled, users }: RestoreResult): string[] {
 }
 
 /** A snapshot does not record whether its cluster managed its certificates, but https peer URLs suggest it. */
-function startInstructions(member: RestoreOptions["member"], oldPeerUrls: readonly string[], restoredPkiDir: string | undefined): string[] {
+function startInstructions(
+  member: RestoreOptions["member"],
+  oldPeerUrls: readonly string[],
+  restoredPkiDir: string | undefined,
+): string[] {
   const { name, dataDir, walDir, initialAdvertisePeerUrls: peerUrls } = member;
   const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
     Object.entries({
@@ -210,14 +216,14 @@ function startInstructions(member: RestoreOptions["member"], oldPeerUrls: readon
       ...(!words.includes("install") && { "data-dir": dataDir }),
       ...(walDir && { "wal-dir": walDir }),
       ...urlFlags,
-    }).reduce(
-      (text, [flagName, value]) => `${text} --${flagName} ${shellQuote(value)}`,
-      `  ${programName()}${words}`,
-    );
+    }).reduce((text, [flagName, value]) => `${text} --${flagName} ${shellQuote(value)}`, `  ${programName()}${words}`);
   const isHttps = (url: string): boolean => url.startsWith("https:");
   const advertised = { "initial-advertise-peer-urls": peerUrls.join() };
   if (restoredPkiDir !== undefined) {
-    const flags = { ...(restoredPkiDir !== pkiDirBeside(dataDir) && { "pki-dir": restoredPkiDir }), ...(peerUrls.every(isHttps) && advertised) };
+    const flags = {
+      ...(restoredPkiDir !== pkiDirBeside(dataDir) && { "pki-dir": restoredPkiDir }),
+      ...(peerUrls.every(isHttps) && advertised),
+    };
     return [
       `Restored the CAs into ${restoredPkiDir}, so existing client certificates remain valid. Start the member, with its other flags:`,
       command(isInstalledDir(dataDir) ? " install init" : " init", flags),

@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { readFileIfExists, writeFileAtomic } from "../../../recipes/internal/atomic-file.ts";
 import { timeLimit } from "../../../recipes/internal/waiting.ts";
+import { readFileIfExists, writeFileAtomic } from "../../../sdk/internal/atomic-file.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";

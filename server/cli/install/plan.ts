@@ -70,7 +70,12 @@ export async function planInstall(
   return {
     config,
     flags,
-    unit: unitText({ command: [...program, command], dirs, backupDir, hasPrivilegedPorts: hasPrivilegedPorts(member, flags) }),
+    unit: unitText({
+      command: [...program, command],
+      dirs,
+      backupDir,
+      hasPrivilegedPorts: hasPrivilegedPorts(member, flags),
+    }),
     settings: environmentText({
       ...defaults,
       // With managed certificates, the rejoin file is in the PKI directory, wherever that is.

@@ -110,7 +110,9 @@ function backupDirStep(dir: string): Step {
     apply: () =>
       runTool("setpriv", ...asUser, "test", "-w", dir).catch((cause: unknown) => {
         const remedy = `grant it access, as with: chown ${serviceUser} ${dir}`;
-        throw new CommandError(`failed to use ${dir}: the user ${serviceUser} cannot write to it; ${remedy}`, 1, { cause });
+        throw new CommandError(`failed to use ${dir}: the user ${serviceUser} cannot write to it; ${remedy}`, 1, {
+          cause,
+        });
       }),
   };
 }

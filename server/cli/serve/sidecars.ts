@@ -114,7 +114,8 @@ function checkConsoleTls(table: SettingsTable): Problem[] {
   ];
 }
 
-const hasConsole = (table: SettingsTable): boolean => table.boolean("console") || table.boolean("console-write") || table.setting("console-namespace") !== undefined;
+const hasConsole = (table: SettingsTable): boolean =>
+  table.boolean("console") || table.boolean("console-write") || table.setting("console-namespace") !== undefined;
 const hasDiscovery = (table: SettingsTable): boolean =>
   ["dns-addr", "http-addr", "check-allow"].some((name) => table.string(`registry-${name}`) !== "");
 
@@ -129,7 +130,9 @@ export function sidecarUserOf(table: SettingsTable, environment: Environment): S
   const from = byteStringFrom(Buffer.from(prefix));
   const range = { kind: "interval", from: from || "\0", to: endOfPrefix(from) } as const;
   // The name must fit in a certificate.
-  const label = /^[\w./-]{0,40}$/.test(prefix) ? prefix : createHash("sha256").update(prefix).digest("hex").slice(0, 40);
+  const label = /^[\w./-]{0,40}$/.test(prefix)
+    ? prefix
+    : createHash("sha256").update(prefix).digest("hex").slice(0, 40);
   const suffix = prefix === "" ? "" : `@${label}`;
   return table.string("registry-check-allow") === ""
     ? { name: `sidecar-discovery${suffix}`, permission: { type: "read", range } }

@@ -62,9 +62,13 @@ export function checkCertificates(context: CheckContext): readonly Finding[] {
   }
   // A client may be connected to several members.
   const clients = report.members.flatMap(({ metrics }) => metrics?.clientCertificates ?? []);
-  for (const { user, address, endsAtMs } of new Map(clients.map((one) => [`${one.address} ${one.user}`, one])).values()) {
+  for (const { user, address, endsAtMs } of new Map(
+    clients.map((one) => [`${one.address} ${one.user}`, one]),
+  ).values()) {
     const level = expiryOf(endsAtMs)?.level ?? "warning";
-    findings.push(finding(level, "certificate.client", { user: JSON.stringify(user), address, date: dateOf(endsAtMs) }));
+    findings.push(
+      finding(level, "certificate.client", { user: JSON.stringify(user), address, date: dateOf(endsAtMs) }),
+    );
   }
   const own = ownCertificateEndsAtMs === undefined ? undefined : expiryOf(ownCertificateEndsAtMs);
   if (own?.isOver) findings.push(finding("problem", "certificate.ownExpired", own.values));

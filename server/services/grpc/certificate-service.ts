@@ -40,7 +40,8 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
       // A partitioned member must not renew for a user that was deleted.
       await replica.readBarrier();
       const user = context.connection.clientCertificate?.commonName ?? "";
-      if (replica.machine.auth.user(byteStringFrom(Buffer.from(user))) === undefined) throw refuse("its user does not exist");
+      if (replica.machine.auth.user(byteStringFrom(Buffer.from(user))) === undefined)
+        throw refuse("its user does not exist");
       // A thief of the old CA keys can connect as any user until the rotation is complete.
       if (pki.tokenAuthority().isRotating) throw refuse("the CAs are being replaced");
       const [authority, issuedMs] = [pki.dir.authority("client"), clock.wallMs()];
@@ -48,7 +49,11 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
       if (typeof renewed === "string") throw refuse(renewed);
       const [{ serialNumber }, expiresMs] = [renewed, expiryMsOf(renewed)];
       const renewal = { address: addressOf(context.peer), isStored: canStore };
-      await recordCertificate(replica, { user, serialNumber, issuedMs, expiresMs, isRenewable: true, renewal }, systemUser);
+      await recordCertificate(
+        replica,
+        { user, serialNumber, issuedMs, expiresMs, isRenewable: true, renewal },
+        systemUser,
+      );
       const fields = { user, serialNumber, expires: new Date(expiresMs).toISOString(), ...renewal };
       logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
       return { header: header.fields(0), certificate: renewed.toString(), ca: authority.certificate.toString() };
@@ -82,7 +87,8 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
     recoverySet: interceptor.unary(path("RecoverySet"), async ({ sealedCas: value }, _context, caller) => {
       const refuse = (cause: string) => refusal("set the recovery key", cause);
       if (pki === undefined) throw refuse(unmanaged);
-      if (recoveryKeyIdOf(value, pki.dir) === undefined) throw refuse("it is for other CAs than this member signs with");
+      if (recoveryKeyIdOf(value, pki.dir) === undefined)
+        throw refuse("it is for other CAs than this member signs with");
       await propose(replica, { kind: "setting", name: recoverySetting, value }, caller.principal);
       return { header: header.fields(0) };
     }),

@@ -14,6 +14,7 @@ import { LocalStore } from "../local-store.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { createAuthService } from "./auth-service.ts";
 import type { BoundService } from "./bound-service.ts";
+import { type CertificateServiceOptions, createCertificateService } from "./certificate-service.ts";
 import { type ClusterServiceOptions, createClusterService } from "./cluster-service.ts";
 import { createElectionService } from "./election-service.ts";
 import { withFieldLimits } from "./field-limits.ts";
@@ -30,7 +31,6 @@ import { createMaintenanceService, type MaintenanceServiceOptions } from "./main
 import { createMembershipService } from "./membership-service.ts";
 import { createQuotaService } from "./quota-service.ts";
 import { RangeReads } from "./range-reads.ts";
-import { type CertificateServiceOptions, createCertificateService } from "./certificate-service.ts";
 import { createTokenService } from "./token-service.ts";
 import { createWatchService } from "./watch-service.ts";
 

@@ -1,7 +1,8 @@
 // The disaster drill on three member processes with mutual TLS and RBAC. They are killed, their disks are deleted, and the
-// cluster is restored from its latest scheduled backup in a real S3 server, as docs/operations/backup.md describes.
+// cluster is restored from its latest scheduled backup in a real S3 server with only the recovery key,
+// as docs/operations/backup.md describes.
 import assert from "node:assert/strict";
-import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -24,7 +25,7 @@ test("services survive the loss of all three members and a restore from S3", { s
   await using s3 = await startSeaweedFs();
   Object.assign(process.env, s3.env);
   const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
-  const [disks, caBackup, certDir] = [join(dir, "disks"), join(dir, "ca"), join(dir, "app")];
+  const [disks, certDir] = [join(dir, "disks"), join(dir, "app")];
   const ports = await freePorts(6);
   const machines = [0, 1, 2].map((index) => ({
     name: `m${index + 1}`,
@@ -58,15 +59,16 @@ test("services survive the loss of all three members and a restore from S3", { s
     processes.push(launchNode([quorateProgram, ...command, ...flags], { env }));
     return processes.at(-1)!;
   };
-  const startCluster = async (): Promise<void> => {
+  /** Resolves with the output of `init`. */
+  const startCluster = async (): Promise<string> => {
     const joinCommand = /--join \S+ --token \S+/;
     const founder = start(first, ["init"]);
     await founder.waitForOutput(joinCommand, timeoutMs);
     const joiners = machines.slice(1).map((machine) => start(machine, joinCommand.exec(founder.stdout)![0].split(" ")));
     await Promise.all(joiners.map((joiner) => joiner.waitForOutput(readyText, timeoutMs)));
+    return founder.stdout;
   };
-  await startCluster();
-  cpSync(join(pkiDir, "ca"), caBackup, { recursive: true });
+  const recoveryKey = `--recovery-key=${/qrk1\S+/.exec(await startCluster())![0]}`;
   await quorate("cert", "issue", "root", `--pki-dir=${pkiDir}`, `--out=${certDir}`);
   const clientOptions = {
     endpoints: machines.map(({ clientUrl }) => clientUrl),
@@ -105,11 +107,17 @@ test("services survive the loss of all three members and a restore from S3", { s
       const backups = await location.list(signal);
       const isOneCluster = new Set(backups.map((backup) => backup.identity)).size === 1;
       const source = isOneCluster ? s3.url("drill") : backups.at(-1)!.url;
-      const text = await quorate("snapshot", "restore", source, `--data-dir=${first.dataDir}`, ...identity, ...flags);
+      const text = await quorate(
+        "snapshot",
+        "restore",
+        source,
+        `--data-dir=${first.dataDir}`,
+        ...identity,
+        recoveryKey,
+        ...flags,
+      );
       assert.match(text, new RegExp(`^Restored s3://.*-r${saved}\\.db`));
-      mkdirSync(pkiDir, { mode: 0o700 });
-      cpSync(caBackup, join(pkiDir, "ca"), { recursive: true });
-      await startCluster();
+      assert.match(await startCluster(), /recovery key \S+ remains valid/);
       await untilThreeVoters();
     },
   };

@@ -94,9 +94,12 @@ test("off loopback the console serves HTTPS, unless --plaintext is set", async (
   t.after(() => network.close());
   const machine = await network.createMachine(1);
   const start = (port: number, ...flags: string[]) =>
-    machine.launch(process.execPath, [quorateProgram, "console", `--listen-addr=0.0.0.0:${port}`, ...flags], { env: cleanEnvironment() });
+    machine.launch(process.execPath, [quorateProgram, "console", `--listen-addr=0.0.0.0:${port}`, ...flags], {
+      env: cleanEnvironment(),
+    });
   const [secure, plain] = [start(2390), start(2391, "--plaintext")];
-  for (const expected of [/SHA-256 fingerprint: (\w\w:){31}/, "listening on https:"]) await secure.waitForOutput(expected);
+  for (const expected of [/SHA-256 fingerprint: (\w\w:){31}/, "listening on https:"])
+    await secure.waitForOutput(expected);
   for (const expected of ["passwords and data are readable", "listening on http:"]) await plain.waitForOutput(expected);
 });
 

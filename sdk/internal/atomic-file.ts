@@ -1,8 +1,8 @@
-// Cache files for starting while the cluster is unavailable. Writes are atomic, and the files are readable only by
-// their owner because they may contain secrets.
+// Atomic writes of caches and credentials. By default the files are readable only by their owner, because they may
+// contain secrets.
 import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { randomUuid, systemRandom } from "../../sdk/internal/random.ts";
+import { randomUuid, systemRandom } from "./random.ts";
 
 interface FileAttributes {
   /** Applied regardless of the umask. Default: the file is readable only by its owner. */

@@ -1,0 +1,206 @@
+// `app create|delete`: the user, role and credentials of an application, derived from what it does.
+
+import { randomBytes, X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import { type ContextFile, readContext } from "../../../sdk/context.ts";
+import { type Client, type PermissionType, rpcMethods } from "../../../sdk/index.ts";
+import { readTls as loadTls, prefixEnd } from "../../../sdk/internal.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
+import { caFileOf } from "../../pki/pki-paths.ts";
+import { certificateNames } from "../../transport/tls/certificate.ts";
+import { certificateList, issueCertificate } from "../client/certificates.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import { readTls, withScheme } from "../client/connect.ts";
+import type { CommandContext } from "../client/context.ts";
+import { pkiDirOf } from "../client/local-credentials.ts";
+import { isJsonOutput, lines, print, table } from "../printers/report.ts";
+
+interface Grant {
+  readonly type: PermissionType;
+  readonly key: string;
+  readonly isPrefix: boolean;
+}
+
+const prefix = (type: PermissionType, name: string): Grant => ({ type, key: `${name}/`, isPrefix: true });
+
+/** What each flag grants for a name. The source is docs/guide/permissions.md. */
+const needs: { readonly [flag: string]: (name: string) => readonly Grant[] } = {
+  calls: (name) => [prefix("read", name)],
+  config: (name) => [{ type: "read", key: `${name}/current`, isPrefix: false }, prefix("readwrite", `${name}/reports`)],
+  locks: (name) => [prefix("readwrite", name)],
+  values: (name) => [{ type: "readwrite", key: name, isPrefix: false }, prefix("readwrite", name)],
+};
+
+function checkName(name: string): string {
+  // A trailing slash would grant `name//`, which no recipe uses.
+  if (/^[^\p{Cc}/](\P{Cc}*[^\p{Cc}/])?$/u.test(name)) return name;
+  throw badArguments(`invalid name ${JSON.stringify(name)}: expected a name that neither starts nor ends with a slash`);
+}
+
+/** The namespace is part of the user's name, so that each environment has its own user. */
+function identityOf(context: CommandContext, verb: string) {
+  const name = checkName(context.onlyArgument(`app ${verb} takes one name`));
+  const user = `${context.namespace}${name}`;
+  return { name, user, role: `app:${user}` };
+}
+
+function grantsOf({ flags, namespace }: CommandContext, name: string): Grant[] {
+  const asked = Object.entries(needs).flatMap(([each, grants]) => flags.list(each).map(checkName).flatMap(grants));
+  // A role has one permission per range, so the wider one must come last.
+  const all = [...asked, prefix("readwrite", name)].sort((a, b) => a.type.length - b.type.length);
+  return [
+    ...new Map(
+      all.map((grant) => [`${grant.isPrefix} ${grant.key}`, { ...grant, key: namespace + grant.key }]),
+    ).values(),
+  ];
+}
+
+const create: Command = {
+  name: "app create",
+  usage: "<name>",
+  summary: "Creates the user, role and credentials of an application",
+  details:
+    "The application may register as <name>, and use all keys under <name>/. Its credentials go into one file; set " +
+    "QUORATECTL_CONTEXT to its path. With managed certificates, run the command on a member: the file then has a certificate " +
+    "that the SDK renews. Otherwise it has a password. Running the command again replaces the permissions, and keeps an " +
+    "existing file.\n\nExample: quorate app create shop --calls billing,search --config releases/shop --locks jobs/nightly",
+  flags: [
+    flag.list("calls", "Services that it resolves or calls"),
+    flag.list("config", "Configurations whose releases it loads"),
+    flag.list("locks", "Locks, elections, semaphores, groups, queues and topics that it uses"),
+    flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
+    flag.string("out", "File for the credentials; defaults to <name>.context.json"),
+    flag.duration("ttl", "Lifetime of the certificate and of each renewal", "2160h"),
+  ],
+  async run(context) {
+    const { name, user, role } = identityOf(context, "create");
+    const grants = grantsOf(context, name);
+    isJsonOutput(context);
+    const path = resolve(context.flags.string("out") || `${encodeURIComponent(name)}.context.json`);
+    const client = await context.client();
+    const { users, roles } = client.auth;
+    const held = (await users.get(user).catch(ignoreCodes("NOT_FOUND")))?.roles;
+    const before = (await roles.get(role).catch(ignoreCodes("NOT_FOUND")))?.permissions;
+    // A user without roles is ours if the role exists: an earlier run was interrupted.
+    if (held !== undefined && !held.includes(role) && (held.length > 0 || before === undefined)) {
+      throw new CommandError(`failed to create ${user}: a user of that name exists, and is not an application`);
+    }
+    const isKept = existsSync(path);
+    if (isKept) checkKept(path, user, held !== undefined);
+    const file = isKept ? undefined : await credentialsOf(context, client, user, held?.includes(role) === true);
+    // The file comes first, so that an interrupted run cannot leave a user whose password is lost.
+    if (file !== undefined) {
+      await writePrivateFile(path, `${JSON.stringify(file, null, 2)}\n`).catch((cause: Error) => {
+        throw new CommandError(`failed to write ${path}: ${cause.message}`, exitStatus.io, { cause });
+      });
+    }
+    if (before === undefined) await roles.add(role);
+    // Grant before revoking, so that a running application never lacks a permission that it keeps.
+    for (const { type, key, isPrefix } of grants)
+      await roles.grantPermission(role, type, isPrefix ? { prefix: key } : key);
+    for (const { key, keyBytes, rangeEndBytes } of before ?? []) {
+      const endOf = ({ isPrefix }: Grant): Uint8Array => (isPrefix ? prefixEnd(keyBytes) : new Uint8Array());
+      if (grants.some((grant) => grant.key === key && Buffer.compare(endOf(grant), rangeEndBytes) === 0)) continue;
+      await client.raw.call(rpcMethods.auth.roleRevokePermission, { role, key: keyBytes, rangeEnd: rangeEndBytes });
+      context.warn(`Revoked the permission for ${JSON.stringify(key)}, which is not among the flags.`);
+    }
+    if (held === undefined) await users.add(user, readContext(path, {}).password);
+    await users.grantRole(user, role);
+    if (!(await client.auth.status()).isEnabled)
+      context.warn("Auth is disabled, so the permissions have no effect yet.");
+    const rows = grants.map(({ type, key, isPrefix }) => [type, isPrefix ? `${key}*` : key]);
+    await print(context, { user, role, permissions: grants, context: path, isFileKept: isKept }, () =>
+      [
+        table(["Permission", "Keys"], rows),
+        lines([
+          isKept
+            ? `Kept the credentials of ${user}. The application uses them with:`
+            : `Give the file to the application ${user}, and set:`,
+          "",
+          `  QUORATECTL_CONTEXT=${shellQuote(path)}`,
+        ]),
+      ].join("\n"),
+    );
+  },
+};
+
+/** @throws CommandError unless the file has the credentials of `user`. */
+function checkKept(path: string, user: string, hasUser: boolean): void {
+  const { username, tls } = readContext(path, {});
+  const owner = username ?? (tls?.cert && certificateNames(new X509Certificate(tls.cert)).commonName);
+  if (owner === user && hasUser) return;
+  const cause = owner === user ? "the user does not exist in this cluster" : `it is not the file of ${user}`;
+  throw new CommandError(`failed to use ${path}: ${cause}; delete it, or set --out`);
+}
+
+async function credentialsOf(
+  context: CommandContext,
+  client: Client,
+  user: string,
+  hasUser: boolean,
+): Promise<ContextFile> {
+  const { flags, namespace } = context;
+  const own = await loadTls(readTls(flags, ""));
+  const isTls = own !== undefined || !flags.boolean("insecure-transport");
+  const common = {
+    version: 1,
+    endpoints: withScheme(await context.endpoints(), isTls),
+    ...(namespace && { namespace }),
+  } as const;
+  const listed = await client.raw.call(certificateList, {}).catch(ignoreCodes("UNIMPLEMENTED"));
+  if (listed?.hasManagedCertificates === true) {
+    const dir = pkiDirOf(flags, context.io.environment);
+    // The directory may belong to another cluster than the flags name.
+    if (dir === undefined || flags.string("cacert") !== caFileOf(dir, "client")) {
+      throw new CommandError(
+        "failed to issue the certificate: it needs the CA key; run this command on a member, without a context",
+      );
+    }
+    const { ca, cert, key } = await issueCertificate(context, new PkiDir(dir), user, true);
+    return { ...common, tls: { ca, cert, key } };
+  }
+  if (flags.isSet("ttl")) throw badArguments("--ttl requires a cluster with managed certificates");
+  if (hasUser) {
+    throw new CommandError(
+      `failed to write the credentials of ${user}: its password cannot be read. Set --out to its existing file, or run app delete first`,
+    );
+  }
+  if (own?.cert !== undefined)
+    context.warn("The file has no client certificate. Add one with `quorate context set FILE --cert --key`.");
+  const ca =
+    own?.ca === undefined
+      ? undefined
+      : [own.ca]
+          .flat()
+          .map((pem) => Buffer.from(pem))
+          .join("");
+  return { ...common, ...(ca && { tls: { ca } }), username: user, password: randomBytes(24).toString("base64url") };
+}
+
+const remove: Command = {
+  name: "app delete",
+  usage: "<name>",
+  summary: "Deletes the user and role of an application, which locks it out",
+  details:
+    "Its keys stay. Its certificates work again if you create an application of the same name before they expire.",
+  async run(context) {
+    const { user, role } = identityOf(context, "delete");
+    isJsonOutput(context);
+    const { users, roles } = (await context.client()).auth;
+    if ((await roles.get(role).catch(ignoreCodes("NOT_FOUND"))) === undefined) {
+      throw new CommandError(`failed to delete ${user}: it is not an application; see quorate user list`);
+    }
+    await users.remove(user).catch(ignoreCodes("NOT_FOUND"));
+    await roles.remove(role);
+    await print(context, { user, role, isDeleted: true }, () =>
+      lines([`Deleted the user ${user} and the role ${role}`]),
+    );
+  },
+};
+
+export const commands: readonly Command[] = [create, remove];

@@ -1,0 +1,239 @@
+// `quorate app create`, and the renewal of the certificate that it issues.
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import { cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import { Counter, Mutex, Registry } from "../../../recipes/index.ts";
+import { method } from "../../../sdk/call/methods.ts";
+import { type ClientOptions, type Clock, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
+import { systemClock } from "../../../sdk/internal/clock.ts";
+import { readTls } from "../../../sdk/internal.ts";
+import { certificateList } from "../../../server/cli/client/certificates.ts";
+import { dayMs } from "../../../server/transport/tls/x509-library.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node } from "./managed-cluster.ts";
+
+const { methods } = CertificatesDefinition;
+const renew = method(CertificatesDefinition, methods.certificateRenew, "write");
+const inUse = (user: string): string =>
+  `quorate_client_certificate_expiry_timestamp_seconds{user="${user}",address="127.0.0.1"}`;
+
+const optionsOf = (path: string): ClientOptions => clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: path });
+const expiryMsOf = (pem: string | Uint8Array | undefined): number =>
+  Date.parse(new X509Certificate(Buffer.from(pem!)).validTo);
+const storedExpiryMs = (path: string): number => expiryMsOf(JSON.parse(readFileSync(path, "utf8")).tls.cert);
+
+async function createApp(cluster: ManagedCluster, node: Node, name: string, ...flags: string[]): Promise<string> {
+  const out = join(cluster.dir, `${name}.json`);
+  return JSON.parse(await asRoot(node, "app", "create", name, `--out=${out}`, ...flags)).context;
+}
+
+/** Returns options with the cluster's wall clock, and a function that runs the client's next certificate check. */
+function controlled(cluster: ManagedCluster) {
+  let due: (() => void) | undefined;
+  const warnings: string[] = [];
+  const clock: Clock = {
+    ...systemClock,
+    wallMs: () => cluster.clock.wallMs(),
+    setTimer(delayMs, callback, options) {
+      // No other timer of a client is between half an hour and an hour.
+      if (delayMs < 1_800_000 || delayMs > 3_600_000) return systemClock.setTimer(delayMs, callback, options);
+      due = callback;
+      return { cancel: () => undefined };
+    },
+  };
+  const ignore = (): void => undefined;
+  const logger = {
+    debug: ignore,
+    info: ignore,
+    error: ignore,
+    warn: (_: object, text: string) => void warnings.push(text),
+  };
+  const isScheduled = () => waitFor("the next check is scheduled", () => due !== undefined);
+  const check = async (): Promise<void> => {
+    await isScheduled();
+    const run = due!;
+    due = undefined;
+    run();
+    await isScheduled();
+  };
+  return { options: { clock, logger }, warnings, check };
+}
+
+test("an application can do what its flags say, in its namespace, and nothing else", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const flags = ["--namespace=staging/", "--calls=billing", "--locks=jobs/nightly", "--values=visits"];
+  const path = await createApp(cluster, founder, "shop", ...flags);
+  assert.equal(statSync(path).mode & 0o777, 0o600);
+  await using client = await connect(optionsOf(path));
+  const registry = new Registry(client);
+  await using _registration = await registry.register({ service: "shop", address: "10.0.0.1:80" });
+  await using _resolver = await registry.resolve("billing");
+  await new Mutex(client, "jobs/nightly").runExclusive(() => undefined);
+  await new Counter(client, "visits").add(1);
+  const denied = { code: "PERMISSION_DENIED" };
+  await assert.rejects(client.kv.put("billing/x", "1"), denied);
+  await assert.rejects(client.kv.get("shopping/x"), denied);
+  await using outside = client.clone({ namespace: "" });
+  await assert.rejects(outside.kv.get("shop/x"), denied);
+  await assert.rejects(client.raw.call(certificateList, {}), denied);
+  assert.match(await mustRunCli(`--context=${path}`, "service", "show", "shop"), /10\.0\.0\.1:80/);
+
+  const text = readFileSync(path, "utf8");
+  await createApp(cluster, founder, "shop", "--namespace=staging/", "--calls=search,shop");
+  assert.equal(readFileSync(path, "utf8"), text);
+  await client.kv.get("search/x");
+  await client.kv.put("shop/x", "1");
+  await assert.rejects(client.kv.get("billing/x"), denied);
+
+  const fails = async (...args: string[]) =>
+    (await runInProcess([`--pki-dir=${founder.pki.path}`, "app", ...args])).stderr;
+  assert.match(await fails("create", "root", `--out=${cluster.dir}/root.json`), /is not an application/);
+  assert.match(await fails("create", "other", `--out=${path}`), /is not the file of other/);
+  assert.match(await fails("delete", "root"), /is not an application/);
+  const [record, ...others] = JSON.parse(await asRoot(founder, "cert", "issued"));
+  assert.deepEqual([record.user, record.isRenewable, others], ["staging/shop", true, []]);
+  assert.match(cluster.log.join("\n"), new RegExp(`CertificateRecord.*${record.serialNumber}`));
+});
+
+for (const target of targets()) {
+  test(`without managed certificates, an application gets a password (${target.name})`, async (t) => {
+    await using server = await target.start();
+    const out = join(tempDir(t), "shop.json");
+    const root = [`--endpoints=${server.endpoint}`];
+    await mustRunCli(...root, "user", "add", "root:pw", "--role=root");
+    await mustRunCli(...root, "auth", "enable");
+    const create = [...root, "--user=root:pw", "app", "create", "shop"];
+    await mustRunCli(...create, `--out=${out}`);
+    await mustRunCli(...create, `--out=${out}`, "--calls=billing");
+    assert.match((await runInProcess([...create, `--out=${out}.json`])).stderr, /password cannot be read/);
+    await using client = await connect(optionsOf(out));
+    await client.kv.get("billing/x");
+    await assert.rejects(client.kv.put("billing/x", "1"), { code: "PERMISSION_DENIED" });
+  });
+}
+
+test("the SDK renews its certificate through three lifetimes, and stores each renewal", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const path = await createApp(cluster, founder, "shop");
+  const { options, warnings, check } = controlled(cluster);
+  await using client = await connect({ ...optionsOf(path), ...options });
+  const first = storedExpiryMs(path);
+  await cluster.advance(44 * dayMs);
+  await check();
+  assert.equal(storedExpiryMs(path), first);
+  for (let day = 44; day < 270; day += 46) {
+    await cluster.advance(46 * dayMs - (day === 44 ? 2 * dayMs : 0));
+    await check();
+    assert(storedExpiryMs(path) > cluster.clock.wallMs() + 89 * dayMs, `${day}: ${warnings}`);
+  }
+  // The connection still has the first certificate, which has expired by the member's clock.
+  assert(Number.isNaN(await metricOf(founder.metricsUrl, inUse("shop"))));
+  assert.deepEqual([warnings, statSync(path).mode & 0o777], [[], 0o600]);
+  assert.equal(await mustRunCli(`--context=${path}`, "put", "shop/a", "1"), "OK\n");
+  const records = JSON.parse(await asRoot(founder, "cert", "issued"));
+  assert.deepEqual(
+    records.map(({ renewal }: { renewal: unknown }) => renewal),
+    [{ address: "127.0.0.1", isStored: true }],
+  );
+
+  await asRoot(founder, "app", "delete", "shop");
+  const last = storedExpiryMs(path);
+  await cluster.advance(46 * dayMs);
+  await check();
+  assert.equal(storedExpiryMs(path), last);
+  assert.match(warnings.join(), /failed to renew the client certificate/);
+  await assert.rejects(client.kv.get("shop/a"));
+});
+
+test("a short-lived client renews certificate files, and receives the extended CA", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  await asRoot(founder, "user", "add", "cron", "--no-password");
+  const issue = ["cert", "issue", "cron", "--renewable", `--ttl=${9 * 365 * 24}h`, `--out=${cluster.dir}/cron`];
+  const files = JSON.parse(await asRoot(founder, ...issue));
+  const expiries = (): number[] => [files.cert, files.cacert].map((file) => expiryMsOf(readFileSync(file)));
+  const before = expiries();
+  await cluster.advance(8.5 * 365 * dayMs);
+  const tls = { caFile: files.cacert, certFile: files.cert, keyFile: files.key };
+  await (await connect({ endpoints: founder.clientUrl, tls, ...controlled(cluster).options })).close({ timeout: "1m" });
+  assert.deepEqual(
+    expiries().map((expiry, index) => expiry > before[index]!),
+    [true, true],
+  );
+});
+
+test("a renewal that cannot be stored is used, and doctor names the client", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const path = await createApp(cluster, founder, "shop");
+  const { tls } = JSON.parse(readFileSync(path, "utf8"));
+  const { options, warnings, check } = controlled(cluster);
+  await using _client = await connect({ endpoints: founder.clientUrl, tls, ...options });
+  assert(Number.isNaN(await metricOf(founder.metricsUrl, inUse("shop"))));
+  await cluster.advance(70 * dayMs);
+  await check();
+  assert.match(warnings.join(), /failed to store the renewed client certificate: it is not from a file/);
+  assert(expiryMsOf((await readTls(tls))?.cert) > storedExpiryMs(path) + 69 * dayMs);
+  assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
+  const { stdout } = await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor", "-w", "simple"]);
+  assert.match(stdout.toString(), /The client "shop" at 127\.0\.0\.1 is connected with a certificate/);
+  assert.doesNotMatch(stdout.toString(), /All certificates are valid|client "root"/);
+});
+
+test("a running client picks up a context file that was issued again, but not another user's", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const [path, other] = [await createApp(cluster, founder, "shop"), await createApp(cluster, founder, "other")];
+  const { tls } = optionsOf(path);
+  const certOf = (file: string): string => JSON.parse(readFileSync(file, "utf8")).tls.cert;
+  const [first, next] = [certOf(path), join(cluster.dir, "next.json")];
+  cpSync(other, path);
+  assert.equal((await readTls(tls))?.cert, first);
+  writeFileSync(path, "{");
+  assert.equal((await readTls(tls))?.cert, first);
+  await asRoot(founder, "app", "create", "shop", `--out=${next}`);
+  cpSync(next, path);
+  assert.equal((await readTls(tls))?.cert, certOf(next));
+});
+
+test("a member renews only a current, renewable certificate of the caller, and none during a CA rotation", async () => {
+  await using cluster = new ManagedCluster();
+  const [{ founder }, { founder: stranger }] = [await cluster.init(), await cluster.init()];
+  const certOf = (path: string): string => JSON.parse(readFileSync(path, "utf8")).tls.cert;
+  const foreign = JSON.parse(
+    await asRoot(stranger, "cert", "issue", "shop", "--renewable", `--out=${cluster.dir}/foreign`),
+  );
+  const [path, other] = [await createApp(cluster, founder, "shop"), await createApp(cluster, founder, "other")];
+  const issue = async (...flags: string[]): Promise<string> =>
+    readFileSync(
+      JSON.parse(await asRoot(founder, "cert", "issue", "shop", `--out=${cluster.dir}/own`, ...flags)).cert,
+      "utf8",
+    );
+  await using client = await connect(optionsOf(path));
+  const attempt = (certificate: string) => client.raw.call(renew, { certificate, canStore: false });
+
+  const short = await issue("--renewable", "--ttl=1h");
+  await attempt(short);
+  await cluster.advance(dayMs);
+  for (const [certificate, message] of [
+    [short, /has expired/],
+    [await issue(), /not renewable/],
+    [certOf(other), /another user/],
+    [readFileSync(foreign.cert, "utf8"), /has not signed it/],
+    ["text", /malformed/],
+  ] as const) {
+    await assert.rejects(attempt(certificate), { code: "FAILED_PRECONDITION", message });
+  }
+  await attempt(certOf(path));
+  await mustRunCli("cert", "create-ca", `${cluster.dir}/next`);
+  await asRoot(founder, "cert", "rotate-ca", "trust", `${cluster.dir}/next`);
+  await assert.rejects(attempt(certOf(path)), { message: /being replaced/ });
+});

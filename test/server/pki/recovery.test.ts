@@ -1,0 +1,82 @@
+// Snapshots contain the CAs, encrypted to the recovery key.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { asRoot, issueFlags, ManagedCluster, metricOf, mustRunCli, type Node } from "./managed-cluster.ts";
+
+const hasCas = (node: Node): Promise<number> => metricOf(node.metricsUrl, 'quorate_snapshot_has_cas{pki="managed"}');
+const createKey = async (node: Node): Promise<string> =>
+  JSON.parse(await asRoot(node, "cert", "recovery-key")).recoveryKey;
+const restore = (file: string, node: Node, ...flags: string[]) =>
+  runInProcess(["snapshot", "restore", file, `--data-dir=${node.dataDir}`, "--max-session-ttl=0", ...flags]);
+
+test("a snapshot and the recovery key restore a cluster that existing clients trust, twice", async () => {
+  await using cluster = new ManagedCluster();
+  let { founder: node } = await cluster.init();
+  const key = await createKey(node);
+  const { peer, client } = node.pki.readCaFiles();
+  const app = await issueFlags(node, "root", join(cluster.dir, "app"));
+  await asRoot(node, "put", "a", "1");
+  const keyFile = join(cluster.dir, "key");
+  writeFileSync(keyFile, `${key}\n`);
+
+  for (const flag of [`--recovery-key=${key}`, `--recovery-key-file=${keyFile}`]) {
+    const file = `${node.dataDir}.db`;
+    await asRoot(node, "snapshot", "save", file);
+    const stored = readFileSync(file, "latin1") + cluster.log.join();
+    for (const secret of [key.slice(-64), peer.key.split("\n")[1]!, client.key.split("\n")[1]!])
+      assert(!stored.includes(secret));
+    await cluster.stop(node);
+    node = await cluster.define("init");
+    const { status, stderr } = await restore(file, node, flag);
+    assert.equal(status, 0, stderr);
+    await cluster.start(node);
+    assert.equal(await mustRunCli(`--endpoints=${node.clientUrl}`, ...app, "get", "a"), "a\n1\n");
+    assert.equal(await hasCas(node), 1);
+  }
+  await cluster.join(node, node.member!.joinToken!);
+});
+
+test("a wrong key restores nothing, and other CAs are not overwritten", async () => {
+  await using cluster = new ManagedCluster();
+  const [{ founder }, { founder: other }] = [await cluster.init(), await cluster.init()];
+  const [without, file] = [join(cluster.dir, "without.db"), join(cluster.dir, "with.db")];
+  await asRoot(founder, "snapshot", "save", without);
+  const [old, key] = [await createKey(founder), await createKey(founder)];
+  await asRoot(founder, "snapshot", "save", file);
+  const [target, otherCas] = [await cluster.define("init"), other.pki.readCaFiles()];
+  for (const [source, flags, expected] of [
+    [without, [`--recovery-key=${key}`], /does not contain them/],
+    [file, [`--recovery-key=${old}`], new RegExp(`needs the recovery key ${key.slice(0, 13)}, not`)],
+    [file, [`--recovery-key=${key.slice(0, 14)}${old.slice(14)}`], /mistyped/],
+    [file, [`--recovery-key=${key.slice(0, -1)}`], /malformed/],
+    [file, [`--recovery-key=${key}`, `--pki-dir=${other.pki.path}`], /has other CAs/],
+  ] as const) {
+    const { status, stderr } = await restore(source, target, ...flags);
+    assert.match(stderr, expected);
+    assert(
+      status !== 0 &&
+        !stderr.includes(key.slice(14, 60)) &&
+        !existsSync(target.dataDir) &&
+        !existsSync(target.pki.path),
+    );
+  }
+  assert.deepEqual(other.pki.readCaFiles(), otherCas);
+  assert.match((await restore(file, target)).stderr, /restore with --recovery-key/);
+});
+
+test("doctor asks for a recovery key until there is one for the current CAs", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const isAsked = async (): Promise<boolean> =>
+    /backup\.noCas/.test((await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor"])).stdout.toString());
+  assert(await isAsked());
+  await createKey(founder);
+  assert(!(await isAsked()));
+  const next = join(cluster.dir, "next");
+  await mustRunCli("cert", "create-ca", next);
+  for (const step of ["trust", "sign"]) await asRoot(founder, "cert", "rotate-ca", step, next);
+  assert.equal(await hasCas(founder), 0);
+});
