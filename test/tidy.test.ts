@@ -215,6 +215,7 @@ const rules: readonly Rule[] = [
     ],
   },
   { prefix: "server/diagnostics/attribution.ts", may: ["server/diagnostics/", "sdk/", "proto/gen/"] },
+  { prefix: "server/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
   { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/internal/heap.ts", "sdk/index.ts", "node:"] },
   {

@@ -77,7 +77,7 @@ const retiredText =
 
 const upgradeWarning =
   "securing the existing data with mutual TLS and RBAC; existing clients need an https endpoint and a certificate " +
-  "from `quorate cert issue`";
+  "from `quorate app create`";
 
 /**
  * Whether `init` may create new CAs for a member that has run. It may not if a peer URL is https, as with managed

@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { renewableUnit } from "../../../sdk/internal/renewable-certificate.ts";
+import { certificateList } from "../../diagnostics/credentials.ts";
 import { expiryMsOf, isNotYetValid, PkiDir } from "../../pki/pki-dir.ts";
 import { sealCas } from "../../pki/recovery.ts";
 import { signLeaf } from "../../pki/x509.ts";
@@ -13,7 +14,6 @@ import type { CommandContext } from "./context.ts";
 import { connectAsRoot } from "./join-tokens.ts";
 
 const { methods } = CertificatesDefinition;
-export const certificateList = method(CertificatesDefinition, methods.certificateList, "read");
 const certificateRecord = method(CertificatesDefinition, methods.certificateRecord, "write");
 const recoverySet = method(CertificatesDefinition, methods.recoverySet, "write");
 

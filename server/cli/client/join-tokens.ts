@@ -8,7 +8,6 @@ import { readEndpoints } from "./local-credentials.ts";
 
 const { methods } = JoinTokensDefinition;
 export const tokenCreate = method(JoinTokensDefinition, methods.tokenCreate, "write");
-export const tokenList = method(JoinTokensDefinition, methods.tokenList, "read");
 export const tokenRevoke = method(JoinTokensDefinition, methods.tokenRevoke, "write");
 
 /** Connects to the cluster of a PKI directory, whatever the global flags name. */

@@ -3,31 +3,19 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { certificateList, tokenList } from "../../diagnostics/credentials.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
-import {
-  certificateList,
-  createRecoveryKey,
-  expiryOf,
-  issueCertificate,
-  recoveryKeyText,
-} from "../client/certificates.ts";
+import { createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
-import {
-  connectAsRoot,
-  describeToken,
-  type TokenDescription,
-  tokenList,
-  tokenRevoke,
-  usesTable,
-} from "../client/join-tokens.ts";
+import { connectAsRoot, describeToken, type TokenDescription, tokenRevoke, usesTable } from "../client/join-tokens.ts";
 import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
 import { lines, print, shortTime, table } from "../printers/report.ts";
 

@@ -9,8 +9,8 @@ import type { CommandContext } from "../client/context.ts";
 import { connectAsRoot, tokenCreate } from "../client/join-tokens.ts";
 import type { Plan } from "../install/plan.ts";
 import { droppedFlags, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
-import { runTool, type UnitState, unitState, waitForUnit } from "../install/systemd.ts";
-import { settingsFile, tokenFile, unitFile, unitName } from "../install/unit.ts";
+import { type UnitState, unitState, waitForUnit } from "../install/systemd.ts";
+import { settingsFile, tokenFile, unitFile } from "../install/unit.ts";
 import { lines, print } from "../printers/report.ts";
 import { flagsByName } from "../serve/flags-table.ts";
 
@@ -151,8 +151,8 @@ async function awaitMember(context: CommandContext, { config }: Plan, before: Un
   // The token could fetch the CA keys again after the member's removal. A wiped member uses its rejoin file instead.
   rmSync(tokenFile, { force: true });
   if (outcome === "ready") return;
-  if (outcome === "exited" && before.UnitFileState !== "enabled")
-    await runTool("systemctl", "disable", "--now", unitName);
+  // A first installation that fails leaves no service that would restart forever.
+  if (outcome === "exited" && before.FragmentPath === "") await apply(context, uninstallSteps());
   const what = outcome === "exited" ? "the member" : "a sidecar of the running member";
   throw new CommandError(`failed to start ${what}: it has exited. Correct the cause and run the command again; ${log}`);
 }

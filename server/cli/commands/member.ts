@@ -3,13 +3,14 @@
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { rpcMethods, type wire } from "../../../sdk/index.ts";
+import { tokenList } from "../../diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { parseMemberId } from "../client/ids.ts";
-import { describeToken, tokenList } from "../client/join-tokens.ts";
+import { describeToken } from "../client/join-tokens.ts";
 import { print } from "../printers/report.ts";
 
 const onlyId = (context: CommandContext): bigint =>

@@ -1,10 +1,11 @@
 // `token create|list|revoke|generate`.
+import { tokenList } from "../../diagnostics/credentials.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../pki/join-token.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { describeToken, tokenCreate, tokenList, tokenRevoke, usesTable } from "../client/join-tokens.ts";
+import { describeToken, tokenCreate, tokenRevoke, usesTable } from "../client/join-tokens.ts";
 import { lines, print, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
 

@@ -53,7 +53,7 @@ On this machine, client commands authenticate as root:
 
   ${client} member list
   ${client} token create      # a new join command
-  ${client} cert issue USER   # a certificate for an application
+  ${client} app create NAME   # the credentials of an application
 
 `;
 }

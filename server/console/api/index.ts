@@ -7,6 +7,7 @@ import { keyRoutes } from "./keys.ts";
 import { leaseRoutes } from "./leases.ts";
 import { overviewRoutes } from "./overview.ts";
 import { rbacRoutes } from "./rbac.ts";
+import { securityRoutes } from "./security.ts";
 import { serviceRoutes } from "./services.ts";
 import { transferRoutes } from "./transfer.ts";
 
@@ -20,4 +21,5 @@ export const routes: readonly Route[] = [
   keyRoutes,
   transferRoutes,
   rbacRoutes,
+  securityRoutes,
 ].flat();

@@ -79,6 +79,7 @@ export class HealthRecord {
         ...change,
       })),
       timeline: showPoints(this.#points, nowMs),
+      backups: backupsOf(report),
     };
   }
 
@@ -108,6 +109,16 @@ export class HealthRecord {
       alarms: alarms.filter(({ memberId }) => memberId === id).map(({ alarm }) => alarm),
     };
   }
+}
+
+function backupsOf({ members }: ClusterReport): Overview["backups"] {
+  const all = members.flatMap(({ isLeader, metrics }) => (metrics?.backups ? [{ isLeader, ...metrics.backups }] : []));
+  if (all.length === 0) return undefined;
+  return {
+    ageMs: Math.round(Math.min(...all.map(({ ageSeconds }) => ageSeconds)) * 1000),
+    intervalMs: Math.max(...all.map(({ intervalSeconds }) => intervalSeconds)) * 1000,
+    isFailing: all.some(({ isLeader, failures }) => isLeader && failures > 0),
+  };
 }
 
 const isUnreachable = ({ endpoint }: MemberReport): boolean => endpoint === undefined;

@@ -1,6 +1,7 @@
 // Response types of the overview API. Times are ages in milliseconds rather than timestamps, because the browser's
 // clock may differ from the console's.
 import type { TranslatedFinding } from "./explanation.ts";
+import type { BackupState } from "./security.ts";
 
 export interface Overview {
   /** Absent until a member has responded. */
@@ -15,6 +16,8 @@ export interface Overview {
   /** Newest first. */
   readonly leaderChanges: readonly LeaderChange[];
   readonly timeline: Timeline;
+  /** Absent if no member that reports metrics has a backup location. */
+  readonly backups?: BackupState | undefined;
 }
 
 export interface OverviewMember {

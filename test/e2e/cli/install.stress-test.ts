@@ -18,6 +18,7 @@ const skip = !canBoot && "requires root and systemd-nspawn";
 const sidecars = "--console --console-addr=0.0.0.0:2390 --registry-dns-addr=0.0.0.0:53";
 const initFlags = `init ${sidecars} --backup-location=/srv/backups`;
 const timeouts = "--dial-timeout=20s --command-timeout=30s";
+const asShop = `QUORATECTL_CONTEXT=/run/shop.json quorate ${timeouts}`;
 
 const stateOf = async (host: SystemdHost, property: string): Promise<string> =>
   (await host.must(`systemctl show --value -p ${property} quorate`)).trim();
@@ -26,7 +27,7 @@ describe("quorate install", { skip }, () => {
   const network = new VirtualNetwork();
   const hosts: SystemdHost[] = [];
   let [a, b, c] = hosts as [SystemdHost, SystemdHost, SystemdHost];
-  let join = "";
+  let [join, recoveryKey] = ["", ""];
 
   /** Waits for three voters, and returns their IDs. */
   async function voters(): Promise<string[]> {
@@ -73,11 +74,11 @@ describe("quorate install", { skip }, () => {
   });
 
   test("one command per host gives a secure cluster that runs as a service user", async () => {
-    const { joinCommand } = JSON.parse(await a.must(`quorate install ${initFlags}`));
-    join = joinCommand.replace(/^sudo /, "");
+    const result = JSON.parse(await a.must(`quorate install ${initFlags}`));
+    [join, recoveryKey] = [result.joinCommand.replace(/^sudo /, ""), result.recoveryKey];
     const wrong = await c.run(join.replace(/(--token qrt1\.)\w+/, "$1000000000000"));
     assert.match(wrong.stderr, /unknown or revoked[\s\S]*failed to start the member/);
-    assert.deepEqual([wrong.status, await stateOf(c, "UnitFileState")], [1, "disabled"]);
+    assert.deepEqual([wrong.status, await stateOf(c, "UnitFileState")], [1, ""]);
     await Promise.all([b.must(join), c.must(`${join} --data-dir=/srv/data`)]);
     await voters();
 
@@ -86,7 +87,7 @@ describe("quorate install", { skip }, () => {
       const command = await host.must(`ps -o user=,args= -p ${await stateOf(host, "MainPID")}`);
       assert.match(command, /^quorate .*quorate\.js (init|serve)$/m);
       const stored = await host.must("journalctl -o cat; cat /etc/quorate/*.env; ls /run");
-      assert.doesNotMatch(stored, /qrt1\.|quorate-token/);
+      assert.doesNotMatch(stored, /qr[tk]1\.|quorate-token/);
     }
     const asNobody = await b.run("setpriv --reuid=65534 quorate member list");
     assert.match(asNobody.stderr, /use sudo/);
@@ -106,6 +107,15 @@ describe("quorate install", { skip }, () => {
     const { members, findings } = JSON.parse(overview);
     assert.equal(members.length, 3);
     assert.doesNotMatch(JSON.stringify(findings), /certificate\.untrusted/);
+  });
+
+  test("one more command connects an application", async () => {
+    const file = await a.must(
+      `quorate ${timeouts} app create shop --calls=db --out=/run/shop.json >/dev/null; cat /run/shop.json`,
+    );
+    await b.must(`cat >/run/shop.json <<'END'\n${file}END`);
+    assert.match(await b.must(`${asShop} service show db`), /10\.0\.0\.5/);
+    assert.match((await b.run(`${asShop} put db/x 1`)).stderr, /permission denied/);
   });
 
   test("a second run restarts the member only if a setting has changed", async () => {
@@ -150,8 +160,20 @@ describe("quorate install", { skip }, () => {
     assert.deepEqual(await voters(), ids);
   });
 
+  test("after a total loss, a snapshot and the recovery key restore the cluster for its applications", async () => {
+    await c.must(`quorate ${timeouts} snapshot save /run/backup.db`);
+    await Promise.all(hosts.map((host) => host.must("quorate uninstall; rm -rf /var/lib/quorate* /srv/data")));
+    const restore = "quorate snapshot restore /run/backup.db --data-dir=/var/lib/quorate/data --max-session-ttl=0";
+    assert.match(
+      (await c.run(`echo ${recoveryKey} | ${restore} --recovery-key-file=/dev/stdin`)).stderr,
+      /quorate install init$/m,
+    );
+    assert.equal(JSON.parse(await c.must("quorate install init")).recoveryKey, undefined);
+    assert.match(await b.must(`${asShop} service show db`), /10\.0\.0\.5/);
+  });
+
   test("a unit that someone else wrote is left alone", async () => {
-    await b.must("quorate uninstall; printf '[Service]\\nExecStart=true\\n' >/etc/systemd/system/quorate.service");
+    await b.must("printf '[Service]\\nExecStart=true\\n' >/etc/systemd/system/quorate.service");
     for (const command of [join, "quorate uninstall"]) assert.match((await b.run(command)).stderr, /not written by/);
   });
 });

@@ -7,6 +7,7 @@ import { KeysPage } from "../pages/keys/keys-page.tsx";
 import { LeasesPage } from "../pages/leases/leases-page.tsx";
 import { OverviewPage } from "../pages/overview/overview-page.tsx";
 import { RbacPage } from "../pages/rbac/rbac-page.tsx";
+import { SecurityPage } from "../pages/security/security-page.tsx";
 import { ServicesPage } from "../pages/services/services-page.tsx";
 
 export interface PageProps {
@@ -29,6 +30,7 @@ const text = texts({
     leases: "Leases",
     keys: "Keys",
     rbac: "Access control",
+    security: "Backups and credentials",
   },
   zh: {
     overview: "概览",
@@ -38,6 +40,7 @@ const text = texts({
     leases: "租约",
     keys: "键",
     rbac: "访问控制",
+    security: "备份与凭据",
   },
 });
 
@@ -49,4 +52,5 @@ export const pages: readonly PageEntry[] = [
   { path: "leases", title: () => text().leases, page: LeasesPage },
   { path: "keys", title: () => text().keys, page: KeysPage },
   { path: "rbac", title: () => text().rbac, page: RbacPage },
+  { path: "security", title: () => text().security, page: SecurityPage },
 ];
