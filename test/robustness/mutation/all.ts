@@ -2,7 +2,7 @@ import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
 import { peersMutants } from "./peers.ts";
-import { pkiMutants } from "./pki.ts";
+import { pkiMutants, renewalMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { replicaMutants } from "./replica.ts";
@@ -21,6 +21,7 @@ export const allMutants: readonly Mutant[] = [
   ...pkiMutants,
   ...raftMutants,
   ...recipeMutants,
+  ...renewalMutants,
   ...replicaMutants,
   ...restoreMutants,
   ...servicesMutants,

@@ -31,3 +31,20 @@ export const pkiMutants: readonly Mutant[] = [
     broken: "hosts.some((host) => memberHosts.includes(host))",
   },
 ];
+
+export const renewalMutants: readonly Mutant[] = [
+  {
+    name: "pki/renews-during-rotation",
+    description: "A thief of the old CA keys obtains a certificate while the CAs are being replaced.",
+    file: "server/services/grpc/certificate-service.ts",
+    line: "if (pki.tokenAuthority().isRotating)",
+    broken: "if (false)",
+  },
+  {
+    name: "pki/renews-foreign-certificate",
+    description: "A certificate that another CA has signed is renewed.",
+    file: "server/pki/client-certificates.ts",
+    line: "if (!current.verify(authority.certificate.publicKey))",
+    broken: "if (false)",
+  },
+];

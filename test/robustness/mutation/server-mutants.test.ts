@@ -5,7 +5,7 @@ import { copyFileSync } from "node:fs";
 import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { mutateEach } from "./mutate.ts";
-import { pkiMutants } from "./pki.ts";
+import { pkiMutants, renewalMutants } from "./pki.ts";
 
 const killers: readonly (readonly [mutant: string, file: string, test: string])[] = [
   ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd reported for it"],
@@ -25,6 +25,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
   ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
+  ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
   ...(isLongRun ? pkiMutants : []).map(
     ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,

@@ -24,6 +24,8 @@ const text = texts({
       `Snapshots contain the CAs. A restore needs the recovery key that begins with qrk1.${id}.`,
     noRecoveryKey: "Snapshots do not contain the current CAs. Create a recovery key on a member:",
     tokens: "Join tokens",
+    tokenTable: "Tokens and their uses",
+    certificateTable: "Issued and renewed certificates",
     noTokens: "No join tokens",
     certificates: "Client certificates",
     noCertificates: "No client certificates are recorded",
@@ -55,6 +57,8 @@ const text = texts({
     recoveryKey: (id) => `快照中包含 CA。恢复时需要以 qrk1.${id} 开头的恢复密钥。`,
     noRecoveryKey: "快照中不含当前的 CA。请在任一成员上创建恢复密钥：",
     tokens: "加入令牌",
+    tokenTable: "令牌及其使用情况",
+    certificateTable: "已签发和已续期的证书",
     noTokens: "没有加入令牌",
     certificates: "客户端证书",
     noCertificates: "没有客户端证书记录",
@@ -139,7 +143,7 @@ function Tokens({ tokens }: { readonly tokens: readonly JoinTokenView[] }): JSX.
       {tokens.length === 0 ? (
         <EmptyState title={text().noTokens} command="quorate token create" />
       ) : (
-        <DataTable caption={text().tokens} columns={columns} rows={tokens} keyOf={({ id }) => id} />
+        <DataTable caption={text().tokenTable} columns={columns} rows={tokens} keyOf={({ id }) => id} />
       )}
     </Section>
   );
@@ -163,7 +167,7 @@ function Certificates({ certificates }: { readonly certificates: readonly Certif
         <EmptyState title={text().noCertificates} command="quorate app create NAME" />
       ) : (
         <DataTable
-          caption={text().certificates}
+          caption={text().certificateTable}
           columns={columns}
           rows={certificates}
           keyOf={({ serialNumber }) => serialNumber}
