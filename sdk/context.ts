@@ -50,6 +50,12 @@ export function configDirOf({ XDG_CONFIG_HOME, HOME, USERPROFILE }: Environment)
   return base === undefined ? undefined : resolve(base, "quorate");
 }
 
+/** Returns the directory of the named contexts; `undefined` without a home directory. */
+export function contextsDirOf(env: Environment): string | undefined {
+  const dir = configDirOf(env);
+  return dir && join(dir, "contexts");
+}
+
 /** Whether `text` is the name of a context. Anything else is taken as a path. */
 export const isContextName = (text: string): boolean => /^\w[\w.-]{0,127}$/.test(text) && !text.endsWith(".json");
 
@@ -60,8 +66,8 @@ export function contextPathOf(nameOrPath: string, env: Environment): string {
     throw new InvalidArgumentError("invalid context: expected a name or the path of a file, not its contents");
   }
   if (!isContextName(nameOrPath)) return resolve(nameOrPath);
-  const dir = configDirOf(env);
-  if (dir !== undefined) return join(dir, "contexts", `${nameOrPath}.json`);
+  const dir = contextsDirOf(env);
+  if (dir !== undefined) return join(dir, `${nameOrPath}.json`);
   throw new InvalidArgumentError(`failed to find context ${nameOrPath}: HOME is not set; give the path of its file`);
 }
 
@@ -136,16 +142,13 @@ export function endpointsIn(context: Context, endpoints: readonly string[]): rea
   return urls.every((url) => context.endpoints.includes(url)) ? urls : undefined;
 }
 
-/** Whether `namespace` is empty or ends with a slash. Otherwise `prod` would contain the keys of `production`. */
-export const isNamespace = (namespace: string): boolean => namespace === "" || namespace.endsWith("/");
-
 /**
  * Returns `namespace`. The slash is not added, because the client's `namespace` option uses the same text unchanged.
  *
- * @throws {InvalidArgumentError} Unless {@link isNamespace}.
+ * @throws {InvalidArgumentError} Unless it is empty or ends with a slash: `prod` would contain the keys of `production`.
  */
 export function checkNamespace(namespace: string): string {
-  if (isNamespace(namespace)) return namespace;
+  if (namespace === "" || namespace.endsWith("/")) return namespace;
   throw new InvalidArgumentError(
     `invalid namespace ${JSON.stringify(namespace)}: a namespace is a key prefix, so it must end with a slash; ` +
       `use ${JSON.stringify(`${namespace}/`)}`,

@@ -6,6 +6,7 @@ import {
   type Context,
   type ContextFile,
   contextPathOf,
+  contextsDirOf,
   isContextName,
   parseContext,
   readContext,
@@ -146,9 +147,11 @@ const list: Command = {
     const { environment } = context.io;
     checkFlags(context);
     context.expectAtMost(0, "context list takes no arguments");
-    const dir = dirname(contextPathOf("any", environment));
+    const dir = contextsDirOf(environment);
     const current = currentContextOf(environment);
-    const names = (existsSync(dir) ? readdirSync(dir) : []).map((file) => /^(.*)\.json$/.exec(file)?.[1] ?? "");
+    const names = (dir !== undefined && existsSync(dir) ? readdirSync(dir) : []).map(
+      (file) => /^(.*)\.json$/.exec(file)?.[1] ?? "",
+    );
     const entries = names
       .filter(isContextName)
       .sort()

@@ -4,19 +4,7 @@ import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { connectionVariables, currentContextOf } from "../client/select-context.ts";
-
-/**
- * Variables of the client and of the server that hold a credential or the path of one. The suffixes follow the flag names,
- * so they also cover flags that are added later. `WATCH_KEY` and `LOCK_KEY` name keys in the store.
- */
-const credentialVariable =
-  /^(QUORATE|ETCD)(CTL)?_(?!(WATCH|LOCK)_KEY$)(\w+_)?(USER|PASSWORD|TOKEN|SECRET|KEYS?|CERT|PKI_DIR|CONTEXT|REJOIN)(_FILE)?$/i;
-
-/** Returns `environment` without credentials, except for the variables in `passed`. */
-export const withoutCredentials = (environment: Environment, passed: readonly string[] = []): Environment =>
-  Object.fromEntries(
-    Object.entries(environment).filter(([name]) => passed.includes(name) || !credentialVariable.test(name)),
-  );
+import { withoutCredentials } from "./credentials.ts";
 
 export const passEnvFlag = flag.list(
   "pass-env",

@@ -4,14 +4,13 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
-import { isNamespace } from "../../../sdk/context.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { variablesOf } from "../client/global-flags.ts";
-import { withoutCredentials } from "../process/environment.ts";
+import { withoutCredentials } from "../process/credentials.ts";
 import { readHostPort } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
@@ -24,7 +23,11 @@ export interface Sidecar {
 
 const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
 const domain = { expected: "a domain name", isValid: (text: string) => isDomainName(canonicalDomain(text)) };
-const namespace = { example: "staging/", expected: "a key prefix that ends with a slash", isValid: isNamespace };
+const namespace = {
+  example: "staging/",
+  expected: "a key prefix that ends with a slash",
+  isValid: (text: string) => text === "" || text.endsWith("/"),
+};
 const checks = [
   { name: "console-namespace", ...namespace },
   { name: "registry-namespace", ...namespace },

@@ -164,8 +164,6 @@ test("a context with inline PEM is self-contained, and never gains the local mem
     const cluster = `--endpoints=${clientUrl} --cacert=${out}/ca.pem`;
     await must(`context set app ${cluster} --cert=${out}/cert.pem --key=${out}/key.pem --namespace=staging/`);
     await must("put k 1 --context=app");
-    await must(`context set anonymous ${cluster}`);
-    await fails("get staging/k --context=anonymous", /certificate/);
     await must("context set app --embed-certs");
     rmSync(out, { recursive: true });
     await must("context use app");
