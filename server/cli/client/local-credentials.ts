@@ -42,7 +42,7 @@ export function localCredentials(
   environment: Environment,
 ): Environment | undefined {
   const dir = pkiDirOf(flags, environment);
-  if (dir === undefined || /^cert /.test(command)) return undefined;
+  if (dir === undefined || /^(cert|context) /.test(command)) return undefined;
   const known = readEndpoints(dir);
   if (!flags.isSet("pki-dir")) {
     const others = ["cacert", "cert", "key", "discovery-srv", "insecure-skip-tls-verify", "insecure-transport"];

@@ -123,8 +123,8 @@ export function resolveNamespace(command: string, flags: FlagValues): string {
   const namespace = checkNamespace(flags.string("namespace"));
   if (scope === "namespaced" || namespace === "") return namespace;
   throw badArguments(
-    `failed to run ${command} in namespace ${namespace}: the command applies to the whole cluster, and its keys are ` +
-      'absolute. To run it outside the namespace, add --namespace=""',
+    `failed to run ${command} in namespace ${namespace}: it applies to the whole cluster; ` +
+      'to run it outside the namespace, add --namespace=""',
   );
 }
 

@@ -29,12 +29,14 @@ export function programEnvironment({ io, flags, namespace }: CommandContext): En
   const [{ context }, passed] = [flags, flags.list("pass-env")];
   const environment = { ...withoutCredentials(io.environment, passed) };
   // With --context this command ignores the connection variables, which describe another cluster.
-  for (const name of context && flags.isTyped("context") ? connectionVariables : []) delete environment[name];
+  for (const name of context && flags.isTyped("context") ? connectionVariables : []) {
+    if (!passed.includes(name)) delete environment[name];
+  }
   delete environment["QUORATECTL_CONTEXT"];
   delete environment["QUORATECTL_NAMESPACE"];
   if (namespace !== "") environment["QUORATECTL_NAMESPACE"] = namespace;
   // The variable also keeps a `quorate` command in the program from using the current context.
-  if (flags.isSet("endpoints") && (context ?? currentContextOf(io.environment)) !== "") {
+  if (!flags.isSet("discovery-srv") && (context ?? currentContextOf(io.environment)) !== "") {
     environment["QUORATECTL_ENDPOINTS"] = flags.list("endpoints").join();
   }
   if (context === undefined || !passed.includes("QUORATECTL_CONTEXT")) return environment;

@@ -166,7 +166,7 @@ test("a context with inline PEM is self-contained, and never gains the local mem
     await must("put k 1 --context=app");
     await must("context set app --embed-certs");
     rmSync(out, { recursive: true });
-    await must("context use app");
+    assert.equal((await must("context use app")).stderr, "");
     assert.equal((await must("get k")).stdout, "k\n1\n");
     await fails("get k --namespace=", /permission denied/);
     assert.equal((await must("get staging/k --context=")).stdout, "staging/k\n1\n");
