@@ -5,7 +5,6 @@ import { type ChildProcess, fork } from "node:child_process";
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
-import { isNamespace } from "../../../sdk/context.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
@@ -17,7 +16,7 @@ import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { SidecarUser } from "../../pki/sidecar-user.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
-import { withoutCredentials } from "../process/environment.ts";
+import { withoutCredentials } from "../process/credentials.ts";
 import { readHostPort } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
@@ -30,7 +29,11 @@ export interface Sidecar {
 
 const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
 const domain = { expected: "a domain name", isValid: (text: string) => isDomainName(canonicalDomain(text)) };
-const namespace = { example: "staging/", expected: "a key prefix that ends with a slash", isValid: isNamespace };
+const namespace = {
+  example: "staging/",
+  expected: "a key prefix that ends with a slash",
+  isValid: (text: string) => text === "" || text.endsWith("/"),
+};
 const checks = [
   { name: "console-namespace", ...namespace },
   { name: "registry-namespace", ...namespace },
