@@ -449,6 +449,6 @@ test("client commands load no server modules, and a member loads no unused modul
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
   assert.doesNotMatch(
     member,
-    /loads .*(\/yaml\/|\/dist\/sdk\/(?!internal\/(backoff|heap)\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yaml\/|\/dist\/sdk\/(?!internal\/(backoff|heap|renewable-certificate)\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
   );
 });

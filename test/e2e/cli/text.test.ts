@@ -18,6 +18,7 @@ import { toBytes } from "../../../server/cli/client/raw-text.ts";
 import { isOpen, parseCompare, parseOperation, splitWords } from "../../../server/cli/client/txn-grammar.ts";
 import { completions } from "../../../server/cli/commands/completion.ts";
 import { createPrinter } from "../../../server/cli/printers/printer.ts";
+import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/lib/go-text.ts";
 import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -228,7 +229,10 @@ test("every command has help that lists its flags, and has completions", async (
   for (const { name, usage = "", flags: own = [] } of commands) {
     const help = await helpText(name.split(" "));
     assert(help.includes(`quorate ${name}`) && help.includes(usage), name);
-    for (const flag of own) assert(help.includes(`--${flag.name}`), `${name} ${flag.name}`);
+    // Hidden flags are the server's, which have their own help.
+    for (const { name: flag, isHidden } of own) {
+      assert(isHidden ? flagsByName.has(flag) : help.includes(`--${flag}`), `${name} ${flag}`);
+    }
     const words = name.split(" ");
     assert(
       (await completions([...words.slice(0, -1), words.at(-1)!.slice(0, 2)], commandTable)).includes(words.at(-1)!),

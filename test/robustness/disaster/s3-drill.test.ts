@@ -47,12 +47,8 @@ test("services survive the loss of all three members and a restore from S3", { s
 
   const start = ({ name, dataDir, clientUrl, peerUrl }: typeof first, command: readonly string[]): TestProcess => {
     const flags = [
-      ...[
-        `--name=${name}`,
-        `--data-dir=${dataDir}`,
-        `--listen-client-urls=${clientUrl}`,
-        `--listen-peer-urls=${peerUrl}`,
-      ],
+      ...[`--name=${name}`, `--data-dir=${dataDir}`],
+      ...[`--listen-client-urls=${clientUrl}`, `--listen-peer-urls=${peerUrl}`],
       ...[`--backup-location=${s3.url("drill")}`, "--backup-interval=5s"],
     ];
     const env = { ...process.env, HOME: disks, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" };

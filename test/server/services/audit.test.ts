@@ -308,7 +308,8 @@ test("only the listed RPCs are exempt from auditing, and no secret field is logg
   for (const { details } of events) assert.deepEqual(details, {});
   const reads =
     "Range RangeStream Watch LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Hash HashKV AuthStatus " +
-    "UserGet UserList RoleGet RoleList Leader Observe Check RevisionAt Attribute TokenList QuotaList TopPrefixes TopClients Get";
+    "UserGet UserList RoleGet RoleList Leader Observe Check RevisionAt Attribute TokenList QuotaList TopPrefixes TopClients Get " +
+    "CertificateList";
   assert.deepEqual(
     exempt.filter((path) => !reads.split(" ").includes(path.split("/")[2]!)),
     [],
