@@ -6,7 +6,8 @@ import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { RawApi } from "./admin/raw.ts";
 import { handshake } from "./call/handshake.ts";
-import { methodsByPath } from "./call/methods.ts";
+import { Membership } from "./call/membership.ts";
+import { clusterMethods, methodsByPath } from "./call/methods.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
@@ -14,6 +15,7 @@ import { timeoutMsOf, UnaryInvoker } from "./call/unary-invoker.ts";
 import { parseProxy } from "./connection/address.ts";
 import { loadGrpc } from "./connection/connection.ts";
 import { reservedChannelOptions } from "./connection/connection-options.ts";
+import type { Endpoint } from "./connection/endpoint.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
@@ -98,6 +100,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly #root: Keyspace;
   readonly #pool: EndpointPool;
   readonly #invoker: UnaryInvoker;
+  readonly #membership: Membership;
   readonly #guard = new StoreGuard();
   readonly #budget: RetryBudget;
   readonly #mux: WatchMux;
@@ -123,12 +126,13 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       endpoints: settings.endpoints,
       policy: options.loadBalancingPolicy ?? "sticky",
       connection: settings.connection,
-      handshake: (connection, previousMismatch) =>
-        handshake(connection, previousMismatch, {
+      handshake: (connection, endpoint) =>
+        handshake(connection, endpoint, {
           ...options,
           invoker: this.#invoker,
           timeoutMs: this.#connectTimeoutMs,
         }),
+      hasQuorum: (connection) => this.#membership.hasQuorum(connection),
       onState: (state) => this.#onPoolState(state),
       onReplaced: (mismatch, isMajority) => this.#shouldFollow(mismatch, isMajority) && this.#follow(mismatch),
     });
@@ -150,6 +154,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     if (credentials !== undefined)
       this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
+    this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs);
     this.#mux = new WatchMux(this.#invoker, childLogger(this.#logger, { part: "watch" }), settings);
     this.#root = new Keyspace(
       {
@@ -246,33 +251,35 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   /**
    * Creates a client with the same options, except for the given overrides. It has its own connections, connects on
-   * first use, and must be closed separately.
+   * first use, and must be closed separately. If `endpoints` is overridden, `followMembership` defaults to `false`.
    *
    * @example await using member = client.clone({ endpoints: "http://10.0.0.2:2379" });
    */
   clone(options: Partial<ClientOptions> = {}): Client {
-    return new Client({ ...this.#options, endpoints: this.#pool.urls, ...options });
+    if (options.endpoints !== undefined) return new Client({ ...this.#options, followMembership: false, ...options });
+    const { endpoints, fallbacks, isOnFallback } = this.#pool;
+    const clone = new Client({ ...this.#options, endpoints: endpoints.map(({ address }) => address.url), ...options });
+    // The configured endpoints may be gone, so the clone could not read the member list itself.
+    if (isOnFallback && options.followMembership !== false) {
+      clone.#guard.inherit(this.#guard);
+      clone.#pool.setAdvertised(fallbacks.map(({ address }) => address));
+    }
+    return clone;
   }
 
-  /** Replaces the endpoints. Connections to endpoints that remain in the list are kept. */
+  /** Replaces the endpoints, and forgets the fallbacks. Connections to endpoints that remain in the list are kept. */
   setEndpoints(endpoints: readonly string[]): void {
     this.#pool.setEndpoints(endpoints);
   }
 
   /**
-   * Switches to the client URLs that the voting members advertise, provided that one of them is reachable. The
-   * configured endpoints remain as a fallback.
+   * Reads the member list now and updates the fallbacks, even if {@link ClientOptions.followMembership} is `false`.
    *
-   * @returns The endpoints in use, which are unchanged if no advertised URL is reachable.
+   * @returns The URLs of the configured endpoints, followed by those of the fallbacks.
    */
   async refreshEndpoints(options: CallOptions = {}): Promise<readonly string[]> {
-    const { members } = await this.cluster.list(options);
-    const urls = members.filter((member) => !member.isLearner).flatMap((member) => member.clientUrls);
-    const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
-    const isUsed = await keepAliveDuring(this.#pool.learnEndpoints(urls, timeoutMs, options.signal));
-    if (options.signal?.aborted) throw abortError(options.signal, "notApplied");
-    if (!isUsed) this.#logger.warn({ urls }, "failed to refresh endpoints: no advertised client URL is reachable");
-    return this.#pool.urls;
+    this.#membership.adopt(await this.#invoker.unary(clusterMethods.memberList, { linearizable: true }, options));
+    return [...this.#pool.endpoints, ...this.#pool.fallbacks].map(({ address }) => address.url);
   }
 
   /** Keeps the process alive while the client is open. */
@@ -292,23 +299,25 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
    * Returns the state of connections, watches and leases for debugging, as JSON-serializable data. IDs are hexadecimal.
    */
   inspect() {
+    const describe = (endpoint: Endpoint) => ({
+      url: endpoint.address.url,
+      isConnected: endpoint.connection !== undefined,
+      isCurrent: this.#pool.current === endpoint,
+      failures: endpoint.failures,
+      deadAfterMs: endpoint.deadAfterMs,
+      lastFailure: endpoint.lastFailure?.message,
+      memberId: endpoint.identity?.memberId.toString(16),
+      version: endpoint.identity?.version,
+      isLearner: endpoint.identity?.isLearner,
+    });
     return {
       status: this.#status,
       lostReason: this.lostReason?.message,
       clusterId: this.#guard.clusterId?.toString(16),
       revision: this.#guard.revision.toString(),
       retryTokens: this.#budget.tokens,
-      endpoints: this.#pool.endpoints.map((endpoint) => ({
-        url: endpoint.address.url,
-        isConnected: endpoint.connection !== undefined,
-        isCurrent: this.#pool.current === endpoint,
-        failures: endpoint.failures,
-        deadAfterMs: endpoint.deadAfterMs,
-        lastFailure: endpoint.lastFailure?.message,
-        memberId: endpoint.identity?.memberId.toString(16),
-        version: endpoint.identity?.version,
-        isLearner: endpoint.identity?.isLearner,
-      })),
+      endpoints: this.#pool.endpoints.map(describe),
+      fallbacks: this.#pool.fallbacks.map(describe),
       watchEndpoint: this.#mux.endpoint,
       watches: [...this.#watches].map((watch) => watch.inspect()),
       leases: this.lease.handles.map((lease) => ({
@@ -341,6 +350,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     if (options.release ?? true) await this.#releaseLeases(timeoutMs);
     this.lease.close();
     this.#mux.close();
+    this.#membership.stop();
     this.#pool.close();
     this.unref();
     this.#setStatus("closed");
@@ -394,6 +404,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   #onPoolState(state: PoolState): void {
+    if (state === "ready" && this.#options.followMembership !== false && !this.#pool.isClosed) this.#membership.start();
+    else this.#membership.stop();
     this.#setStatus(state === "ready" ? "connected" : state === "rejected" ? "lost" : "suspended");
     // Fail leases now instead of at their next keepalive. Watches get the error from the pool when they reconnect.
     if (this.lostReason !== undefined) this.lease.loseAll(this.lostReason);
@@ -446,7 +458,7 @@ const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
   ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
-  ...{ pipeline: true, logger: true, clock: true, random: true, dial: true },
+  ...{ pipeline: true, logger: true, clock: true, random: true, dial: true, followMembership: true },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {
@@ -461,8 +473,9 @@ function checkNames(options: ClientOptions): void {
   if (!Array.isArray(middleware) || middleware.some((item) => typeof item !== "function")) {
     throw new InvalidArgumentError("invalid middleware: expected an array of nice-grpc client middleware functions");
   }
-  if (options.pipeline !== undefined && typeof options.pipeline !== "boolean") {
-    throw new InvalidArgumentError(`invalid pipeline: expected true or false, got ${JSON.stringify(options.pipeline)}`);
+  for (const name of ["pipeline", "followMembership"] as const) {
+    if (options[name] === undefined || typeof options[name] === "boolean") continue;
+    throw new InvalidArgumentError(`invalid ${name}: expected true or false, got ${JSON.stringify(options[name])}`);
   }
   const { clock = systemClock } = options;
   if (Object.keys(systemClock).some((name) => typeof clock?.[name as keyof Clock] !== "function")) {

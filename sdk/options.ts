@@ -55,6 +55,12 @@ export interface ClientOptions {
    * `host:port`. IPv6 addresses go in brackets and may have a zone.
    */
   readonly endpoints: string | readonly string[];
+  /**
+   * Whether the client reads the member list every 5 s, and falls back to the members' advertised client URLs while none
+   * of the `endpoints` works. A fallback must belong to the same cluster, must use TLS unless all `endpoints` are
+   * `http:`, and always has its certificate verified. Set `false` to address only the given members. Default `true`.
+   */
+  readonly followMembership?: boolean;
   /** TLS options for `https:` and `unixs:` endpoints. Default: Node's trusted CAs and no client certificate. */
   readonly tls?: TlsSource;
   /** Username and password. The client logs in again when the server rejects its token. */

@@ -1,11 +1,11 @@
 // Identifies the store and the member on a new connection, before any request is sent on it.
-import { StatusResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { type ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Connection } from "../connection/connection.ts";
-import type { MemberIdentity } from "../connection/endpoint.ts";
-import { CallFailure } from "../connection/grpc-status.ts";
+import type { Endpoint, MemberIdentity } from "../connection/endpoint.ts";
+import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import type { StoreMismatchError } from "../errors.ts";
 import type { ClientOptions } from "../options.ts";
-import { authMethods, lineageMethod, maintenanceMethods } from "./methods.ts";
+import { authMethods, lineageMethod, maintenanceMethods, watchMethod } from "./methods.ts";
 import { isBehind, linearizableHeader } from "./store-guard.ts";
 import type { UnaryInvoker } from "./unary-invoker.ts";
 
@@ -19,7 +19,7 @@ const empty = new Uint8Array(0);
 /** Returns the member's identity if it is available. Throws {@link StoreMismatchError} if the member must not be used. */
 export async function handshake(
   connection: Connection,
-  previousMismatch: StoreMismatchError | undefined,
+  { mismatch: previousMismatch, isFallback }: Pick<Endpoint, "mismatch" | "isFallback">,
   options: HandshakeOptions,
 ): Promise<MemberIdentity | undefined> {
   const { invoker, timeoutMs } = options;
@@ -32,17 +32,47 @@ export async function handshake(
       throw error;
     });
   const [status, lineage] = await Promise.all([request(maintenanceMethods.status.path), request(lineageMethod.path)]);
-  if (lineage !== undefined) guard.checkLineage(lineageMethod.response.decode(lineage), connection.address.url);
-  if (status === undefined) {
+  const { url } = connection.address;
+  const found = lineage && lineageMethod.response.decode(lineage);
+  if (found !== undefined) guard.checkLineage(found, url);
+  const member = status && StatusResponse.decode(status);
+  // A fallback gets no password or token until it has identified itself. A configured address may have been reassigned
+  // too, which is checked as soon as the client could do without it.
+  if (invoker.pool.fallbacks.length > 0) {
+    const header = found?.header ?? member?.header ?? (await watchHeader(connection, timeoutMs));
+    guard.check(header, url, "notApplied");
+    const isMember = header?.clusterId === guard.clusterId && found?.lineageId === guard.lineageId;
+    if (isFallback && !isMember)
+      throw new CallFailure(grpcStatus.unavailable, `${url}: not identified as a member of this cluster`, "unsent");
+  }
+  if (member === undefined) {
     // The first real response will verify the store.
     if (previousMismatch !== undefined) await verifyStore(connection, previousMismatch, options);
     return undefined;
   }
-  const { header, version, isLearner } = StatusResponse.decode(status);
-  guard.check(header, connection.address.url, "notApplied");
+  const { header, version, isLearner } = member;
+  guard.check(header, url, "notApplied");
   const mismatch = isBehind(header, revisionSeen) ? await invoker.verifyRevision(connection, revisionSeen) : undefined;
   if (mismatch !== undefined) throw mismatch;
   return { memberId: header?.memberId ?? 0n, version, isLearner };
+}
+
+/** With auth enabled, the rejection of a watch is the only response with a header that etcd gives an anonymous client. */
+async function watchHeader(connection: Connection, timeoutMs: number): Promise<ResponseHeader | undefined> {
+  const message = await new Promise<Uint8Array | undefined>((resolve) => {
+    const end = (response?: Uint8Array): void => {
+      timer.cancel();
+      call.cancel();
+      resolve(response);
+    };
+    const timer = connection.clock.setTimer(timeoutMs, () => end());
+    const call = connection.stream(watchMethod.path, {}, { onMessage: end, onEnd: () => end() });
+    const request = WatchRequest.fromPartial({
+      requestUnion: { $case: "createRequest", value: { key: Buffer.of(0) } },
+    });
+    call.write(WatchRequest.encode(request).finish());
+  });
+  return message && WatchResponse.decode(message).header;
 }
 
 /** With auth enabled, Status identifies nothing. A rejected member stays rejected until it shows the expected store. */

@@ -62,6 +62,12 @@ export class StoreGuard {
     this.#revision = mismatch.found.revision;
   }
 
+  /** Expects the same cluster as `other`. Call it before the first response. */
+  inherit(other: StoreGuard): void {
+    this.#clusterId = other.#clusterId;
+    this.#lineageId = other.#lineageId;
+  }
+
   /** Whether a mismatching store is a restore of the current one, and is ahead of every revision seen. */
   isRestore({ found: { lineageId, clusterId, revision } }: StoreMismatchError): boolean {
     if (this.#clusterId === undefined || clusterId === this.#clusterId || revision <= this.#revision) return false;

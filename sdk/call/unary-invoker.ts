@@ -106,9 +106,15 @@ export class UnaryInvoker {
     return { metadata: withToken(token), token };
   }
 
+  /** Like {@link metadata}, but does not log in. */
+  knownMetadata(): { readonly metadata: Metadata; readonly token: string | undefined } {
+    const token = this.#tokens?.known;
+    return { metadata: withToken(token), token };
+  }
+
   /** See {@link StoreGuard.verifyRevision}. */
   verifyRevision(connection: Connection, revisionSeen: bigint): Promise<StoreMismatchError | undefined> {
-    const metadata = withToken(this.#tokens?.known);
+    const { metadata } = this.knownMetadata();
     // A partitioned member cannot complete the check but may still serve reads, so it must not use up the connect
     // timeout.
     const timeoutMs = this.#options.connectTimeoutMs / 2;

@@ -1,4 +1,5 @@
 // Turns socket, TLS and HTTP/2 errors into messages that state the cause and the remedy.
+import { X509Certificate } from "node:crypto";
 import type { TlsOptions } from "../options.ts";
 
 const socketErrors: { readonly [code: string]: string } = {
@@ -36,14 +37,19 @@ export function parseConnectError(details: string): NodeJS.ErrnoException {
 }
 
 /** Returns one line with the cause, the error code and, where known, the remedy. */
-export function explainConnectFailure(error: Error, isTls: boolean, tls: TlsOptions | undefined): string {
+export function explainConnectFailure(
+  error: Error,
+  isTls: boolean,
+  tls: TlsOptions | undefined,
+  wallMs: number,
+): string {
   const code = (error as NodeJS.ErrnoException).code ?? "";
   const known = socketErrors[code];
   if (known !== undefined) return `${known} (${code})`;
-  return (isTls ? explainTls(error, code, tls) : explainPlain(code)) ?? error.message;
+  return (isTls ? explainTls(error, code, tls, wallMs) : explainPlain(code)) ?? error.message;
 }
 
-function explainTls(error: Error, code: string, tls: TlsOptions | undefined): string | undefined {
+function explainTls(error: Error, code: string, tls: TlsOptions | undefined, wallMs: number): string | undefined {
   if (untrusted.test(code)) {
     const advice = tls?.ca === undefined ? "set tls.ca to the CA certificate" : "tls.ca does not contain its CA";
     return `server certificate is signed by an unknown authority (${code}); ${advice}`;
@@ -52,16 +58,28 @@ function explainTls(error: Error, code: string, tls: TlsOptions | undefined): st
     const { reason = error.message } = error as { readonly reason?: string };
     return `server certificate does not match the host name (${reason}); if this is the right server, set tls.serverName`;
   }
-  if (code === "CERT_HAS_EXPIRED" || code === "CERT_NOT_YET_VALID") {
-    return `server certificate has expired or is not yet valid (${code}); renew it, or check the system clock`;
-  }
+  if (code === "CERT_NOT_YET_VALID")
+    return `server certificate is not yet valid (${code}); ${clockReads(wallMs)}, which is probably behind`;
+  if (code === "CERT_HAS_EXPIRED")
+    return `server certificate has expired (${code}); ${clockReads(wallMs)}; if that is right, renew the certificate`;
   if (clientCertificateRejected.test(code)) {
     return tls?.cert === undefined
       ? `server requires a client certificate (${code}); set tls.cert and tls.key`
-      : `server rejected the client certificate in tls.cert (${code})`;
+      : `server rejected the client certificate in tls.cert (${code})${explainValidity(code, tls, wallMs) ?? ""}`;
   }
   if (notTls.test(code)) return `TLS handshake failed (${code}); if the server does not use TLS, use http://`;
   return undefined;
+}
+
+const clockReads = (wallMs: number): string => `this host's clock reads ${new Date(wallMs).toISOString()}`;
+
+/** If a server found the client certificate expired or not yet valid, and this host does not, their clocks differ. */
+function explainValidity(reason: string, tls: TlsOptions | undefined, wallMs: number): string | undefined {
+  if (tls?.cert === undefined || !/CERT_HAS_EXPIRED|CERT_NOT_YET_VALID|CERTIFICATE_EXPIRED/.test(reason))
+    return undefined;
+  const { validFrom, validTo } = new X509Certificate(Buffer.from(tls.cert));
+  if (wallMs < Date.parse(validFrom) || wallMs > Date.parse(validTo)) return undefined;
+  return `; ${clockReads(wallMs)}, at which the certificate is valid, so check the server's clock`;
 }
 
 function explainPlain(code: string): string | undefined {
@@ -75,10 +93,15 @@ function explainPlain(code: string): string | undefined {
 }
 
 /** Explains a GOAWAY frame. Quorate completes the TLS handshake and uses GOAWAY to say why it rejects a certificate. */
-export function explainGoaway(code: number, debugData: Uint8Array | undefined): string {
+export function explainGoaway(
+  code: number,
+  debugData: Uint8Array | undefined,
+  tls: TlsOptions | undefined,
+  wallMs: number,
+): string {
   const text = Buffer.from(debugData ?? "").toString();
   const reason = text === "" ? "" : `: ${text}`;
   return code === inadequateSecurity
-    ? `server rejected the client${reason}; check tls.cert and tls.key`
+    ? `server rejected the client${reason}${explainValidity(text, tls, wallMs) ?? "; check tls.cert and tls.key"}`
     : `server sent GOAWAY${reason}`;
 }

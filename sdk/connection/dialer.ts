@@ -21,7 +21,7 @@ import { onAbort } from "../internal/abort.ts";
 import { maxTimerMs } from "../internal/clock.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
-import { explainConnectFailure, parseConnectError } from "./connect-failure.ts";
+import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
 import { adjustRequests, onGoaway, onSession, warnOfMissingSession } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
@@ -133,8 +133,8 @@ export function dial(
       onSession(ready, (session) => {
         hasSession = true;
         adjustRequests(session);
-        onGoaway(session, (reason) => {
-          goaway = reason;
+        onGoaway(session, (code, debugData) => {
+          goaway = explainGoaway(code, debugData, tls, options.clock.wallMs());
         });
       });
       return ready;
@@ -171,7 +171,7 @@ export function dial(
     };
     const onFailed = (details: string): void => {
       const cause = socketError ?? parseConnectError(details);
-      const reason = explainConnectFailure(cause, address.isTls && !isAtProxy, tls);
+      const reason = explainConnectFailure(cause, address.isTls && !isAtProxy, tls, options.clock.wallMs());
       fail(new Error(isAtProxy ? `proxy ${proxy?.url}: ${reason}` : reason, { cause }));
     };
     const onReady = (ready: Socket): void => {

@@ -1,15 +1,19 @@
 // Load balancing and failover. Selects the member for each call, tracks failures, and races connection attempts so that
 // an unresponsive member causes little delay. It does not retry calls.
+//
+// The URLs that members advertise are fallbacks. They may be unreachable from here, so no search waits for them.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
-import { type Clock, sleep, type Timer } from "../internal/clock.ts";
+import { backoffMs } from "../internal/backoff.ts";
+import { type Clock, repeat, sleep, type Timer } from "../internal/clock.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import type { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import { Endpoint, type Handshake } from "./endpoint.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";
+import { readTls } from "./tls-source.ts";
 
 /** An endpoint with a usable connection. */
 export interface Ready {
@@ -25,27 +29,35 @@ export interface PoolOptions {
   readonly policy: LoadBalancingPolicy;
   readonly connection: ConnectionOptions;
   readonly handshake: Handshake;
+  /** Whether the member on a connection can serve requests. Never rejects. */
+  readonly hasQuorum: (connection: Connection) => Promise<boolean>;
   /** Called on each state change. */
   readonly onState: (state: PoolState) => void;
   /**
    * Called when no member is usable and one has a different store. Returns true to continue with that store.
-   * @param isMajority Whether most endpoints have a different store.
+   * @param isMajority Whether most configured endpoints have a different store, and this is one of them.
    */
   readonly onReplaced: (mismatch: StoreMismatchError, isMajority: boolean) => boolean;
 }
 
 /** Delay before the next member is tried in parallel with a pending connection attempt. */
 const staggerMs = 250;
+/** How long a search waits for configured endpoints that have not failed before it also tries the fallbacks. */
+const fallbackDelayMs = 1000;
+/** Delay between attempts to return from a fallback. The configured endpoints may be gone permanently. */
+const returnBackoff = { initialMs: 1000, maxMs: 60_000 };
 
 export class EndpointPool {
   readonly #options: PoolOptions;
   readonly #clock: Clock;
   readonly #closing = new AbortController();
   #endpoints: readonly Endpoint[] = [];
-  /** The configured endpoints, which remain as fallbacks for a list learned from the cluster. */
-  #given: readonly string[] = [];
-  /** Endpoints that are used only when no other one is reachable. */
-  #fallbacks: ReadonlySet<Endpoint> = new Set();
+  #advertised: readonly Address[] = [];
+  /** The advertised addresses that are not configured, in order of preference. */
+  #fallbacks: readonly Endpoint[] = [];
+  #isReturning = false;
+  /** Whether the endpoint that was last selected is a fallback. */
+  #wasOnFallback = false;
   #current: Endpoint | undefined;
   #next = 0;
   /** Set during a search for a member, and resolved after each round. */
@@ -60,8 +72,22 @@ export class EndpointPool {
     this.setEndpoints(options.endpoints);
   }
 
+  /** The configured endpoints. */
   get endpoints(): readonly Endpoint[] {
     return this.#endpoints;
+  }
+
+  get fallbacks(): readonly Endpoint[] {
+    return this.#fallbacks;
+  }
+
+  get isOnFallback(): boolean {
+    return this.#current?.isFallback === true;
+  }
+
+  /** An endpoint that has a connection. Unlike {@link ready}, this opens no connection and does not rotate. */
+  get connected(): Endpoint | undefined {
+    return this.#current?.connection === undefined ? this.#bestConnected() : this.#current;
   }
 
   /** The endpoint that receives calls, except with `roundRobin`. */
@@ -73,69 +99,45 @@ export class EndpointPool {
     return this.#closing.signal.aborted;
   }
 
-  /** The URLs in use, excluding fallbacks. */
-  get urls(): readonly string[] {
-    return this.#endpoints.filter((endpoint) => !this.#fallbacks.has(endpoint)).map((endpoint) => endpoint.address.url);
-  }
-
-  /** Replaces the configured endpoints, keeping the connections to those that remain. */
+  /** Replaces the configured endpoints, keeping the connections to those that remain, and forgets the fallbacks. */
   setEndpoints(urls: readonly string[]): void {
-    const endpoints = this.#endpointsAt(urls);
+    const previous = this.#endpoints;
+    const endpoints = this.#endpointsAt(urls.map(parseAddress), previous, false);
     if (endpoints.length === 0) throw new InvalidArgumentError("invalid endpoints: expected at least one, got none");
-    this.#given = [...urls];
-    this.#replace(endpoints, []);
+    this.#endpoints = endpoints;
+    // Start at a random index, so that clients that get the list together do not all pick its first member.
+    this.#next =
+      this.#options.policy === "pickFirst" ? 0 : Math.floor(this.#options.connection.random.next() * endpoints.length);
+    this.setAdvertised([]);
+    for (const endpoint of previous) if (!endpoints.includes(endpoint)) this.#retire(endpoint);
+    this.#pause?.abort();
   }
 
   /**
-   * Switches to endpoints advertised by the cluster once one of them is connected, because advertised URLs may be
-   * unreachable from here. The configured endpoints become fallbacks. Returns false, and changes nothing, if none is
-   * reachable.
+   * Replaces the fallbacks. It opens no connection.
+   *
+   * @param kept The fallbacks whose connections are kept if they remain in the list.
    */
-  async learnEndpoints(urls: readonly string[], timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
-    const learned = this.#endpointsAt(urls);
-    const over = new AbortController();
-    const stopListening = onAbort(signal, () => over.abort());
-    const timedOut = sleep(this.#clock, timeoutMs, over.signal, { ref: false }).then(() => undefined);
-    const reached = await Promise.race([this.#race(learned), timedOut]);
-    stopListening();
-    over.abort();
-    if (reached === undefined || this.isClosed) {
-      for (const endpoint of learned) if (!this.#endpoints.includes(endpoint)) endpoint.close();
-      return false;
-    }
-    const addresses = new Set(learned.map((endpoint) => endpoint.address.url));
-    // Fallbacks get new Endpoint objects, so that their existing connections are drained.
-    const fallbacks = this.#given
-      .map(parseAddress)
-      .filter((address) => !addresses.has(address.url))
-      .map((address) => this.#create(address));
-    const isMoving = this.#current !== undefined && !learned.includes(this.#current);
-    if (isMoving) this.#current = reached;
-    this.#replace(learned, fallbacks);
-    return true;
+  setAdvertised(addresses: readonly Address[], kept = this.#fallbacks): void {
+    if (this.isClosed) return;
+    const previous = this.#fallbacks;
+    const others = addresses.filter(({ url }) => !this.#endpoints.some(({ address }) => address.url === url));
+    this.#advertised = addresses;
+    this.#fallbacks = this.#endpointsAt(others, kept, true);
+    for (const endpoint of previous) if (!this.#fallbacks.includes(endpoint)) this.#retire(endpoint);
   }
 
-  #create(address: Address): Endpoint {
+  /** Returns one endpoint per distinct address, reusing those in `known`. */
+  #endpointsAt(addresses: readonly Address[], known: readonly Endpoint[], isFallback: boolean): readonly Endpoint[] {
     const { connection, handshake } = this.#options;
-    return new Endpoint(address, connection, handshake, (closed) => this.#onClosed(closed));
-  }
-
-  /** Returns one endpoint per distinct address, reusing existing ones. */
-  #endpointsAt(urls: readonly string[]): readonly Endpoint[] {
-    const addresses = new Map(urls.map(parseAddress).map((address) => [address.url, address]));
-    const known = new Map(this.#endpoints.map((endpoint) => [endpoint.address.url, endpoint]));
-    return [...addresses.values()].map((address) => known.get(address.url) ?? this.#create(address));
-  }
-
-  #replace(endpoints: readonly Endpoint[], fallbacks: readonly Endpoint[]): void {
-    const previous = this.#endpoints;
-    this.#endpoints = [...endpoints, ...fallbacks];
-    this.#fallbacks = new Set(fallbacks);
-    // Start at a random index, so that clients that learn the list together do not all pick its first member.
-    this.#next =
-      this.#options.policy === "pickFirst" ? 0 : Math.floor(this.#options.connection.random.next() * endpoints.length);
-    for (const endpoint of previous) if (!this.#endpoints.includes(endpoint)) this.#retire(endpoint);
-    this.#pause?.abort();
+    // Whoever turned verification off has vouched only for the configured addresses.
+    const tls = async () => ({ ...(await readTls(connection.tls)), rejectUnauthorized: true });
+    const options = isFallback ? { ...connection, tls } : connection;
+    return [...new Map(addresses.map((address) => [address.url, address])).values()].map(
+      (address) =>
+        known.find((endpoint) => endpoint.address.url === address.url) ??
+        new Endpoint(address, isFallback, options, handshake, (closed) => this.#onClosed(closed)),
+    );
   }
 
   #retire(endpoint: Endpoint): void {
@@ -152,8 +154,7 @@ export class EndpointPool {
   }
 
   #rotate(): Ready | undefined {
-    // Fallbacks are at the end of the list and are not part of the rotation.
-    const count = this.#endpoints.length - this.#fallbacks.size;
+    const count = this.#endpoints.length;
     const now = this.#clock.nowMs();
     let found: Ready | undefined;
     for (let step = 0; step < count; step++) {
@@ -168,10 +169,9 @@ export class EndpointPool {
       }
     }
     // Endpoints in backoff are skipped only while there are alternatives.
-    const bestConnected = found === undefined ? this.#bestConnected() : undefined;
-    return bestConnected?.connection === undefined
-      ? found
-      : { endpoint: bestConnected, connection: bestConnected.connection };
+    if (found !== undefined) return found;
+    const endpoint = this.isOnFallback ? this.connected : this.#bestConnected();
+    return endpoint?.connection && { endpoint, connection: endpoint.connection };
   }
 
   /**
@@ -204,12 +204,14 @@ export class EndpointPool {
   fail(endpoint: Endpoint, error: Error): void {
     endpoint.fail(error);
     if (this.#current === endpoint) this.#leave();
+    // Another member may be able to serve. A connected proxy is left to find one itself.
+    if (this.#advertised.some(({ url }) => url === endpoint.address.url) && this.#mayFallBack) this.#tryFallback();
   }
 
   close(): void {
     this.#closing.abort();
     this.#pause?.abort();
-    for (const endpoint of this.#endpoints) endpoint.close();
+    for (const endpoint of [...this.#endpoints, ...this.#fallbacks]) endpoint.close();
     this.#search?.resolve();
     this.#current = undefined;
   }
@@ -225,7 +227,7 @@ export class EndpointPool {
     // Without an alternative, keep using a connected member that is temporarily unavailable. Callers back off
     // themselves.
     if (this.#due().length === 0) this.#current = this.#bestConnected();
-    if (this.#current !== undefined) return;
+    if (this.#current !== undefined) return void this.#returnFromFallback();
     this.#setState("searching");
     this.#startSearch();
   }
@@ -237,10 +239,11 @@ export class EndpointPool {
   }
 
   /**
-   * Set when a majority of the endpoints have a different store. The rest cannot form a quorum, so the original store
-   * is unavailable.
+   * Set when a majority of the configured endpoints have a different store, and no fallback can be used. The rest cannot
+   * form a quorum, so the original store is unavailable.
    */
   get mismatch(): StoreMismatchError | undefined {
+    if (!this.#fallbacks.every(({ isDown }) => isDown)) return undefined;
     const mismatches = this.#endpoints.flatMap((endpoint) => endpoint.mismatch ?? []);
     return mismatches.length * 2 > this.#endpoints.length ? mismatches[0] : undefined;
   }
@@ -248,10 +251,12 @@ export class EndpointPool {
   /** Returns true if the client switches to the new store. Rejected endpoints are then retried immediately. */
   #followsReplacement(): boolean {
     const isMajority = this.mismatch !== undefined;
-    const isFollowed = ({ mismatch }: Endpoint) =>
-      mismatch !== undefined && this.#options.onReplaced(mismatch, isMajority);
-    if (!this.#endpoints.some(isFollowed)) return false;
-    for (const endpoint of this.#endpoints) endpoint.clearMismatch();
+    const isFollowed = ({ mismatch, isFallback }: Endpoint) =>
+      mismatch !== undefined && this.#options.onReplaced(mismatch, isMajority && !isFallback);
+    const all = [...this.#endpoints, ...this.#fallbacks];
+    // Behind NAT, an advertised address may lead to a test restore of this cluster in another network.
+    if (!(this.#wasOnFallback ? all : this.#endpoints).some(isFollowed)) return false;
+    for (const endpoint of all) endpoint.clearMismatch();
     return true;
   }
 
@@ -259,7 +264,9 @@ export class EndpointPool {
     const causes = this.#endpoints.map(
       (endpoint) => endpoint.lastFailure ?? new Error(`${endpoint.address.url}: no response yet`),
     );
-    const text = `no member could be reached within ${Math.round(timeoutMs)} ms: ${causes.map((cause) => cause.message).join("; ")}`;
+    const others = this.#fallbacks.flatMap(({ lastFailure }) => (lastFailure ? `fallback ${lastFailure.message}` : []));
+    const reasons = [...causes.map(({ message }) => message), ...others].join("; ");
+    const text = `no member could be reached within ${Math.round(timeoutMs)} ms: ${reasons}`;
     const cause = causes.length === 1 ? causes[0] : new AggregateError(causes, text);
     return new CallFailure(grpcStatus.unavailable, text, "unsent", cause);
   }
@@ -287,27 +294,92 @@ export class EndpointPool {
   }
 
   async #searchUntilFound(): Promise<void> {
-    while (!this.#closing.signal.aborted) {
-      const found = (await this.#race(this.#due())) ?? this.#bestConnected();
-      if (found !== undefined) {
-        this.#current = found;
-        // The next search starts from this endpoint.
-        if (this.#options.policy === "sticky") this.#next = this.#endpoints.indexOf(found);
-        this.#setState("ready");
-        return;
+    const fallBackAtMs = this.#clock.nowMs() + fallbackDelayMs;
+    const fallBack = (): void => {
+      if (this.#clock.nowMs() >= fallBackAtMs || this.#endpoints.every(({ isDown }) => isDown)) this.#tryFallback();
+    };
+    const timer = this.#fallbacks.length === 0 ? undefined : repeat(this.#clock, staggerMs, fallBack);
+    try {
+      while (!this.#closing.signal.aborted) {
+        if (this.#current?.connection !== undefined) return this.#use(this.#current);
+        fallBack();
+        // A fallback that connects ends the round.
+        const found = (await Promise.race([this.#race(this.#due()), this.#search!.promise])) ?? this.connected;
+        if (found !== undefined) return this.#use(found);
+        if (this.#followsReplacement()) continue;
+        if (this.mismatch !== undefined) this.#setState("rejected");
+        // Wake the waiters after each round, so that they notice a store mismatch.
+        this.#search?.resolve();
+        this.#search = createDeferred<void>();
+        const nextMs = Math.min(...this.#endpoints.map((endpoint) => endpoint.retryAtMs));
+        this.#pause = new AbortController();
+        fallBack();
+        await sleep(this.#clock, Math.max(10, nextMs - this.#clock.nowMs()), this.#pause.signal, { ref: false });
       }
-      if (this.#followsReplacement()) continue;
-      if (this.mismatch !== undefined) this.#setState("rejected");
-      // Wake the waiters after each round, so that they notice a store mismatch.
-      this.#search?.resolve();
-      this.#search = createDeferred<void>();
-      const nextMs = Math.min(...this.#endpoints.map((endpoint) => endpoint.retryAtMs));
-      this.#pause = new AbortController();
-      await sleep(this.#clock, Math.max(10, nextMs - this.#clock.nowMs()), this.#pause.signal, { ref: false });
+    } finally {
+      timer?.cancel();
     }
   }
 
-  /** Endpoints that are not in backoff, in order of preference. */
+  #use(endpoint: Endpoint): void {
+    this.#current = endpoint;
+    this.#wasOnFallback = endpoint.isFallback;
+    // The next search starts from this endpoint.
+    if (this.#options.policy === "sticky" && !endpoint.isFallback) this.#next = this.#endpoints.indexOf(endpoint);
+    this.#setState("ready");
+    void this.#returnFromFallback();
+  }
+
+  /** Whether every configured endpoint is down or has failed since its last successful call. */
+  get #mayFallBack(): boolean {
+    return this.#endpoints.every(({ isDown, failures }) => isDown || failures > 0);
+  }
+
+  /** Connects to the next fallback in the background, and uses it unless a working endpoint has been found by then. */
+  #tryFallback(): void {
+    const isNeeded = (): boolean =>
+      !this.isClosed && (this.#current?.connection === undefined || this.#current.failures > 0);
+    const now = this.#clock.nowMs();
+    const endpoint = this.#fallbacks.find((one) => one !== this.#current && !one.isConnecting && one.retryAtMs <= now);
+    if (endpoint === undefined || !isNeeded()) return;
+    endpoint.open().then(
+      () => {
+        if (!isNeeded() || endpoint.connection === undefined) return this.#dropSpare(endpoint);
+        this.#use(endpoint);
+        this.#search?.resolve();
+        this.#pause?.abort();
+      },
+      () => {
+        // The search may have been waiting for this result to report a replaced store.
+        if (this.mismatch !== undefined) this.#pause?.abort();
+        this.#tryFallback();
+      },
+    );
+  }
+
+  /** While a fallback is in use, checks whether a configured endpoint works again, so that a proxy is not bypassed. */
+  async #returnFromFallback(): Promise<void> {
+    if (this.#isReturning) return;
+    this.#isReturning = true;
+    const { connection, hasQuorum } = this.#options;
+    for (let attempt = 1; this.isOnFallback; attempt++) {
+      const delayMs = backoffMs(returnBackoff, attempt, connection.random);
+      await sleep(this.#clock, delayMs, this.#closing.signal, { ref: false });
+      for (const endpoint of this.#ranked()) {
+        if (!this.isOnFallback) break;
+        const isWorking = await endpoint.open().then(hasQuorum, () => false);
+        if (!isWorking || !this.isOnFallback || endpoint.connection === undefined) this.#dropSpare(endpoint);
+        else {
+          this.#use(endpoint);
+          // Drains the connections to the fallbacks, which moves their streams.
+          this.setAdvertised(this.#advertised, []);
+        }
+      }
+    }
+    this.#isReturning = false;
+  }
+
+  /** Configured endpoints that are not in backoff, in order of preference. */
   #due(): readonly Endpoint[] {
     const now = this.#clock.nowMs();
     return this.#ranked().filter((endpoint) => endpoint.retryAtMs <= now);
@@ -315,21 +387,20 @@ export class EndpointPool {
 
   /** The most preferred connected endpoint, even if it is in backoff. */
   #bestConnected(): Endpoint | undefined {
-    return this.#ranked().find((endpoint) => endpoint.connection !== undefined);
+    return [...this.#ranked(), ...this.#fallbacks].find((endpoint) => endpoint.connection !== undefined);
   }
 
-  /** Orders endpoints by preference: regular ones, then fallbacks, then learners, which serve very few requests. */
+  /** Orders the configured endpoints by preference. Learners come last, because they serve very few requests. */
   #ranked(): readonly Endpoint[] {
     const start = this.#options.policy === "pickFirst" ? 0 : this.#next;
     const ordered = this.#endpoints.map((_, index) => this.#endpoints[(start + index) % this.#endpoints.length]!);
-    const rank = (endpoint: Endpoint): number =>
-      endpoint.identity?.isLearner ? 2 : Number(this.#fallbacks.has(endpoint));
+    const rank = (endpoint: Endpoint): number => Number(endpoint.identity?.isLearner === true);
     return ordered.sort((a, b) => rank(a) - rank(b));
   }
 
   /** Closes a connection that lost the race, because unused connections are not checked for liveness. */
   #dropSpare(endpoint: Endpoint): void {
-    if (this.#options.policy === "roundRobin") return;
+    if (this.#options.policy === "roundRobin" && !endpoint.isFallback) return;
     // Deferred until the winner has become the current endpoint.
     this.#clock.nextTurn(() => {
       if (this.#current !== endpoint && this.#search === undefined) endpoint.drop(new Error("not needed"));

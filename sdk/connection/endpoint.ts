@@ -20,7 +20,7 @@ export interface MemberIdentity {
 /** Identifies the member on a new connection. Throws {@link StoreMismatchError} if it must not be used. */
 export type Handshake = (
   connection: Connection,
-  previousMismatch: StoreMismatchError | undefined,
+  endpoint: Pick<Endpoint, "mismatch" | "isFallback">,
 ) => Promise<MemberIdentity | undefined>;
 
 interface Opened {
@@ -40,11 +40,14 @@ const maxLivenessFactor = 4;
 
 export class Endpoint {
   readonly address: Address;
+  /** Whether the address comes from the member list, and not from the client's options. */
+  readonly isFallback: boolean;
   readonly #options: ConnectionOptions;
   readonly #handshake: Handshake;
   readonly #onClosed: (endpoint: Endpoint) => void;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
+  #isDown = false;
   #failures = 0;
   #retryAtMs = 0;
   #lastFailure: Error | undefined;
@@ -55,11 +58,13 @@ export class Endpoint {
 
   constructor(
     address: Address,
+    isFallback: boolean,
     options: ConnectionOptions,
     handshake: Handshake,
     onClosed: (endpoint: Endpoint) => void,
   ) {
     this.address = address;
+    this.isFallback = isFallback;
     this.#options = options;
     this.#handshake = handshake;
     this.#onClosed = onClosed;
@@ -72,6 +77,15 @@ export class Endpoint {
 
   get identity(): MemberIdentity | undefined {
     return this.#identity;
+  }
+
+  get isConnecting(): boolean {
+    return this.#opening !== undefined;
+  }
+
+  /** Whether the last connection attempt failed. */
+  get isDown(): boolean {
+    return this.#isDown;
   }
 
   get failures(): number {
@@ -103,6 +117,7 @@ export class Endpoint {
   /** Clears the mismatch and the backoff, because the client has switched to this member's store. */
   clearMismatch(): void {
     this.#mismatch = undefined;
+    this.#isDown = false;
     this.succeed();
   }
 
@@ -121,10 +136,12 @@ export class Endpoint {
     try {
       opened = await this.#connectHedged();
     } catch (error) {
+      this.#isDown = true;
       this.fail(error as Error);
       this.#publish(error instanceof StoreMismatchError ? "rejected" : "failed", error as Error);
       throw error;
     }
+    this.#isDown = false;
     this.#failures = 0;
     this.#identity = opened.identity ?? this.#identity;
     if (this.#mismatch !== undefined) this.#lastFailure = undefined;
@@ -179,7 +196,7 @@ export class Endpoint {
     const opened = connection;
     const stopListening = onAbort(signal, () => opened.close());
     try {
-      const identity = await this.#handshake(opened, this.#mismatch);
+      const identity = await this.#handshake(opened, this);
       if (!opened.isUsable)
         throw new CallFailure(
           grpcStatus.unavailable,

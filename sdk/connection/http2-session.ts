@@ -2,7 +2,6 @@
 import { EventEmitter } from "node:events";
 import type { ClientHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
-import { explainGoaway } from "./connect-failure.ts";
 
 /** Calls `listener` once a session has been created on `socket`. Node stores it there under an internal key. */
 export function onSession(socket: Socket, listener: (session: ClientHttp2Session) => void): void {
@@ -27,9 +26,8 @@ export function warnOfMissingSession(): void {
 }
 
 /** Reports the reason of a GOAWAY frame, which grpc-js discards. Quorate uses it to explain a rejected certificate. */
-export function onGoaway(session: ClientHttp2Session, listener: (reason: string) => void): void {
-  const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void =>
-    listener(explainGoaway(code, debugData));
+export function onGoaway(session: ClientHttp2Session, listener: (code: number, debugData?: Buffer) => void): void {
+  const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void => listener(code, debugData);
   // grpc-js removes all listeners when SETTINGS arrives, so this one has to be added after that.
   session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
 }

@@ -7,7 +7,7 @@ import { type AddressInfo, connect as connectTcp, createServer as createTcpServe
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { MemberListResponse, RangeResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { RangeResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
   AbortError,
   type Client,
@@ -301,38 +301,6 @@ test("the client fails over from a member that never confirms a watch", async ()
   await using watch = client.watch("a", { resync: "error" });
   await watch.ready;
   assert.equal(client.inspect().watchEndpoint, good.endpoint);
-});
-
-test("advertised endpoints are used only if reachable, and the configured ones remain as a fallback", async () => {
-  const [nobody] = await freePorts(1);
-  await using given = await ScriptedServer.start();
-  let clientURLs = [`http://127.0.0.1:${nobody}`];
-  given.on("/etcdserverpb.Cluster/MemberList", (call) =>
-    call.answer(
-      MemberListResponse.encode(
-        MemberListResponse.fromPartial({ header: given.header, members: [{ ID: 1n, clientURLs }] }),
-      ).finish(),
-    ),
-  );
-  const range = "/etcdserverpb.KV/Range";
-  const answering = (server: ScriptedServer): void =>
-    server.on(range, (call) =>
-      call.answer(RangeResponse.encode(RangeResponse.fromPartial({ header: server.header })).finish()),
-    );
-  answering(given);
-  await using client = await connect({ endpoints: given.endpoint, connectTimeout: "20s" });
-  // An address that is reachable only inside the cluster, such as a container's.
-  assert.deepEqual(await client.refreshEndpoints({ timeout: "5s" }), [given.endpoint]);
-  assert.equal(await client.kv.get("a"), undefined);
-  const advertised = await ScriptedServer.start();
-  answering(advertised);
-  clientURLs = [`http://127.0.0.1:${nobody}`, advertised.endpoint];
-  assert.deepEqual(await client.refreshEndpoints(), clientURLs);
-  await client.kv.get("a");
-  assert.equal(advertised.calls.filter((path) => path === range).length, 1);
-  await advertised[Symbol.asyncDispose]();
-  await client.kv.get("a");
-  assert.equal(given.calls.filter((path) => path === range).length, 2, "none of the list is left");
 });
 
 test("the client fails over from a learner", async () => {

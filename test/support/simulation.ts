@@ -29,7 +29,7 @@ export interface Simulation {
   start(options?: Partial<ClientOptions>): Promise<SimulatedClient>;
   connect(options?: Partial<ClientOptions>): Promise<Client>;
   /** Returns a further route to a member. Default: the leader. */
-  route(member?: SimMember): Route;
+  route(member?: SimMember, endpoint?: string): Route;
   /** The members and their network. */
   readonly world: World;
   /** The process warnings so far, as `type: message`. */
@@ -44,7 +44,7 @@ export function simulate(title: string, body: (simulation: Simulation) => Promis
     const network = new ClientNetwork(cluster, random.fork("client network"));
     const allFaults: Faults[] = [];
     const warnings: string[] = [];
-    const route = (member = leaderOf(cluster.world)!): Route => network.route(member);
+    const route = (member = leaderOf(cluster.world)!, endpoint?: string): Route => network.route(member, endpoint);
     const start: Simulation["start"] = async (overrides) => {
       const { process, faults, options } = startProcess(network, random.fork(`process ${allFaults.length}`));
       allFaults.push(faults);

@@ -93,7 +93,7 @@ export class CommandContext implements AsyncDisposable {
 
   /** Returns the shared client for all endpoints. */
   client(): Promise<Client> {
-    this.#client ??= findEndpoints(this.flags).then((endpoints) => this.connect(endpoints));
+    this.#client ??= findEndpoints(this.flags).then((endpoints) => this.connect(endpoints, { followMembership: true }));
     return this.#client;
   }
 
@@ -101,13 +101,14 @@ export class CommandContext implements AsyncDisposable {
     return findEndpoints(this.flags);
   }
 
-  /** Creates a client for the given endpoints only. It is closed when the command ends. */
+  /** Creates a client for the given endpoints only, unless `followMembership` is set. It is closed when the command ends. */
   async connect(
     endpoints: readonly string[],
-    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy" | "onStoreReplaced"> = {},
+    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy" | "onStoreReplaced" | "followMembership"> = {},
   ): Promise<Client> {
     this.#options ??= readClientOptions(this.flags, this.io);
-    return this.#keep(await connectTo(endpoints, this.flags, { ...(await this.#options), ...more }));
+    const options = { ...(await this.#options), followMembership: false, ...more };
+    return this.#keep(await connectTo(endpoints, this.flags, options));
   }
 
   /** Creates a client for the cluster described by the `--dest-*` flags. It is closed when the command ends. */

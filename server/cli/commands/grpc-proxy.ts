@@ -45,7 +45,7 @@ const grpcProxyFlags = [
   flag.boolean("insecure-skip-tls-verify", "Skip verification of the members' certificates (for testing only)"),
   flag.duration(
     "endpoints-auto-sync-interval",
-    "Interval for refreshing the endpoints from the member list; 0 to disable",
+    "Interval for reading fallback endpoints from the member list; 0 to disable",
   ),
   flag.duration("dial-keepalive-time", "Idle time before a keepalive probe to a member; 0 for 1.25s"),
   flag.duration("dial-keepalive-timeout", "Timeout for the response to a keepalive probe", "20s"),
@@ -111,6 +111,7 @@ async function run(context: CommandContext): Promise<void> {
         endpoints: withScheme(endpoints, memberTls !== undefined),
         // A pipeline sends calls in order, so one client's backlog would delay the proxy's other clients.
         pipeline: false,
+        followMembership: false,
       });
       client.ref();
       const stopSyncing = keepEndpoints(client, flags.durationMs("endpoints-auto-sync-interval"));

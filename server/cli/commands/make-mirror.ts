@@ -51,7 +51,10 @@ async function run(context: CommandContext): Promise<void> {
 
   using stop = onStop();
   // After a restore of the source, the mirror cannot tell which keys to delete at the destination.
-  const source = await context.connect(await context.endpoints(), { onStoreReplaced: "reject" });
+  const source = await context.connect(await context.endpoints(), {
+    onStoreReplaced: "reject",
+    followMembership: true,
+  });
   const destination = await context.connectToDestination(endpoint);
   // Unrelated clusters can have the same cluster ID. Only Quorate's have a lineage ID that tells them apart.
   const lineageIds = new Set([source.lineageId, destination.lineageId].filter((id) => id !== undefined));

@@ -132,7 +132,7 @@ const run: Command = {
     const options = readRegistration(context, "run");
     const drainMs = toDrainDelayMs(flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
     // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
-    const client = await context.connect(await context.endpoints(), { lazy: true });
+    const client = await context.connect(await context.endpoints(), { lazy: true, followMembership: true });
     using signals = new SignalForwarder();
     const program = await Program.start(args.slice(1), {
       environment: programEnvironment(context),

@@ -38,7 +38,7 @@ async function run(context: CommandContext): Promise<void> {
     const found = `snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`;
     throw badArguments(found);
   }
-  const client = await context.client();
+  const client = await context.connect(endpoints);
   const partPath = `${path}.part`;
   const file = await open(partPath, "w", 0o600).catch((cause: Error) => {
     throw new CommandError(`failed to write ${partPath}: ${cause.message}`, exitStatus.io, { cause });

@@ -84,7 +84,10 @@ async function subscribe(
   const createSource = readSource(context, name, delivery);
   // A long-running command outlasts an outage. Any other one fails fast, unless it has a cache.
   const isLongRunning = context.flags.boolean(watchFlag);
-  const client = await context.connect(await context.endpoints(), { lazy: isLongRunning || cacheFile !== "" });
+  const client = await context.connect(await context.endpoints(), {
+    lazy: isLongRunning || cacheFile !== "",
+    followMembership: true,
+  });
   const warn = (_: object, message: string): void => context.warn(escapeControls(message));
   const logger: Logger = { debug() {}, info() {}, warn, error: warn };
   let failure: unknown;

@@ -79,8 +79,8 @@ export class ClientNetwork {
   };
 
   /** Returns a new endpoint for a member, with faults of its own. */
-  route(member: SimMember): Route {
-    const route = new Route(`http://127.0.0.${member.id}:${this.#routes.size + 1}`, member);
+  route(member: SimMember, endpoint = `http://127.0.0.${member.id}:${this.#routes.size + 1}`): Route {
+    const route = new Route(endpoint, member);
     this.#routes.set(route.endpoint, route);
     return route;
   }
