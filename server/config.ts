@@ -69,6 +69,11 @@ export interface PeerConfig {
   readonly maxLearners: number;
   /** Milliseconds after which the leader removes an unreachable voter above the configured size. Default: never. */
   readonly autoRemoveAfterMs?: number;
+  /**
+   * The new peer URLs of members whose addresses have changed, for a cluster that therefore has no quorum. They are
+   * dialed besides the registered ones, and this member registers its own. Default: none.
+   */
+  readonly movedMembers?: readonly { readonly id: bigint; readonly peerUrls: readonly string[] }[];
   /** Caps the cluster feature version, to keep a rollback possible. Default: the highest of this build. */
   readonly maxFeatureVersion?: number;
 }

@@ -36,9 +36,10 @@ import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { openManagedPki } from "./member/managed-pki.ts";
 import { MemberMemory } from "./member/memory.ts";
-import { describeDisks, describeMember, describeMemory } from "./member/metrics.ts";
+import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import {
   adoptPeerUrls,
+  checkOwnMove,
   joinOverNetwork,
   memberListFetcher,
   openMembership,
@@ -312,6 +313,8 @@ async function openCore(context: MemberContext, self: Self, { dirs, store, memor
         tls: self.dialTls,
         ownPeerUrls: () =>
           core.replica.machine.members.get(identity.memberId)?.peerUrls ?? config.initialAdvertisePeerUrls,
+        advertisedUrls: config.initialAdvertisePeerUrls,
+        movedMembers: config.movedMembers,
         peerVerifier,
         versions,
         timeouts: self.timeouts,
@@ -343,6 +346,7 @@ async function prepareData(
   { replica, backend }: Core,
 ) {
   const { memberId, machine, maintenance } = replica;
+  checkOwnMove(config, memberId);
   await env.removeObsoleteStores?.(dirs.dir, logger.child("storage"));
   for (const warning of ignoredBootstrapFlags(config, machine.members.get(memberId), machine.members.list()))
     logger.log("warn", warning, { "local-member-id": memberId.toString(16) });
@@ -389,6 +393,9 @@ async function listenForPeers(context: MemberContext, self: Self, core: Core, co
     logger: logger.child("peers/peer-listener"),
     metrics,
   });
+  describeMoves(metrics, config, replica, (id) =>
+    transport.connectedMs(id) === undefined ? listener.callerOf(id) : undefined,
+  );
   for (const url of config.listenPeerUrls) await listener.listen(url);
   parts.add(() => listener.close());
   return membership;

@@ -2,11 +2,8 @@
 // start, because an operator who changed them expects an effect.
 import type { MemberConfig } from "../config.ts";
 import { otherPeerUrls } from "../datadir/identity.ts";
-import { areLoopback, isValidPeerUrl } from "../replica/membership/peer-urls.ts";
+import { areLoopback, defaultPeerUrls, isValidPeerUrl } from "../replica/membership/peer-urls.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
-
-/** Default of `--initial-advertise-peer-urls`. */
-const defaultPeerUrls = "http://localhost:2380";
 
 /**
  * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other
@@ -33,7 +30,7 @@ export function shouldAdoptPeerUrls(
  * @param members The stored member list.
  */
 export function ignoredBootstrapFlags(
-  config: Pick<MemberConfig, "name" | "initialCluster" | "initialAdvertisePeerUrls" | "pki">,
+  config: Pick<MemberConfig, "name" | "initialCluster" | "initialAdvertisePeerUrls" | "pki" | "movedMembers">,
   own: Member | undefined,
   members: readonly Member[],
 ): readonly string[] {
@@ -47,6 +44,11 @@ export function ignoredBootstrapFlags(
         "directory; to join another cluster, start with an empty --data-dir",
     );
   }
+  for (const { id } of config.movedMembers ?? []) {
+    if (!members.some((member) => member.id === id))
+      listed.push(`ignoring ${id.toString(16)} in --moved-members: the cluster has no member with that ID`);
+  }
+  if (config.movedMembers?.some(({ id }) => id === own.id)) return listed;
   const flagUrls = config.initialAdvertisePeerUrls.join(",");
   if (flagUrls !== defaultPeerUrls && flagUrls !== own.peerUrls.join(",") && !shouldAdoptPeerUrls(config, members)) {
     listed.push(

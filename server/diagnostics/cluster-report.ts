@@ -55,6 +55,7 @@ export interface AddressReport {
   readonly metrics?: MemberMetrics | undefined;
   /** The version at such an endpoint. It shows that a server is running there. */
   readonly version?: string | undefined;
+  readonly clock?: ClockReport | undefined;
 }
 
 export interface MemberReport {
@@ -150,12 +151,13 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     endpoints,
     deadEndpoints: probes
       .filter(({ url }) => !led.has(url))
-      .map(({ url, failure, metrics, version }) => ({
+      .map(({ url, failure, metrics, version, clock }) => ({
         url,
         failure,
         isLeaderless: metrics?.isLeaderless === true,
         metrics,
         version,
+        clock,
       })),
     failure: listed.failure,
   };
@@ -292,7 +294,7 @@ function reportMember(
     version: best?.version,
     status: best?.status === undefined ? undefined : statusOf(best.status, best.metrics, committed),
     metrics: best?.metrics,
-    clock: best?.clock,
+    clock: (best ?? own[0])?.clock,
   };
 }
 

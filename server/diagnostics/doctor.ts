@@ -8,6 +8,7 @@ import { checkCertificates } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
+import { checkMoves, movesOf } from "./doctor/moves.ts";
 import { checkAddresses, checkPeerLinks } from "./doctor/network.ts";
 import { checkPrefixQuotas } from "./doctor/prefix-quotas.ts";
 import { checkQuorum } from "./doctor/quorum.ts";
@@ -25,6 +26,7 @@ import { endOfCertificate, readCertificate } from "./read-certificate.ts";
 
 const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkReachability,
+  checkMoves,
   checkQuorum,
   checkLeader,
   checkPeerLinks,
@@ -46,7 +48,13 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
 ];
 
 /** Findings that a member's start or stop also causes briefly. They are reported only if a second sample agrees. */
-const transientCodes: readonly Finding["code"][] = ["peer.partitioned", "peer.oneWay", "member.hidden"];
+const transientCodes: readonly Finding["code"][] = [
+  "peer.partitioned",
+  "peer.oneWay",
+  "member.hidden",
+  "member.moved",
+  "quorum.moved",
+];
 /** Longer than the maximum backoff of a peer connection. */
 const confirmAfterMs = 1500;
 
@@ -90,6 +98,7 @@ export async function probeEndpoints(report: ClusterReport, options: ReportOptio
   // and the other members are connected to it.
   const isProven = ({ id, metrics }: MemberReport): boolean =>
     (metrics?.certificates.length ?? 0) > 0 &&
+    !movesOf(report).has(id) &&
     !report.members.some(({ metrics: other }) => other?.peers?.known.includes(id) && !other.peers.active.includes(id));
   const peers = report.members
     .filter((member) => !isProven(member))

@@ -42,6 +42,8 @@ export interface MemberMetrics {
   readonly earlyCompactions: number | undefined;
   /** IDs of the other members, and of those to which this member is connected. `undefined` for etcd. */
   readonly peers: { readonly known: readonly string[]; readonly active: readonly string[] } | undefined;
+  /** Members that seem to run at other peer URLs than the registered ones. The URLs are comma-separated. */
+  readonly moves: readonly { readonly id: string; readonly peerUrls: string }[];
   /** The data volume and the WAL volume. Empty for etcd. */
   readonly volumes: readonly { readonly freeBytes: number; readonly totalBytes: number }[];
   readonly isDiskFull: boolean;
@@ -140,6 +142,9 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     historyEvents: first("quorate_mvcc_history_events"),
     earlyCompactions: first("quorate_early_compactions_total"),
     peers: samples.has("etcd_network_known_peers") ? { known, active } : undefined,
+    moves: (samples.get("quorate_member_moved") ?? [])
+      .filter(({ value }) => value > 0)
+      .map(({ labels }) => ({ id: labelOf(labels, "server_id") ?? "", peerUrls: labelOf(labels, "peer_urls") ?? "" })),
     volumes: ["quorate_disk", "quorate_wal_disk"].flatMap((volume) => {
       const [freeBytes, totalBytes] = [first(`${volume}_free_bytes`), first(`${volume}_total_bytes`)];
       return freeBytes === undefined || !totalBytes ? [] : [{ freeBytes, totalBytes }];

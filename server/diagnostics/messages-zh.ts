@@ -93,7 +93,14 @@ export const messagesZh = {
   "tls.clientRejected":
     "{url} 上的成员正在运行，但拒绝了本客户端：{reason}。请用 --cert 和 --key 提供有效的客户端证书。",
   "cluster.unreachable": "无法从任何成员获取成员列表：{reason}",
-  "member.dead": "无法通过 {endpoint} 访问 {member}：{reason}。请启动它。如果它随即退出，其日志会给出原因。",
+  "member.dead":
+    "无法通过 {endpoint} 访问 {member}：{reason}。请启动它。如果它随即退出，其日志会给出原因。如果它的地址已变更，请重启它并再次运行 doctor。",
+  "member.moved":
+    "{member} 正在 {urls} 运行，但其他成员连接的是 {registered}。如果它的地址已变更，请运行此命令。如果该进程使用的是成员磁盘的副本，请改为停止它：副本可能丢失已确认的写入。",
+  "member.movedAlone":
+    "{member} 通告的 peer URL 是 {urls}，但注册的是无法访问的 {registered}。运行此命令之前，新成员无法加入。",
+  "quorum.moved":
+    "成员的地址已变更，而集群没有法定人数来注册新地址。确认其中没有成员的副本后，请用 --moved-members={moves} 重启每个成员，并在 quorate member list 显示新 URL 后移除该参数。数据不会丢失。",
   "member.replace":
     "仅当 {member} 或其数据已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
   "member.rejoin":
@@ -141,8 +148,10 @@ export const messagesZh = {
   "version.same": "所有成员都运行版本 {version}。",
 
   // --- doctor: hosts ---
-  "clock.off": "与本机相比，{member} 的时钟至少偏差 {offSeconds}。请在两台主机上启用 NTP。",
-  "clock.here": "与所有成员相比，本机的时钟至少偏差 {offSeconds}。请在本机启用 NTP。",
+  "clock.off": "与本机相比，{member} 的时钟至少偏差 {offSeconds}，其时间为 {time}。请在两台主机上启用 NTP。",
+  "clock.here": "与所有成员相比，本机的时钟至少偏差 {offSeconds}，本机时间为 {time}。请在本机启用 NTP。",
+  "clock.tls":
+    "本机或位于 {url} 的成员的时钟有误：证书按其中一方的时钟有效，但 TLS 连接失败（{reason}）。请校正时钟，无需更换证书。",
   "clock.good": "时钟一致。响应中的时间只精确到秒，因此只能确认偏差在 {withinSeconds}以内。",
   "disk.slow": "自启动以来，{member} 的 WAL fsync 延迟（p99）为 {p99Seconds}，应低于 {limitSeconds}。",
   "disk.full": "{member} 的磁盘已满（NOSPACE 警报）。请释放或扩充磁盘空间，之后警报会自动解除。",

@@ -98,7 +98,14 @@ export const texts = {
   "tls.clientRejected":
     "The member at {url} is running, but rejected this client: {reason}. Pass a valid client certificate with --cert and --key.",
   "cluster.unreachable": "Failed to list the members: {reason}",
-  "member.dead": "{member} is unreachable at {endpoint}: {reason}. Start it. If it exits, its log gives the cause.",
+  "member.dead":
+    "{member} is unreachable at {endpoint}: {reason}. Start it. If it exits, its log gives the cause. If its address has changed, restart it and run doctor again.",
+  "member.moved":
+    "{member} is running at {urls}, but its peers dial {registered}. If its address has changed, run this command. If that process uses a copy of the member's disk, stop it instead: a copy can lose acknowledged writes.",
+  "member.movedAlone":
+    "{member} advertises the peer URL {urls}, but is registered at {registered}, which is unreachable. New members cannot join until you run this command.",
+  "quorum.moved":
+    "Members have new addresses, and the cluster has no quorum to register them. Unless one of them is a copy of a member, restart every member with --moved-members={moves} and remove that flag once quorate member list shows the new URLs. No data is lost.",
   "member.replace":
     "Only if {member} or its data is lost permanently: run this command, then start the member with an empty data directory and the variables that the command prints.",
   "member.rejoin":
@@ -151,8 +158,12 @@ export const texts = {
   "version.same": "All members run version {version}.",
 
   // --- doctor: hosts ---
-  "clock.off": "The clock of {member} differs from this host's by at least {offSeconds}. Enable NTP on both hosts.",
-  "clock.here": "This host's clock differs from every member's by at least {offSeconds}. Enable NTP on this host.",
+  "clock.off":
+    "The clock of {member} differs from this host's by at least {offSeconds}: it reads {time}. Enable NTP on both hosts.",
+  "clock.here":
+    "This host's clock differs from every member's by at least {offSeconds}: it reads {time}. Enable NTP on this host.",
+  "clock.tls":
+    "The clock of this host or of the member at {url} is wrong: TLS fails, although the certificate is valid by one of them ({reason}). Correct the clock, and keep the certificates.",
   "clock.good": "Clock skew is at most {withinSeconds} (measured with a resolution of 1 s).",
   "disk.slow":
     "The WAL fsync latency (p99) of {member} since startup is {p99Seconds}; it should be below {limitSeconds}.",

@@ -77,7 +77,7 @@ export async function tryPort(
 export interface Failure {
   /**
    * A {@link ClientError} code, a Node.js system error code, or a diagnosis: `STARTING`, `NOT_STARTED`, `OTHER_MEMBER`,
-   * `OTHER_CLUSTER`, `TLS_REQUIRED`, `TLS_UNSUPPORTED`, `TLS_CLIENT_REJECTED` or `TLS_SERVER_REJECTED`.
+   * `OTHER_CLUSTER`, `TLS_REQUIRED`, `TLS_UNSUPPORTED`, `TLS_CLIENT_REJECTED`, `TLS_SERVER_REJECTED` or `TLS_CLOCK`.
    */
   readonly code: string;
   readonly reason: string;

@@ -1,10 +1,11 @@
 // Probes one client URL for reachability, identity, status and metrics, and finds the cause if the member does not
 // respond. A member can be running and still fail the status request: it may be starting, have no leader to process a
 // login, or expect other TLS settings.
+import { X509Certificate } from "node:crypto";
 import { type Client, ClientError, type MemberStatus, type TlsOptions } from "../../sdk/index.ts";
 import { HttpStatusError, httpGet } from "../lib/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
-import { connectFailureOf, type Failure, withOtherScheme } from "./port.ts";
+import { connectFailureOf, type Failure, isTlsFailure, withOtherScheme } from "./port.ts";
 import { readCertificate } from "./read-certificate.ts";
 
 /**
@@ -15,6 +16,13 @@ export interface ClockReport {
   readonly aheadMinMs: number;
   readonly aheadMaxMs: number;
 }
+
+/** Consensus tolerates clock skew, but log timestamps and certificate validation do not. */
+const maxClockOffMs = 500;
+
+/** The least offset of a member's clock in milliseconds, negative if it is behind; 0 if the clocks agree. */
+export const skewMsOf = ({ aheadMinMs, aheadMaxMs }: ClockReport): number =>
+  aheadMinMs > maxClockOffMs ? aheadMinMs : aheadMaxMs < -maxClockOffMs ? aheadMaxMs : 0;
 
 /** The result of probing one URL. */
 export interface Probe {
@@ -44,7 +52,7 @@ export async function probe(url: string, prober: Prober): Promise<Probe> {
   // An HTTP request fails immediately, whereas the client would retry. A bare TCP probe would make a TLS member log a
   // handshake error.
   const { failure, version, clock } = await readVersion(url, prober);
-  if (failure !== undefined) return { url, failure };
+  if (failure !== undefined) return { url, failure, ...(await blameClock(url, failure, clock, prober)) };
   const [result, metrics] = await Promise.all([
     readStatus(url, prober),
     httpGet(url, "/metrics", { tls, signal, timeoutMs }).then(
@@ -64,6 +72,36 @@ export async function probe(url: string, prober: Prober): Promise<Probe> {
     return { ...found, failure: { code: "STARTING", reason: "the member is starting" } };
   const mismatch = version === undefined ? await schemeMismatchOf(url, prober) : undefined;
   return mismatch === undefined ? found : { url, failure: mismatch };
+}
+
+/** Returns the failure `TLS_CLOCK` if one side rejected a certificate that is valid by the other side's clock. */
+async function blameClock(
+  url: string,
+  { code, reason }: Failure,
+  knownClock: ClockReport | undefined,
+  prober: Prober,
+): Promise<Pick<Probe, "clock" | "failure">> {
+  if (!isTlsFailure({ code, reason }) || !/expired|not.yet.valid/i.test(reason)) return {};
+  const { tls } = prober;
+  const failure = { code: "TLS_CLOCK", reason };
+  if (code === "TLS_CLIENT_REJECTED") {
+    const own = tls?.cert === undefined ? undefined : new X509Certificate(Buffer.from(tls.cert));
+    const isValid =
+      own !== undefined && Date.parse(own.validFrom) <= Date.now() && Date.now() <= Date.parse(own.validTo);
+    // etcd rejects a certificate with a TLS alert, which has no date.
+    const isSkewed = knownClock === undefined || skewMsOf(knownClock) !== 0;
+    return { clock: knownClock, ...(isValid && isSkewed && { failure }) };
+  }
+  // Only the date of the unverified response is used, and the request has no password or token.
+  const { clock } = await readVersion(url, { ...prober, tls: { ...tls, rejectUnauthorized: false } });
+  if (clock === undefined || skewMsOf(clock) === 0) return { clock };
+  const shown = await readCertificate(url, { ...prober, isPeer: false });
+  const memberMs = Date.now() + skewMsOf(clock);
+  const isValid =
+    shown !== undefined &&
+    shown.startsAtMs <= memberMs &&
+    [shown, ...shown.issuers].every(({ endsAtMs }) => memberMs <= endsAtMs);
+  return { clock, ...(isValid && { failure }) };
 }
 
 /** Tries the other scheme. A server just closes a connection that uses the wrong one, so the error is no evidence. */
@@ -106,17 +144,21 @@ async function readVersion(
   url: string,
   { tls, signal, timeoutMs }: Prober,
 ): Promise<Pick<Probe, "version" | "clock" | "failure">> {
-  try {
-    const requestMs = Date.now();
-    const { text, headers } = await httpGet(url, "/version", { tls, signal, timeoutMs });
-    const responseMs = Date.now();
-    const dateMs = Date.parse(headers.date ?? "");
+  const requestMs = Date.now();
+  const clockOf = ({ date = "" }): ClockReport | undefined => {
+    const dateMs = Date.parse(date);
     // The `Date` header is truncated to seconds, and was generated between the request and the response.
-    const clock = { aheadMinMs: dateMs - responseMs, aheadMaxMs: dateMs + 1000 - requestMs };
+    return Number.isNaN(dateMs)
+      ? undefined
+      : { aheadMinMs: dateMs - Date.now(), aheadMaxMs: dateMs + 1000 - requestMs };
+  };
+  try {
+    const { text, headers } = await httpGet(url, "/version", { tls, signal, timeoutMs });
     const { etcdserver: version } = JSON.parse(text) as { readonly etcdserver?: string };
-    return { version, clock: Number.isNaN(dateMs) ? undefined : clock };
+    return { version, clock: clockOf(headers) };
   } catch (error) {
-    return { failure: connectFailureOf(error) ?? tlsFailureOf(error) };
+    const clock = error instanceof HttpStatusError ? clockOf(error.headers) : undefined;
+    return { failure: connectFailureOf(error) ?? tlsFailureOf(error), clock };
   }
 }
 

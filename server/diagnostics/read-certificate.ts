@@ -10,6 +10,7 @@ export interface CertificateReport {
   readonly url: string;
   /** Whether the URL is a peer URL. Peers may use a CA that this client does not trust. */
   readonly isPeer: boolean;
+  readonly startsAtMs: number;
   readonly endsAtMs: number;
   /** Subject alternative names, such as `DNS:node-1, IP Address:10.0.0.1`. */
   readonly names: string;
@@ -79,6 +80,7 @@ function describe(
   return {
     url,
     isPeer,
+    startsAtMs: Date.parse(certificate.valid_from),
     endsAtMs: Date.parse(certificate.valid_to),
     names: certificate.subjectaltname ?? String(certificate.subject?.CN ?? ""),
     isForHost: checkServerIdentity(host, certificate) === undefined,

@@ -28,11 +28,13 @@ export interface HttpTextResponse {
 export class HttpStatusError extends Error {
   readonly status: number;
   readonly body: string;
+  readonly headers: IncomingHttpHeaders;
 
-  constructor(path: string, status: number, body: string) {
+  constructor(path: string, status: number, body: string, headers: IncomingHttpHeaders) {
     super(`${path}: status ${status}`);
     this.status = status;
     this.body = body;
+    this.headers = headers;
   }
 }
 
@@ -81,7 +83,7 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
         response.on("end", () => {
           const text = Buffer.concat(chunks).toString();
           if (response.statusCode === 200) resolve({ text, headers: response.headers });
-          else reject(new HttpStatusError(path, response.statusCode ?? 0, text));
+          else reject(new HttpStatusError(path, response.statusCode ?? 0, text, response.headers));
         });
       },
     );

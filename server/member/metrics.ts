@@ -4,6 +4,8 @@ import { currentFormat, type Identity } from "../datadir/identity.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Gauge } from "../lib/metrics.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/system-descriptors.ts";
+import { movedPeerUrls } from "../peers/moved-peers.ts";
+import type { Caller } from "../peers/peer-listener.ts";
 import type { Replica } from "../replica/replica.ts";
 import { clusterVersionOf } from "../services/grpc/downgrade.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
@@ -51,6 +53,31 @@ function describeKnownPeers(metrics: PrometheusMetrics, { machine, memberId }: R
       .map(({ id }) =>
         metrics.gauge("etcd_network_known_peers", { Local: memberId.toString(16), Remote: id.toString(16) }),
       );
+    for (const gauge of shown) gauge.set(1);
+  });
+}
+
+/**
+ * Exports the members whose addresses seem to have changed.
+ *
+ * @param oneWayCallerOf Describes a peer that has connected to this member, but that this member cannot connect to.
+ */
+export function describeMoves(
+  metrics: PrometheusMetrics,
+  { initialAdvertisePeerUrls }: MemberConfig,
+  { machine, memberId }: Replica,
+  oneWayCallerOf: (id: bigint) => Caller | undefined,
+): void {
+  let shown: readonly Gauge[] = [];
+  metrics.beforeScrape(() => {
+    for (const gauge of shown) gauge.set(0);
+    shown = machine.members.list().flatMap(({ id, peerUrls }) => {
+      const caller = id === memberId ? { advertisedUrls: initialAdvertisePeerUrls, source: "" } : oneWayCallerOf(id);
+      const moved = caller && movedPeerUrls(peerUrls, caller.advertisedUrls, caller.source);
+      return moved
+        ? metrics.gauge("quorate_member_moved", { server_id: id.toString(16), peer_urls: moved.join() })
+        : [];
+    });
     for (const gauge of shown) gauge.set(1);
   });
 }

@@ -12,14 +12,17 @@ import {
   type RunningCluster,
   StartError,
 } from "../datadir/identity.ts";
+import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
+import { areSameUrls } from "../peers/moved-peers.ts";
 import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";
 import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";
 import { recordTokenUse } from "../pki/token-store.ts";
+import { ReplicaError } from "../replica/errors.ts";
 import type { NewMemberResponse } from "../replica/membership/join-protocol.ts";
 import {
   areLoopback,
@@ -30,6 +33,7 @@ import {
 } from "../replica/membership/peer-urls.ts";
 import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
+import { StateError } from "../state/errors.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
@@ -37,6 +41,7 @@ import type { Env } from "./env.ts";
 import { Membership } from "./membership.ts";
 
 const maxConnections = 64;
+const maxUpdateAttempts = 5;
 /** How long a new member waits for its first message from the leader before it logs a warning. */
 const firstContactMs = 15_000;
 
@@ -207,10 +212,39 @@ export function openMembership(
   return membership;
 }
 
-/** See {@link shouldAdoptPeerUrls}. */
-export async function adoptPeerUrls({ config, logger }: MemberContext, replica: Replica): Promise<void> {
-  if (!shouldAdoptPeerUrls(config, replica.machine.members.list())) return;
+/** @throws StartError if `--moved-members` would register other URLs for this member than it advertises. */
+export function checkOwnMove(
+  { movedMembers, initialAdvertisePeerUrls: advertised }: MemberConfig,
+  ownId: bigint,
+): void {
+  const moved = movedMembers?.find(({ id }) => id === ownId)?.peerUrls;
+  if (moved === undefined || areSameUrls(moved, advertised)) return;
+  throw new StartError(
+    `failed to apply --moved-members: it has ${moved.join()} for this member, which advertises ${advertised.join()}. ` +
+      "Correct it or --initial-advertise-peer-urls; if the move is complete, remove it",
+  );
+}
+
+/** Registers the advertised peer URLs if `--moved-members` names this member, or if {@link shouldAdoptPeerUrls}. */
+export async function adoptPeerUrls({ env, config, logger }: MemberContext, replica: Replica): Promise<void> {
+  const { memberId: id, machine } = replica;
+  const isMoved = config.movedMembers?.some((member) => member.id === id) === true;
+  if (!isMoved && !shouldAdoptPeerUrls(config, machine.members.list())) return;
   const peerUrls = [...config.initialAdvertisePeerUrls].sort();
-  await replica.changeMembership({ kind: "member-update", id: replica.memberId, peerUrls }, systemUser);
-  logger.log("info", "changed the peer URLs of this single member", { "peer-urls": peerUrls });
+  // Moved members start together. Raft takes one change at a time, and a URL may still be registered for another member.
+  for (let attempt = 1; !areSameUrls(machine.members.get(id)?.peerUrls ?? [], peerUrls); attempt++) {
+    try {
+      const { result } = await replica.changeMembership({ kind: "member-update", id, peerUrls }, systemUser);
+      if (result.kind === "rejected") throw result.error;
+      logger.log("info", "changed the peer URLs of this member", { "peer-urls": peerUrls });
+    } catch (error) {
+      const isTransient = error instanceof ReplicaError && !error.code.startsWith("stopped");
+      if (!isMoved || !(isTransient || error instanceof StateError)) throw error;
+      if (attempt === maxUpdateAttempts) {
+        const remedy = `run: quorate member update ${id.toString(16)} --peer-urls=${peerUrls.join()}`;
+        return logger.log("error", `failed to register the new peer URLs: ${error.message}; ${remedy}`);
+      }
+      await sleep(env.clock, config.electionTimeoutMs);
+    }
+  }
 }

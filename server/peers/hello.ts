@@ -27,6 +27,8 @@ export interface Hello {
   readonly historyId: bigint;
   /** The dialer's peer URLs, so that a listener that does not know it yet can dial back. Empty if unknown. */
   readonly peerUrls: readonly string[];
+  /** The dialer's `--initial-advertise-peer-urls`, only for diagnosis. Release 0.3 neither sends nor reads them. */
+  readonly advertisedUrls?: readonly string[] | undefined;
   readonly versions: VersionReport;
 }
 
@@ -100,6 +102,7 @@ export function decodeHello(line: string): Hello | undefined {
     directoryId: unhex(parsed["directoryId"]),
     historyId: unhex(parsed["historyId"]),
     peerUrls: textsOf(parsed["peerUrls"]),
+    ...("advertisedUrls" in parsed && { advertisedUrls: textsOf(parsed["advertisedUrls"]) }),
     versions: versionsOf(parsed["versions"]),
   };
 }

@@ -30,6 +30,8 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
 
   /** This member's peer URLs. */
   readonly ownPeerUrls: () => readonly string[];
+  /** This member's `--initial-advertise-peer-urls`, which may differ from its peer URLs. */
+  readonly advertisedUrls?: readonly string[];
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   readonly timeouts: PeerTimeouts;
@@ -230,6 +232,7 @@ export class PeerLink {
       directoryId,
       historyId,
       peerUrls: ownPeerUrls(),
+      advertisedUrls: this.#context.advertisedUrls,
       versions: versions.own,
     };
     const dialled = await dial(url, hello, { clock, tls, timeoutMs: timeouts.dialMs });

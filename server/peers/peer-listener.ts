@@ -11,6 +11,7 @@ import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { boundUrl, listenOptionsOf, parseListenUrl, peerOf } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
+import { normalizeAddress } from "../transport/tls/certificate.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";
 import { isProbe, logRejection } from "../transport/tls/handshake-errors.ts";
 import type { Rejection } from "../transport/tls/rejection.ts";
@@ -75,13 +76,25 @@ export type NewMemberListenerOptions = Omit<
   readonly onHello?: (hello: Hello) => void;
 };
 
+/** What a verified peer's connection shows about its address. */
+export interface Caller {
+  readonly source: string;
+  readonly advertisedUrls: readonly string[];
+}
+
 export class PeerListener {
   readonly #options: PeerListenerOptions | NewMemberListenerOptions;
   readonly #servers: Server[] = [];
   readonly #sockets = new Set<Socket>();
+  readonly #callers = new Map<bigint, Caller>();
 
   constructor(options: PeerListenerOptions | NewMemberListenerOptions) {
     this.#options = options;
+  }
+
+  /** Describes the newest connection from a peer, while it is open. */
+  callerOf(id: bigint): Caller | undefined {
+    return this.#callers.get(id);
   }
 
   /** Starts listening and returns the URL with the bound port. */
@@ -205,8 +218,11 @@ export class PeerListener {
     return { kind: "welcome", directoryId, historyId, versions: versions.own };
   }
 
-  #serveStream(options: PeerListenerOptions, socket: Socket, rest: Buffer, { from }: Hello): void {
+  #serveStream(options: PeerListenerOptions, socket: Socket, rest: Buffer, hello: Hello): void {
     const { handler, logger, ownId } = options;
+    const { from, advertisedUrls = [] } = hello;
+    const caller = { source: normalizeAddress(socket.remoteAddress ?? ""), advertisedUrls };
+    this.#callers.set(from, caller);
     const received = this.#receivedBytesOf(from);
     const framed: FramedSocket = new FramedSocket(socket, rest, {
       onFrame: (kind, payload) => {
@@ -225,6 +241,7 @@ export class PeerListener {
         }
       },
       onClosed: (reason) => {
+        if (this.#callers.get(from) === caller) this.#callers.delete(from);
         if (reason !== undefined)
           logger.log("warn", "incoming peer connection failed", { peer: from.toString(16), reason: reason.message });
       },

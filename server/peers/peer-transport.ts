@@ -10,6 +10,8 @@ import { PeerLink } from "./peer-link.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
   readonly random: Random;
+  /** URLs that are dialed before a peer's registered ones. */
+  readonly movedMembers?: readonly PeerAddress[] | undefined;
   readonly onUnreachable: (id: bigint) => void;
   readonly onRefused: (id: bigint) => void;
   readonly onConnected: (id: bigint) => void;
@@ -38,7 +40,9 @@ export class PeerTransport implements Transport {
       link.close();
       this.#links.delete(id);
     }
-    for (const { id, peerUrls } of peers) {
+    for (const { id, peerUrls: registered } of peers) {
+      const moved = this.#options.movedMembers?.find((member) => member.id === id)?.peerUrls ?? [];
+      const peerUrls = [...new Set([...moved, ...registered])];
       const link = this.#links.get(id);
       if (link !== undefined && link.peerUrls.join() === peerUrls.join()) continue;
       link?.close();

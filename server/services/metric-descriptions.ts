@@ -193,6 +193,11 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "1 for each member of the cluster, including this one, and 0 after its removal.",
     labels: ["Local", "Remote"],
   },
+  quorate_member_moved: {
+    kind: "gauge",
+    help: "1 while this member, or a peer that it cannot connect to, seems to run at other peer URLs than the registered ones.",
+    labels: ["server_id", "peer_urls"],
+  },
   etcd_network_peer_sent_bytes_total: {
     kind: "counter",
     help: "Total number of bytes sent to each peer.",

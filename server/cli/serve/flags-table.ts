@@ -192,6 +192,12 @@ export const flagGroups: readonly FlagGroup[] = [
         "0s",
         "Remove a voter that is unreachable for this long, down to the size set by `member resize`; 0 means never.",
       ),
+      used(
+        "moved-members",
+        "list",
+        "",
+        "New peer URLs, as ID=URL pairs, after so many addresses have changed that the quorum is lost; `doctor` prints them.",
+      ),
       used("max-learners", "integer", "1", "Maximum number of learners in the cluster."),
       used(
         "max-feature-version",

@@ -6,10 +6,14 @@ import { isAbsolute, join, relative, resolve, sep } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { isValidPeerUrl } from "../../replica/membership/peer-urls.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { clusterOf } from "./initial-cluster.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
 
-type JoinSettings = Pick<MemberConfig, "join" | "rejoinFile" | "defaultRejoinFile" | "autoRemoveAfterMs">;
+type JoinSettings = Pick<
+  MemberConfig,
+  "join" | "rejoinFile" | "defaultRejoinFile" | "autoRemoveAfterMs" | "movedMembers"
+>;
 
 export function resolveJoin(
   table: SettingsTable,
@@ -49,7 +53,18 @@ export function resolveJoin(
     const name = "auto-remove-members-after";
     report(name, `"${table.string(name)}"`, `0, or at least ${minMs}ms (five times --election-timeout)`, "10m");
   }
+
+  const moved = clusterOf(table.list("moved-members"));
+  const areMovesValid = moved.every(
+    ({ name, peerUrls }) => /^[\da-f]{1,16}$/.test(name) && peerUrls.every(isValidPeerUrl),
+  );
+  if (!areMovesValid) {
+    const found = table.list("moved-members").join();
+    report("moved-members", found, "pairs of a member ID and a peer URL", "8e9e05c52164694d=http://10.0.0.1:2380");
+  }
   return {
+    ...(moved.length > 0 &&
+      areMovesValid && { movedMembers: moved.map(({ name, peerUrls }) => ({ id: BigInt(`0x${name}`), peerUrls })) }),
     ...(urls.length > 0 && { join: { urls, token: token === "" ? undefined : token } }),
     ...(path !== "" && path !== "none" && { rejoinFile: resolve(path) }),
     ...(defaultRejoinFile !== undefined && { defaultRejoinFile }),

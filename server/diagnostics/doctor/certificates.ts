@@ -1,6 +1,7 @@
 // Checks the TLS certificates of the members and of this client.
 import { type Finding, finding } from "../finding.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
+import { clusterTimeMs } from "./machines.ts";
 
 const dayMs = 24 * 3600 * 1000;
 const warningDays = 30;
@@ -19,11 +20,14 @@ const fileFlags: { readonly [use: string]: string } = {
 
 export function checkCertificates(context: CheckContext): readonly Finding[] {
   const { report, certificates, skipsVerification, ownCertificateEndsAtMs } = context;
+  const addresses = [...report.deadEndpoints, ...report.members.flatMap((member) => member.addresses)];
+  // Validity cannot be judged until the clocks agree.
+  if (addresses.some(({ failure }) => failure?.code === "TLS_CLOCK")) return [];
   const findings: Finding[] = [];
   /** Returns `undefined` if the expiry is too distant to report. */
-  const expiryOf = (endsAtMs: number) => {
-    const leftSeconds = (endsAtMs - report.atMs) / 1000;
-    const days = Math.floor((endsAtMs - report.atMs) / dayMs);
+  const expiryOf = (endsAtMs: number, nowMs = report.atMs) => {
+    const leftSeconds = (endsAtMs - nowMs) / 1000;
+    const days = Math.floor((endsAtMs - nowMs) / dayMs);
     const level = days < problemDays ? "problem" : "warning";
     const values = { date: dateOf(endsAtMs), days, leftSeconds };
     return days < warningDays ? ({ level, isOver: leftSeconds < 0, values } as const) : undefined;
@@ -57,7 +61,8 @@ export function checkCertificates(context: CheckContext): readonly Finding[] {
       if (expiry !== undefined) findings.push(finding(expiry.level, "certificate.file", values));
     }
   }
-  const own = ownCertificateEndsAtMs === undefined ? undefined : expiryOf(ownCertificateEndsAtMs);
+  const own =
+    ownCertificateEndsAtMs === undefined ? undefined : expiryOf(ownCertificateEndsAtMs, clusterTimeMs(report));
   if (own?.isOver) findings.push(finding("problem", "certificate.ownExpired", own.values));
   else if (own !== undefined) findings.push(finding("warning", "certificate.own", own.values));
   const [first] = [...certificates].sort((a, b) => a.endsAtMs - b.endsAtMs);

@@ -1,37 +1,49 @@
 // Checks the members' hosts: clock skew, fsync latency and file descriptors.
-import type { MemberReport } from "../cluster-report.ts";
+import type { ClusterReport, MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { quantile } from "../member-metrics.ts";
+import { skewMsOf } from "../probe.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
 
-/** Consensus tolerates clock skew, but log timestamps and certificate validation do not. */
-const maxClockOffMs = 500;
 /** Slower fsyncs delay every write, and several in a row can trigger a leader election. */
 const maxDiskSeconds = 0.05;
 /** With fewer samples, startup dominates the histogram. */
 const minWrites = 100;
 const maxDescriptorsShare = 0.8;
 
+/** The clocks of the members, including those that could not be identified because TLS failed. */
+function clocksOf({ members, deadEndpoints }: ClusterReport) {
+  const named = [
+    ...members.map((member) => ({ member: nameOf(member), clock: member.clock })),
+    ...deadEndpoints.map(({ url, clock }) => ({ member: url, clock })),
+  ];
+  return named.flatMap(({ member, clock }) => (clock ? { member, ...clock, skewMs: skewMsOf(clock) } : []));
+}
+
+/** The time by the median of the members' clocks, which are the ones that judge a client certificate. */
+export function clusterTimeMs(report: ClusterReport): number {
+  const skews = clocksOf(report).map(({ skewMs }) => skewMs);
+  return report.atMs + (skews.sort((a, b) => a - b)[skews.length >> 1] ?? 0);
+}
+
 export function checkClocks({ report }: CheckContext): readonly Finding[] {
-  const clocks = report.members.flatMap((member) => (member.clock === undefined ? [] : [{ member, ...member.clock }]));
+  const clocks = clocksOf(report);
   if (clocks.length === 0) return [];
-  const early = clocks.filter(({ aheadMinMs }) => aheadMinMs > maxClockOffMs);
-  const late = clocks.filter(({ aheadMaxMs }) => aheadMaxMs < -maxClockOffMs);
-  const offSecondsOf = ({ aheadMinMs, aheadMaxMs }: (typeof clocks)[number]): number =>
-    Math.max(aheadMinMs, -aheadMaxMs) / 1000;
-  const off = [...early, ...late];
+  const off = clocks.filter(({ skewMs }) => skewMs !== 0);
   // If all members are offset in the same direction, assume that the local clock is wrong.
-  if (clocks.length > 1 && (early.length === clocks.length || late.length === clocks.length)) {
-    const offSeconds = Math.min(...clocks.map(offSecondsOf));
-    return [finding("warning", "clock.here", { offSeconds })];
+  if (clocks.length > 1 && (clocks.every(({ skewMs }) => skewMs > 0) || clocks.every(({ skewMs }) => skewMs < 0))) {
+    const offSeconds = Math.min(...clocks.map(({ skewMs }) => Math.abs(skewMs))) / 1000;
+    return [finding("warning", "clock.here", { offSeconds, time: new Date(report.atMs).toISOString() })];
   }
   if (off.length === 0) {
+    if (report.members.length === 0) return [];
     const withinMs = Math.max(...clocks.map(({ aheadMinMs, aheadMaxMs }) => Math.max(-aheadMinMs, aheadMaxMs)));
     return [finding("good", "clock.good", { withinSeconds: withinMs / 1000 })];
   }
-  return off.map((clock) =>
-    finding("warning", "clock.off", { member: nameOf(clock.member), offSeconds: offSecondsOf(clock) }),
-  );
+  return off.map(({ member, skewMs }) => {
+    const time = new Date(report.atMs + skewMs).toISOString();
+    return finding("warning", "clock.off", { member, offSeconds: Math.abs(skewMs) / 1000, time });
+  });
 }
 
 export function checkDisks({ report }: CheckContext): readonly Finding[] {

@@ -4,6 +4,7 @@ import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";
 import { type CheckContext, hostOf, isLoopback, nameOf } from "./check-context.ts";
+import { movesOf } from "./moves.ts";
 
 const isDisconnected = (from: MemberReport, to: MemberReport): boolean =>
   from.metrics?.peers?.known.includes(to.id) === true && !from.metrics.peers.active.includes(to.id);
@@ -13,7 +14,8 @@ const isDisconnected = (from: MemberReport, to: MemberReport): boolean =>
  * fails.
  */
 export function checkPeerLinks({ report }: CheckContext): readonly Finding[] {
-  const running = report.members.filter(({ endpoint }) => endpoint !== undefined);
+  const moves = movesOf(report);
+  const running = report.members.filter(({ id, endpoint }) => endpoint !== undefined && !moves.has(id));
   const findings = running.flatMap((first, index) =>
     running.slice(index + 1).flatMap((second) => {
       const [from, to] = isDisconnected(first, second) ? [first, second] : [second, first];
@@ -25,7 +27,7 @@ export function checkPeerLinks({ report }: CheckContext): readonly Finding[] {
     }),
   );
   const isComplete = report.members.length > 1 && report.members.every(({ metrics }) => metrics?.peers !== undefined);
-  return findings.length === 0 && isComplete ? [finding("good", "peer.connected", {})] : findings;
+  return findings.length === 0 && isComplete && moves.size === 0 ? [finding("good", "peer.connected", {})] : findings;
 }
 
 /** Checks that the members' advertised URLs are reachable. */

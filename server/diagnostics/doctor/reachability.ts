@@ -5,6 +5,7 @@ import { type Finding, finding } from "../finding.ts";
 import { isTlsFailure, withOtherScheme } from "../port.ts";
 import { clusterCommand, endpointsFlag, replacementOf } from "./advice.ts";
 import { type CheckContext, isLoginFailure, isLoopback, isRunning, nameOf } from "./check-context.ts";
+import { movesOf } from "./moves.ts";
 
 const asRoot = "quorate doctor --user=root";
 
@@ -78,6 +79,7 @@ function checkEndpoint(context: CheckContext, address: AddressReport): readonly 
 /** Explains why the TLS settings of a running member and of this client do not match. */
 function checkTls({ report, certificates }: CheckContext, { url, failure }: AddressReport): readonly Finding[] {
   const { code = "", reason = "" } = failure ?? {};
+  if (code === "TLS_CLOCK") return [finding("problem", "clock.tls", { url, reason })];
   if (code === "TLS_CLIENT_REJECTED") return [finding("problem", "tls.clientRejected", { url, reason })];
   if (code === "TLS_SERVER_REJECTED") {
     // The certificate check is more specific.
@@ -125,6 +127,7 @@ function checkUnreachable(context: CheckContext, member: MemberReport): readonly
   const { failure = { code: "UNKNOWN", reason: "" }, addresses, clientUrls, id, isLearner } = member;
   const url = addresses[0]?.url ?? clientUrls[0] ?? "";
   const values = { member: nameOf(member), endpoint: url, reason: failure.reason };
+  if (movesOf(report).has(id)) return [];
   if (isTlsFailure(failure)) return checkTls(context, { url, failure });
   if (isRunning(report, member)) return [finding("warning", "member.hidden", values)];
   if (failure.code === "ERR_NO_ANSWER") return [finding("problem", "member.unresponsive", { member: values.member })];

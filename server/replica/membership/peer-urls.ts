@@ -13,7 +13,10 @@ export interface PeerUrlContext {
 export const isValidPeerUrl = (url: string): boolean =>
   /^https?:\/\/[^/?#@\s]+:\d{1,5}$/.test(url) && URL.canParse(url);
 
-const hostOf = (url: string): string =>
+/** Default of `--initial-advertise-peer-urls`. */
+export const defaultPeerUrls = "http://localhost:2380";
+
+export const hostOf = (url: string): string =>
   /^https?:/.test(url) && URL.canParse(url) ? new URL(url).hostname.replace(/^\[|\]$/g, "") : "localhost";
 
 /** Whether the URLs can be dialed only from the machine that listens on them. */

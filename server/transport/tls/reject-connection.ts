@@ -11,7 +11,7 @@ const lingerMs = 1000;
 
 /** Sends `reason` and closes the connection. Data from the client is discarded. */
 export function rejectConnection(socket: TLSSocket, reason: string, clock: Clock): void {
-  const text = rejectionResponse(socket.alpnProtocol, reason);
+  const text = rejectionResponse(socket.alpnProtocol, reason, clock);
   if (text === undefined) {
     socket.destroy();
     return;
@@ -23,11 +23,13 @@ export function rejectConnection(socket: TLSSocket, reason: string, clock: Clock
   socket.resume();
 }
 
-function rejectionResponse(protocol: string | false | null, reason: string): string | Buffer | undefined {
+function rejectionResponse(protocol: string | false | null, reason: string, clock: Clock): string | Buffer | undefined {
   if (protocol === "http/1.1") {
     const body = `${reason}\n`;
     const head = ["HTTP/1.1 403 Forbidden", "content-type: text/plain; charset=utf-8", "connection: close"];
-    return [...head, `content-length: ${Buffer.byteLength(body)}`, "", body].join("\r\n");
+    // The date lets a client tell a wrong clock from an expired certificate.
+    const date = `date: ${new Date(clock.wallMs()).toUTCString()}`;
+    return [...head, date, `content-length: ${Buffer.byteLength(body)}`, "", body].join("\r\n");
   }
   if (protocol !== "h2") return undefined;
   // An empty SETTINGS frame, which must come first, followed by GOAWAY with the reason as debug data.

@@ -74,7 +74,7 @@ const refused = { code: "ECONNREFUSED", reason: "connection refused" };
 const dead: Change = { endpoint: undefined, failure: refused, version: undefined, status: null, metrics: {} };
 const certificate = {
   ...{ url: "https://10.0.0.1:2379", isPeer: false, endsAtMs: nowMs + 300 * dayMs, names: "IP Address:10.0.0.1" },
-  ...{ isForHost: true, distrust: undefined, issuers: [] },
+  ...{ startsAtMs: 0, isForHost: true, distrust: undefined, issuers: [] },
 };
 
 test("a healthy cluster has only good findings", () => {

@@ -1,0 +1,204 @@
+// Members at new addresses, each in its own network namespace and with default settings.
+import assert from "node:assert/strict";
+import { cpSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { describe, type TestContext, test } from "node:test";
+import type { Finding } from "../../../server/diagnostics/index.ts";
+import { isLongRun } from "../../support/iterations.ts";
+import { VirtualNetwork } from "../../support/network-namespaces.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { run, type TestProcess } from "../../support/process.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, longTimeouts } from "./run-program.ts";
+
+const hasNamespaces = await run("unshare", ["--net", "ip", "link", "set", "lo", "up"]).then(
+  ({ status }) => status === 0,
+  () => false,
+);
+const skip = !hasNamespaces && "requires iproute2 and network namespaces";
+const ready = "ready to serve client requests";
+
+async function createHost(network: VirtualNetwork, dir: string, number: number) {
+  const machine = await network.createMachine(number);
+  const cwd = join(dir, `${number}`);
+  mkdirSync(cwd);
+  const env = { ...cleanEnvironment(), ...longTimeouts, HOME: cwd, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" };
+  const node = (...args: string[]) => machine.launch(process.execPath, args, { cwd, env });
+  let args: readonly string[] = [];
+  const host = {
+    cwd,
+    node,
+    address: machine.address,
+    member: undefined as unknown as TestProcess,
+    /** Starts the member, by default with its previous arguments. `HOST` stands for the current address. */
+    start(newArgs = args, ...more: string[]): TestProcess {
+      args = newArgs;
+      host.member = node(quorateProgram, ...args.map((arg) => arg.replace("HOST", host.address)), ...more);
+      return host.member;
+    },
+    async must(...words: string[]): Promise<string> {
+      const child = node(quorateProgram, ...words);
+      assert.equal((await child.closed)[0], 0, child.output);
+      return child.stdout;
+    },
+    /** Stops the member, and gives the machine another address. */
+    async move(to: number): Promise<void> {
+      await host.member.stop();
+      host.address = `10.77.0.${to}`;
+      const child = machine.launch("sh", ["-ec", `ip address flush eth0; ip address add ${host.address}/24 dev eth0`]);
+      assert.equal((await child.closed)[0], 0, child.output);
+    },
+    /** Runs doctor until it reports `code`, and returns its findings with that one first. */
+    async diagnose(code: Finding["code"], ...flags: string[]): Promise<readonly [Finding, ...Finding[]]> {
+      let findings: Finding[] = [];
+      const isFound = async (): Promise<boolean> => {
+        const child = node(quorateProgram, "doctor", "--dial-timeout=2s", ...flags);
+        await child.closed;
+        findings = JSON.parse(child.stdout);
+        return findings.some((finding) => finding.code === code);
+      };
+      await waitFor(code, isFound, 90_000).catch((error) => assert.fail(`${error}\n${JSON.stringify(findings)}`));
+      // A member that only has a new address must be neither removed nor lost to `--force-new-cluster`.
+      assert.doesNotMatch(JSON.stringify(findings), /member remove|force-new-cluster/);
+      return [findings.find((finding) => finding.code === code)!, ...findings];
+    },
+    follow: ({ advice }: Finding): Promise<string> => host.must(...advice!.replaceAll("'", "").split(" ").slice(1)),
+  };
+  return host;
+}
+
+type Host = Awaited<ReturnType<typeof createHost>>;
+
+function hostsOf(t: TestContext): (number: number) => Promise<Host> {
+  const network = new VirtualNetwork();
+  t.after(() => network.close());
+  const dir = tempDir(t);
+  return (number) => createHost(network, dir, number);
+}
+
+const plaintextFlags = [
+  ...["--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://HOST:2379"],
+  ...["--listen-peer-urls=http://0.0.0.0:2380", "--initial-advertise-peer-urls=http://HOST:2380"],
+];
+
+/** Starts the first member, and returns the arguments with which others join it. */
+async function found(host: Host, isManaged: boolean): Promise<string[]> {
+  await host.start(isManaged ? ["init"] : plaintextFlags).waitForOutput(isManaged ? "Back up" : ready);
+  if (isManaged) return /--join \S+ --token \S+/.exec(host.member.stdout)![0].split(" ");
+  return [...plaintextFlags, `--join=http://${host.address}:2380`];
+}
+
+const listOf = async (host: Host): Promise<string[][]> =>
+  (await host.must("member", "list")).split("\n").flatMap((line) => (line === "" ? [] : [line.split(", ")]));
+
+/** Waits until the voters are registered at the addresses of `hosts`, for peers and for clients. */
+function untilMembers(hosts: readonly Host[]): Promise<void> {
+  const expected = hosts.map(({ address }) => `${address}:2380,${address}:2379,false`).sort();
+  const isListed = async (): Promise<boolean> => {
+    const rows = (await listOf(hosts[0]!)).map((row) =>
+      row
+        .slice(3)
+        .join()
+        .replace(/\w+:\/\//g, ""),
+    );
+    return rows.sort().join() === expected.join();
+  };
+  return Promise.all(hosts.map(({ member }) => member.waitForOutput(ready))).then(() =>
+    waitFor(`the members are ${expected}`, isListed, 90_000, 200),
+  );
+}
+
+const application = `
+  const { connect } = await import("${new URL("../../../sdk/index.js", import.meta.url)}");
+  const { Mutex } = await import("${new URL("../../../recipes/index.js", import.meta.url)}");
+  const tls = { caFile: "ca.pem", certFile: "cert.pem", keyFile: "key.pem" };
+  const client = await connect({ endpoints: "https://10.77.0.1:2379", tls });
+  const lock = await new Mutex(client, "app/lock").acquire();
+  const watch = client.watch("app/go");
+  await watch.ready;
+  console.log("holding");
+  await watch.next();
+  await lock.commit(client.txn());
+  console.log("still holding:", !lock.signal.aborted);`;
+
+describe("members at new addresses", { skip, concurrency: 2 }, () => {
+  test("an application keeps its lock and its watch while all three members are replaced", async (t) => {
+    const create = hostsOf(t);
+    const [app, ...hosts] = await Promise.all([create(9), create(1), create(2), create(3)]);
+    const joinFlags = await found(hosts[0], true);
+    for (const host of hosts.slice(1)) host.start(joinFlags);
+    await hosts[0].must("cert", "issue", "app", `--out=${app.cwd}`);
+    await hosts[0].must("user", "add", "app", "--no-password");
+    await hosts[0].must("role", "add", "app");
+    await hosts[0].must("role", "grant-permission", "app", "readwrite", "app/", "--prefix");
+    await hosts[0].must("user", "grant-role", "app", "app");
+    await untilMembers(hosts);
+    const running = app.node("--input-type=module", "-e", application);
+    await running.waitForOutput("holding");
+    // The application's member goes last, so that no failover makes it read the member list.
+    for (const number of [4, 5, 6]) {
+      const [old, host] = [hosts.pop()!, await create(number)];
+      host.start(joinFlags.with(1, `https://${old.address}:2380`));
+      hosts.unshift(host);
+      await untilMembers([...hosts, old]);
+      const [id] = (await listOf(host)).find((row) => row[3]!.includes(old.address))!;
+      // The removal is rejected until enough of the others have been connected for five seconds.
+      const isRemoved = async () => (await host.node(quorateProgram, "member", "remove", id!).closed)[0] === 0;
+      await waitFor("the member is removed", isRemoved, 60_000, 200);
+      await old.member.exited;
+    }
+    await hosts[0].must("put", "app/go", "1");
+    // The process ends although its client is open.
+    assert.equal((await running.closed)[0], 0, running.output);
+    assert.match(running.stdout, /still holding: true/);
+  });
+
+  for (const isManaged of isLongRun ? [true, false] : [true]) {
+    test(`doctor repairs the addresses of members ${isManaged ? "from init" : "without TLS"}`, async (t) => {
+      const create = hostsOf(t);
+      const hosts = await Promise.all([create(1), create(2), create(3)]);
+      const [a, b, c] = hosts;
+      await found(a, isManaged).then(async (joinFlags) => {
+        await a.move(11);
+        await a.start().waitForOutput(ready);
+        await a.follow((await a.diagnose("member.movedAlone"))[0]);
+        for (const host of [b, c]) host.start(joinFlags.map((flag) => flag.replace("10.77.0.1:", "10.77.0.11:")));
+      });
+      await untilMembers(hosts);
+      await a.must("put", "k", "kept");
+
+      // Doctor reads the new URL from quorate_member_moved.
+      await c.move(13);
+      c.start();
+      await a.follow((await a.diagnose("member.moved"))[0]);
+      await untilMembers(hosts);
+
+      await Promise.all(hosts.map((host, index) => host.move(21 + index)));
+      for (const host of hosts) host.start();
+      const endpoints = `--endpoints=${hosts.map(({ address }) => `${address}:2379`)}`;
+      const flags = isManaged ? [endpoints, "--pki-dir=default.quorate.pki"] : [endpoints];
+      let flag = "";
+      await waitFor("doctor names all members", async () => {
+        flag = /--moved-members=\S+/.exec((await a.diagnose("quorum.moved", ...flags))[0].text)![0].replaceAll("'", "");
+        return flag.split(",").length === 3;
+      });
+      await Promise.all(hosts.map(({ member }) => member.stop()));
+      for (const host of hosts) host.start(undefined, flag);
+      await untilMembers(hosts);
+      assert.equal(await b.must("get", "k", "--print-value-only"), "kept\n");
+      if (!isLongRun) return;
+
+      // A copy of a running member gets neither its place nor a command that would give it that place.
+      const clone = await create(30);
+      await c.member.stop();
+      cpSync(c.cwd, clone.cwd, { recursive: true, filter: (path) => !path.endsWith(".config") });
+      await c.start().waitForOutput(ready);
+      await clone
+        .start(isManaged ? ["--pki-dir=default.quorate.pki"] : plaintextFlags)
+        .waitForOutput("connected to peer");
+      assert.doesNotMatch(JSON.stringify(await a.diagnose("peer.connected")), /member update/);
+      await untilMembers(hosts);
+    });
+  }
+});
