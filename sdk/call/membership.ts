@@ -79,6 +79,7 @@ export class Membership {
   async #read(connection: Connection, linearizable: boolean): Promise<MemberListResponse | undefined> {
     const invoker = this.#invoker;
     const { token, metadata } = invoker.knownMetadata();
+    if (token === undefined && invoker.canRenewToken) return undefined;
     if (this.#rejected?.connection === connection && this.#rejected.token === token) return undefined;
     const { path, request, response } = clusterMethods.memberList;
     const message = request.encode({ linearizable }).finish();

@@ -46,7 +46,8 @@ eachTarget(
       const noWatch = await rejection(anonymous.watch("app/a").next());
       assert(noWatch instanceof AuthError);
 
-      const app = await world.connect({ credentials: { username: "app", password: "pass" } });
+      // Reading the member list would keep the token from expiring.
+      const app = await world.connect({ credentials: { username: "app", password: "pass" }, followMembership: false });
       await app.kv.put("app/a", "2");
       const denied = await rejection(app.kv.put("other", "1"));
       assert(denied instanceof AuthError);

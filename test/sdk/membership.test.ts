@@ -1,7 +1,12 @@
 // The client learns fallback endpoints from the member list, and trusts them less than the configured ones.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MemberListResponse, RangeResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import {
+  AuthenticateResponse,
+  MemberListResponse,
+  RangeResponse,
+  WatchResponse,
+} from "../../proto/gen/etcdserverpb/rpc.ts";
 import { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import { Mutex } from "../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
@@ -226,6 +231,17 @@ describe("which advertised URLs are used", () => {
       );
     });
   }
+
+  test("an idle client logs in again if its token no longer permits reading the list", async () => {
+    await using given = await ScriptedServer.start();
+    let logins = 0;
+    given.on("/etcdserverpb.Auth/Authenticate", (call) =>
+      call.answer(AuthenticateResponse.encode({ header: given.header, token: `${++logins}` }).finish()),
+    );
+    await using _ = await learn(given, given.endpoint, [], { credentials: { username: "a", password: "b" } });
+    given.on(memberList, (call) => call.end(16, "etcdserver: invalid auth token"));
+    await waitFor("the second login", () => logins === 2);
+  });
 
   test("a client that is using a fallback follows a restore there", async () => {
     const given = await ScriptedServer.start();

@@ -43,7 +43,9 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   const run = async (line: string) =>
     (await runInProcess([`--endpoints=${url}`, ...line.split(" ")])).stdout.toString();
   // One client for the setup: only the first 20 slow requests are logged, including those for connecting and probing.
-  await using plain = await connect({ endpoints: url });
+  // A background read of the member list would add a denial at a random point.
+  const options = { endpoints: url, followMembership: false };
+  await using plain = await connect(options);
   await plain.auth.users.add("root", "SECRET1");
   await plain.auth.users.grantRole("root", "root");
   await plain.auth.users.add("bob", "SECRET2");
@@ -51,8 +53,8 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   assert.deepEqual(eventsIn(path).find(({ action }) => action === "feature-version.raise")?.details["version"], 3);
   const earlier = eventsIn(path).length;
 
-  await using root = await connect({ endpoints: url, credentials: { username: "root", password: "SECRET1" } });
-  await using bob = await connect({ endpoints: url, credentials: { username: "bob", password: "SECRET2" } });
+  await using root = await connect({ ...options, credentials: { username: "root", password: "SECRET1" } });
+  await using bob = await connect({ ...options, credentials: { username: "bob", password: "SECRET2" } });
   await root.kv.put("k", "SECRET3");
   await root.kv.get("k");
   await assert.rejects(bob.kv.put("k", "SECRET4"));
