@@ -32,10 +32,13 @@ export { generateConfigKey } from "./config/release-secrets.ts";
 export { type ReleaseSourceOptions, releaseSource } from "./config/release-source.ts";
 export type {
   CanarySelector,
+  CompareOptions,
   ConfigKeys,
   ConfigReleasesOptions,
   ConfigSummary,
+  CopyOptions,
   DiffOptions,
+  EnvironmentDiff,
   FinishOptions,
   GetReleaseOptions,
   PromoteOptions,
@@ -48,6 +51,7 @@ export type {
   ReleaseStatus,
   RollbackOptions,
   Rollout,
+  WidenOptions,
 } from "./config/release-types.ts";
 export type {
   ConfigDiagnostics,

@@ -1,5 +1,6 @@
 // The publisher's API for configuration releases.
 import { hostname, userInfo } from "node:os";
+import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
@@ -10,6 +11,7 @@ import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
 import { type ConfigTree, maskSecrets, pathText } from "./config-tree.ts";
 import { findMoved } from "./known-secrets.ts";
+import { compareReleases, draftCopy, type SourceRelease } from "./release-copy.ts";
 import {
   contentOf,
   copyValues,
@@ -23,13 +25,18 @@ import {
   selectEarlier,
   validateDraft,
 } from "./release-draft.ts";
-import { type EarlierRelease, ReleaseKeys, type StoredRelease } from "./release-layout.ts";
+import { checkEdits, draftEdits, type Edit } from "./release-edits.ts";
+import { type Canary, type EarlierRelease, ReleaseKeys, type StoredRelease } from "./release-layout.ts";
 import { encryptedPaths, Keyring } from "./release-secrets.ts";
-import { checkSelector, listIds, selectCanaries, statusOf } from "./release-status.ts";
+import { audienceOf, checkSelector, listIds, statusOf } from "./release-status.ts";
 import { ReleaseStore, type Snapshot } from "./release-store.ts";
 import type {
+  CanarySelector,
+  CompareOptions,
   ConfigReleasesOptions,
+  CopyOptions,
   DiffOptions,
+  EnvironmentDiff,
   FinishOptions,
   GetReleaseOptions,
   PromoteOptions,
@@ -40,11 +47,17 @@ import type {
   ReleaseInfo,
   ReleaseStatus,
   RollbackOptions,
+  WidenOptions,
 } from "./release-types.ts";
 import { type DraftContext, validateValues } from "./release-validation.ts";
 import { waitForReports, watchStatus } from "./release-watch.ts";
 
 const finishNames = [...callOptionNames, "onProgress"];
+const publishNames = [
+  ...finishNames,
+  ...["message", "baseVersion", "secrets", "plainText", "canary", "bakeTime", "wait", "force", "create", "maxHistory"],
+];
+const copyNames = ["sourceVersion", "overrides", "copySecrets"];
 const defaultCanaryBakeTime = "15s";
 const historyLimit = 1000;
 const maxMessageLength = 4096;
@@ -52,6 +65,9 @@ const maxMessageLength = 4096;
 const withdrawTimeout = "5s";
 /** What the rollback of the first release restores. */
 const nothing: EarlierRelease = { version: 0, values: {}, previous: 0 };
+
+/** Drafts a release from the snapshot that its transaction compares. It runs again after a lost race. */
+type Drafter = (context: DraftContext) => Promise<Draft>;
 
 /**
  * Publishes and inspects the releases of one configuration. A release is an immutable set of values that the
@@ -118,9 +134,14 @@ export class ConfigReleases {
    */
   async diff(to: ConfigTree | number, options: DiffOptions = {}): Promise<ReleaseDiff> {
     checkOptions(options, [...callOptionNames, "from", "secrets", "plainText"], "diff");
+    if (typeof to === "number") return this.#diff(checkInteger(to, "version", 1), options);
+    const copy = copyValues(to);
+    return this.#diff((context) => draftValues(context, copy, options), options);
+  }
+
+  async #diff(target: Drafter | number, options: DiffOptions): Promise<ReleaseDiff> {
     checkPaths(options);
     checkInteger(options.from, "from", 0);
-    const target = typeof to === "number" ? checkInteger(to, "version", 1) : copyValues(to);
     return this.#run(options, async (store) => {
       const snapshot = await store.read({ forDraft: true });
       const { stable } = snapshot.current;
@@ -128,9 +149,7 @@ export class ConfigReleases {
       const before = baseVersion === 0 ? {} : (await store.requireRelease(baseVersion)).release.values;
       const stored = typeof target === "number" ? (await store.requireRelease(target)).release.values : undefined;
       const context = this.#contextOf(store, snapshot);
-      const draft = await (stored === undefined
-        ? draftValues(context, target as ConfigTree, options)
-        : draftStored(context, stored, options));
+      const draft = await (typeof target === "number" ? draftStored(context, stored!, options) : target(context));
       const { objections, warnings } = await validateDraft(context, draft);
       const after = stored ?? draft.values;
       // The diff must mask a secret that the old release has in plain text, even if the new one stores it at another
@@ -156,16 +175,140 @@ export class ConfigReleases {
    *   selects no instance, or `create` is `false` and the configuration does not exist.
    */
   async publish(values: ConfigTree, options: PublishOptions = {}): Promise<PublishResult> {
-    const names = ["message", "baseVersion", "secrets", "plainText", "canary", "bakeTime", "wait", "force", "create"];
-    checkOptions(options, [...finishNames, ...names, "maxHistory"], "publish");
-    const { canary: selector, message = "", wait = false, force: isForced = false } = options;
+    checkOptions(options, publishNames, "publish");
+    const copy = copyValues(values);
+    return this.#publish(options, (context) => draftValues(context, copy, options));
+  }
+
+  /**
+   * Publishes the stable release with the given values changed, like {@link publish}. The keys of `values` are paths,
+   * such as `db.port` or `servers.0`. Each value replaces the one at its path, and missing parents are created.
+   *
+   * @throws {ConfigError} As `publish`, and if a path leads through a value that is no object, or past the end of an
+   *   array.
+   * @throws {RecipeError} As `publish`, and `CONFLICT` if the rollout of the stable release is unfinished.
+   *
+   * @example
+   * await new ConfigReleases(client, "releases/shop").set({ "db.poolSize": 20 }, { wait: true });
+   */
+  async set(values: { readonly [path: string]: unknown }, options: PublishOptions = {}): Promise<PublishResult> {
+    checkOptions(options, publishNames, "set");
+    const copy = copyValues(values);
+    const missing = Object.keys(values).find((path) => !Object.hasOwn(copy, path));
+    if (missing !== undefined) throw new InvalidArgumentError(`invalid value at ${missing}: expected a JSON value`);
+    return this.#edit("Set", Object.entries(copy), options);
+  }
+
+  /**
+   * Publishes the stable release without the values at `paths`, like {@link set}.
+   *
+   * @throws {ConfigError} As `publish`, and if a path has no value or is an element of an array.
+   * @throws {RecipeError} As `set`.
+   */
+  async unset(paths: readonly string[], options: PublishOptions = {}): Promise<PublishResult> {
+    checkOptions(options, publishNames, "unset");
+    checkPaths({ paths }, ["paths"]);
+    return this.#edit(
+      "Unset",
+      paths.map((path) => [path, undefined]),
+      options,
+    );
+  }
+
+  #edit(verb: string, edits: readonly Edit[], options: PublishOptions): Promise<PublishResult> {
+    checkEdits(edits);
+    const message = options.message ?? `${verb} ${listIds(edits.map(([path]) => path))}`.slice(0, maxMessageLength);
+    return this.#publish({ ...options, message }, async (context) => {
+      const { snapshot } = context;
+      const draft = await draftEdits(context, edits, options);
+      // The new release would inherit values that may still fail, and would prevent their rollback.
+      const { rollout } = snapshot.current;
+      if (rollout === undefined || isUnchanged(snapshot, draft)) return draft;
+      throw this.#conflict("publish", `the rollout of version ${rollout.version} is in progress; finish it and retry`);
+    });
+  }
+
+  /**
+   * Publishes a release of `source`, which may be in another namespace or cluster, like {@link publish}. At every path
+   * that is a secret in either configuration, this one keeps its own value, unless `overrides` or `copySecrets` covers
+   * the path.
+   *
+   * @throws {ConfigError} As `publish`, and if there is no secret to keep, a secret to copy cannot be decrypted, or,
+   *   without `force`, the release has not completed its rollout in `source`.
+   * @throws {RecipeError} As `publish`, and `CONFLICT` if `source` does not have the release.
+   *
+   * @example
+   * const staging = new ConfigReleases(client.namespace("staging/"), "releases/shop");
+   * const production = new ConfigReleases(client.namespace("production/"), "releases/shop");
+   * await production.copy(staging, { overrides: { db: { host: "db.production" } }, wait: true });
+   */
+  async copy(source: ConfigReleases, options: CopyOptions & PublishOptions = {}): Promise<PublishResult> {
+    checkOptions(options, [...publishNames, ...copyNames], "copy");
+    const remaining = countDown(this.#client.clock, options);
+    const from = await ConfigReleases.#readSource(source, options);
+    const message = options.message ?? `Copy version ${from.info.version} of ${from.keyring.absoluteName}`;
+    return this.#publish({ ...options, ...remaining(), message }, (context) => draftCopy(context, from, options));
+  }
+
+  /**
+   * Returns what {@link copy} would change, and why it would be rejected. Writes nothing. To copy exactly that, pass
+   * `baseVersion` and `sourceVersion` of the result to `copy`.
+   *
+   * @throws {RecipeError} `CONFLICT` if `source` does not have the release.
+   */
+  async previewCopy(
+    source: ConfigReleases,
+    options: CopyOptions & Omit<DiffOptions, "from"> = {},
+  ): Promise<EnvironmentDiff> {
+    checkOptions(options, [...callOptionNames, ...copyNames, "secrets", "plainText"], "previewCopy");
+    const remaining = countDown(this.#client.clock, options);
+    const from = await ConfigReleases.#readSource(source, options);
+    const diff = await this.#diff((context) => draftCopy(context, from, options), { ...options, ...remaining() });
+    return { ...diff, sourceVersion: from.info.version };
+  }
+
+  /**
+   * Compares the stable release (`before`) with a release of `source` (`after`), without validating either. A path that
+   * is a secret in either configuration is masked in both. Secrets that cannot be decrypted count as different, and are
+   * listed in `warnings`.
+   *
+   * @throws {RecipeError} `CONFLICT` if either configuration does not have the release.
+   */
+  async compare(source: ConfigReleases, options: CompareOptions = {}): Promise<EnvironmentDiff> {
+    checkOptions(options, [...callOptionNames, "from", "sourceVersion"], "compare");
+    const [before, after] = await Promise.all([
+      ConfigReleases.#readSource(this, { ...options, sourceVersion: checkInteger(options.from, "from", 1) }),
+      ConfigReleases.#readSource(source, options),
+    ]);
+    const versions = { baseVersion: before.info.version, sourceVersion: after.info.version };
+    return { ...versions, issues: [], ...(await compareReleases(before, after)) };
+  }
+
+  static async #readSource(source: ConfigReleases, options: CopyOptions & WaitOptions): Promise<SourceRelease> {
+    if (!(source instanceof ConfigReleases))
+      throw new InvalidArgumentError("invalid source: expected a ConfigReleases");
+    checkInteger(options.sourceVersion, "sourceVersion", 1);
+    return source.#run(options, async (store) => {
+      const snapshot = await store.read({ forDraft: true, mayOmitReports: true });
+      const version = options.sourceVersion ?? snapshot.current.stable?.version;
+      const keyring = source.#keyring;
+      if (version === undefined) {
+        throw new RecipeError("CONFLICT", `failed to read ${keyring.absoluteName}: it has no stable release`);
+      }
+      const { release, info } = await store.requireRelease(version);
+      const isReleased = info.state === "released" && snapshot.current.rollout?.version !== version;
+      return { keyring, info, isReleased, values: release.values, secrets: secretsOf(snapshot, [release.values]) };
+    });
+  }
+
+  async #publish(options: PublishOptions, drafter: Drafter): Promise<PublishResult> {
+    const { canary: selector, message = "", force: isForced = false } = options;
     if (selector !== undefined) checkSelector(selector);
-    if (typeof wait !== "boolean") checkChoice(wait, ["verdicts"], "wait");
+    const wait = checkWait(options.wait);
     checkInteger(options.maxHistory, "maxHistory", 2, historyLimit);
     checkMessage(message);
     checkPaths(options);
     const bakeTimeMs = toMs(options.bakeTime ?? (selector === undefined ? 0 : defaultCanaryBakeTime), "bakeTime");
-    const copy = copyValues(values);
     const remaining = countDown(this.#client.clock, options);
     let isUnfinished = true;
     let warnings: readonly ConfigIssue[] = [];
@@ -178,7 +321,7 @@ export class ConfigReleases {
       }
       this.#throwIfCanary("publish", snapshot);
       const context = this.#contextOf(store, snapshot);
-      const draft = await draftValues(context, copy, options);
+      const draft = await drafter(context);
       warnings = await this.#check("publish", context, draft, isForced);
       const maxHistory = options.maxHistory ?? current.maxHistory;
       const isSame = isUnchanged(snapshot, draft) && maxHistory === current.maxHistory;
@@ -190,7 +333,7 @@ export class ConfigReleases {
       const rollout = wait || selector !== undefined ? { version, bakeTimeMs } : undefined;
       const releases = selectEarlier(snapshot, draft, previous);
       const canary = selector && {
-        ...{ release, selector, isForced, instances: selectCanaries(selector, reports, version) },
+        ...{ release, isForced, ...audienceOf(selector, reports, version) },
         earlierVersions: releases.map((earlier) => earlier.version),
       };
       const change = canary ? { canary } : { stable: release, earlier: { of: version, releases } };
@@ -198,7 +341,7 @@ export class ConfigReleases {
         return undefined;
       return resultOf(canary ? "canary" : "released", version, canary ? previous : version);
     });
-    if (wait && isUnfinished) result = await this.#finish(result.version, remaining(), wait === true);
+    if (wait && isUnfinished) result = await this.#finish(result.version, remaining(), wait);
     else if (wait) result = await waitForReports(this.#client, this.#keys, remaining(), result);
     return warnings.length > 0 ? { ...result, warnings } : result;
   }
@@ -214,6 +357,43 @@ export class ConfigReleases {
   async status(options: WaitOptions = {}): Promise<ReleaseStatus> {
     checkOptions(options, callOptionNames, "status");
     return this.#run(options, async (store) => statusOf(this.name, await store.read()));
+  }
+
+  /**
+   * Releases the canary to the instances that `selector` selects too. A `percent` includes the present canaries, and
+   * no instance loses the canary. Every present canary must have applied the release.
+   *
+   * @throws {RecipeError} `CONFLICT` if there is no canary, `selector` selects no instance or has a lower `percent`
+   *   than before, or, without `wait`, the canary has failed or has not been applied yet.
+   * @throws {ConfigError} `CONFIG_INVALID`, without `wait`, if an application that has started since would reject it.
+   *
+   * @example
+   * const shop = new ConfigReleases(client, "releases/shop");
+   * await shop.publish({ timeoutMs: 250 }, { canary: { percent: 10 } });
+   * await shop.widen({ percent: 50 }, { wait: true });
+   */
+  async widen(selector: CanarySelector, options: WidenOptions = {}): Promise<PublishResult> {
+    checkOptions(options, [...finishNames, "version", "wait"], "widen");
+    checkSelector(selector);
+    const wait = checkWait(options.wait);
+    const remaining = countDown(this.#client.clock, options);
+    let version = checkInteger(options.version, "version", 1);
+    let result = await this.#run(options, async (store) => {
+      for (;;) {
+        const snapshot = await store.read({ forDraft: true });
+        const { canary } = snapshot.current;
+        version ??= canary?.release.version;
+        if (canary === undefined || canary.release.version !== version) throw this.#noCanary("widen", version);
+        const wider = widenedBy(selector, snapshot);
+        // With `wait`, this only checks the arguments. Without a change, a response was lost or the call is repeated.
+        if (wait || wider === undefined) return canaryResultOf(snapshot);
+        await this.#checkCanary("widen", store, snapshot);
+        if (await store.widen(snapshot, wider)) return canaryResultOf(snapshot);
+      }
+    });
+    if (!wait) return result;
+    result = await this.#finish(version, remaining(), selector);
+    return result.outcome === "canary" ? this.#finish(version, remaining(), wait) : result;
   }
 
   /**
@@ -235,9 +415,9 @@ export class ConfigReleases {
         if (release === undefined || release.version !== version) {
           const outcome = isRetry ? await outcomeOf(store, snapshot, version!) : undefined;
           if (outcome?.outcome === "released") return outcome;
-          throw this.#conflict("promote", `no canary${version ? ` of version ${version}` : ""} is in progress`);
+          throw this.#noCanary("promote", version);
         }
-        if (!isForced) await this.#checkPromotion(store, snapshot);
+        if (!isForced) await this.#checkCanary("promote", store, snapshot);
         if (await store.promote(snapshot, { isForced, isAwaited })) return resultOf("released", version, version);
       }
     });
@@ -308,8 +488,15 @@ export class ConfigReleases {
     return this.#finish(undefined, options);
   }
 
-  /** Finishes the rollout of the version `given`, or else whichever is in progress. */
-  async #finish(given: number | undefined, options: FinishOptions, mayPromote = true): Promise<PublishResult> {
+  /**
+   * Finishes the rollout of the version `given`, or else whichever is in progress. A canary that passes is promoted if
+   * `goal` is `true`, and widened if it is a selector. With `"verdicts"`, the call returns once the canaries have applied it.
+   */
+  async #finish(
+    given: number | undefined,
+    options: FinishOptions,
+    goal: true | "verdicts" | CanarySelector = true,
+  ): Promise<PublishResult> {
     let version = given;
     /** Returns the result if the rollout has ended. */
     const ended = (store: ReleaseStore, snapshot: Snapshot) => {
@@ -323,15 +510,18 @@ export class ConfigReleases {
       if (result !== undefined || rollout === undefined) return result;
       // After a write, or a lost race for one, the watch triggers the next step.
       if (rollout.verdict === "failed") await this.#undo(store, snapshot, rollout.reason);
-      else if (rollout.stage === "canary" && !mayPromote) {
+      else if (rollout.stage === "canary" && goal === "verdicts") {
         if (instances.some(({ isCanary, state }) => isCanary && state === "pending")) return undefined;
-        return resultOf("canary", rollout.release.version, snapshot.current.stable?.version ?? 0);
+        return canaryResultOf(snapshot);
+      } else if (rollout.stage === "canary" && typeof goal === "object" && widenedBy(goal, snapshot) === undefined) {
+        return canaryResultOf(snapshot);
       } else if (rollout.verdict === "pending") return undefined;
       else if (rollout.stage === "all") await store.complete(snapshot);
       else {
         const issues = await this.#objectionsToCanary(store, await store.read({ forDraft: true }));
         if (issues.length > 0) await this.#undo(store, snapshot, ConfigError.of(issues).message);
-        else await store.promote(snapshot, { isForced: false, isAwaited: true });
+        else if (typeof goal !== "object") await store.promote(snapshot, { isForced: false, isAwaited: true });
+        else if (await store.widen(snapshot, widenedBy(goal, snapshot)!)) return canaryResultOf(snapshot);
       }
       return undefined;
     };
@@ -393,12 +583,14 @@ export class ConfigReleases {
     return warnings;
   }
 
-  async #checkPromotion(store: ReleaseStore, snapshot: Snapshot): Promise<void> {
+  /** Throws unless the canary may reach more instances. */
+  async #checkCanary(verb: string, store: ReleaseStore, snapshot: Snapshot): Promise<void> {
     const { rollout, instances } = statusOf(this.name, snapshot);
-    if (rollout?.verdict === "failed") throw this.#conflict("promote", `${rollout.reason}; roll it back`);
+    if (rollout?.verdict === "failed") throw this.#conflict(verb, `${rollout.reason}; roll it back`);
     const pending = instances.filter(({ isCanary, state }) => isCanary && state === "pending").map(({ id }) => id);
-    if (pending.length > 0) throw this.#conflict("promote", `the canary has not been applied by ${listIds(pending)}`);
-    this.#throwIfAny("promote", await this.#objectionsToCanary(store, snapshot));
+    if (pending.length > 0) throw this.#conflict(verb, `the canary has not been applied by ${listIds(pending)}`);
+    if (!instances.some(({ isCanary }) => isCanary)) throw this.#conflict(verb, "no instance runs the canary");
+    this.#throwIfAny(verb, await this.#objectionsToCanary(store, snapshot));
   }
 
   /** Validates the canary again, because other versions of the application may have started since it was published. */
@@ -471,6 +663,10 @@ export class ConfigReleases {
     if (issues.length > 0) throw ConfigError.of(issues, `failed to ${verb} ${this.name}`);
   }
 
+  #noCanary(verb: string, version: number | undefined): RecipeError {
+    return this.#conflict(verb, `no canary${version ? ` of version ${version}` : ""} is in progress`);
+  }
+
   #conflict(verb: string, cause: string): RecipeError {
     return new RecipeError("CONFLICT", `failed to ${verb} ${this.name}: ${cause}`);
   }
@@ -487,6 +683,16 @@ const resultOf = (
   stableVersion,
   ...(reason !== undefined && { reason }),
 });
+
+const canaryResultOf = ({ current }: Snapshot): PublishResult =>
+  resultOf("canary", current.canary!.release.version, current.stable?.version ?? 0);
+
+/** Returns the canary of `snapshot` with the instances of `selector`, or `undefined` if that changes nothing. */
+function widenedBy(selector: CanarySelector, { current, reports }: Snapshot): Canary | undefined {
+  const canary = current.canary!;
+  const wider = { ...canary, ...audienceOf(selector, reports, canary.release.version, canary) };
+  return isDeepStrictEqual(wider, canary) ? undefined : wider;
+}
 
 /** Returns how the rollout of `version` has ended. */
 async function outcomeOf(store: ReleaseStore, { current }: Snapshot, version: number): Promise<PublishResult> {
@@ -506,8 +712,14 @@ function checkInteger<T extends number | undefined>(value: T, name: string, min:
   throw new InvalidArgumentError(`invalid ${name}: expected an integer from ${min} to ${max}, got ${value}`);
 }
 
-function checkPaths({ secrets = [], plainText = [] }: Pick<PublishOptions, "secrets" | "plainText">): void {
-  for (const [name, paths] of Object.entries({ secrets, plainText })) {
+function checkWait(wait: PublishOptions["wait"] = false): boolean | "verdicts" {
+  if (typeof wait !== "boolean") checkChoice(wait, ["verdicts"], "wait");
+  return wait;
+}
+
+function checkPaths(options: object, names = ["secrets", "plainText", "copySecrets"]): void {
+  for (const name of names) {
+    const paths: unknown = Reflect.get(options, name) ?? [];
     if (Array.isArray(paths) && paths.every((path) => typeof path === "string")) continue;
     throw new InvalidArgumentError(`invalid ${name}: expected an array of paths`);
   }

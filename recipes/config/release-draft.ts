@@ -49,9 +49,9 @@ export interface Draft {
   readonly hidden: PathPatterns;
 }
 
-type SecretOptions = Pick<PublishOptions, "secrets" | "plainText">;
+export type SecretOptions = Pick<PublishOptions, "secrets" | "plainText">;
 
-const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ path: pathText(path), message });
+export const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ path: pathText(path), message });
 
 /** Returns a copy of `values`, and rejects anything that JSON would change. */
 export function copyValues(values: ConfigTree): ConfigTree {

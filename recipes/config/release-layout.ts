@@ -22,7 +22,7 @@ export class ReleaseKeys {
   readonly instances: string;
   /** {@link Requirements} by their hash. They are not leased, because many instances share them. */
   readonly schemas: string;
-  /** What must outlive an instance during a rollout; see {@link failure} and {@link departures}. */
+  /** What must outlive an instance during a rollout; see {@link failure}, {@link departures} and {@link joins}. */
   readonly verdicts: string;
 
   constructor(name: string) {
@@ -53,6 +53,16 @@ export class ReleaseKeys {
    */
   departures(version: number): string {
     return `${this.failure(version)}/left/`;
+  }
+
+  /** Prefix of the IDs of instances that have joined the canary by their labels. They count like the listed ones. */
+  joins(version: number): string {
+    return `${this.failure(version)}/joined/`;
+  }
+
+  /** Prefix of the leased {@link Report}s that stand in for joined processes until they have written their own. */
+  placeholders(version: number): string {
+    return `${this.failure(version)}/starting/`;
   }
 }
 
@@ -98,8 +108,10 @@ export interface Canary {
   readonly selector: CanarySelector;
   /** It was published without validation, so promotion skips that too. */
   readonly isForced: boolean;
-  /** Fixed at publication, so that the publisher knows every instance whose verdict it must await. */
+  /** Only publishers add to it, so that they know every instance whose verdict they must await. */
   readonly instances: readonly string[];
+  /** An instance that has one of these sets of labels may join; see {@link ReleaseKeys.joins}. 0.3 does not set it. */
+  readonly joinLabels?: readonly Report["labels"][] | undefined;
   /** The versions that promotion keeps in {@link Current.earlier}. Choosing them takes keys, which a promoter may lack. */
   readonly earlierVersions?: readonly number[] | undefined;
 }
@@ -177,6 +189,11 @@ const isRelease = (value: unknown): boolean =>
 
 const isEarlier = (value: unknown): boolean =>
   isTree(value) && Array.isArray(value["releases"]) && value["releases"].every(isRelease);
+const isCanary = (value: unknown): boolean => {
+  if (!isTree(value)) return false;
+  const { release, instances, joinLabels = [] } = value;
+  return isRelease(release) && isStrings(instances) && Array.isArray(joinLabels) && joinLabels.every(isTree);
+};
 const isKnownSecret = (value: unknown): boolean => isVersioned(value) && isStrings(value["path"]);
 
 export const codecs = {
@@ -186,7 +203,7 @@ export const codecs = {
       (stable === undefined || isRelease(stable)) &&
       (earlier === undefined || isEarlier(earlier)) &&
       (rollout === undefined || isVersioned(rollout)) &&
-      (canary === undefined || (isTree(canary) && isRelease(canary["release"]) && isStrings(canary["instances"]))),
+      (canary === undefined || isCanary(canary)),
   ),
   release: record<StoredRelease>(isRelease),
   secrets: record<SecretRecord>(
@@ -213,6 +230,15 @@ export const codecs = {
 /** Returns the release that the instance should run. */
 export const releaseFor = ({ stable, canary }: Current, instance: string): StoredRelease | undefined =>
   canary?.instances.includes(instance) ? canary.release : stable;
+
+/** Returns `current` with the joined instances `ids` among its canaries. */
+export const withJoined = (current: Current, ids: readonly string[]): Current =>
+  current.canary === undefined
+    ? current
+    : { ...current, canary: { ...current.canary, instances: [...new Set([...current.canary.instances, ...ids])] } };
+
+export const hasLabels = (labels: Report["labels"], wanted: Report["labels"]): boolean =>
+  Object.entries(wanted).every(([name, value]) => labels[name] === value);
 
 /** Returns the releases that `current` holds from before its stable one, newest first. */
 export const earlierOf = ({ stable, earlier }: Current): readonly EarlierRelease[] =>

@@ -17,10 +17,12 @@ import {
   anyInstance,
   type Current,
   emptyCurrent,
+  hasLabels,
   type ReleaseKeys,
   type Report,
   type Requirements,
   releaseFor,
+  withJoined,
 } from "./release-layout.ts";
 import { exportJsonSchema, pathsSetBy } from "./release-schema.ts";
 
@@ -38,6 +40,8 @@ const maxRetryDelayMs = 10_000;
 /** Reports are delayed by up to this much per instance, so that they do not compete with the release's delivery. */
 const spreadMsPerInstance = 2;
 const maxSpreadMs = 5000;
+/** Each join leaves keys until the next release, so a crash loop must not join without limit. */
+const maxJoins = 1000;
 
 /** The bake of the version in effect: first its time elapses, then a health check must complete. */
 type Bake =
@@ -81,6 +85,8 @@ export class Reporter {
   /** Set once the writer has started. `registered` resolves after its first attempt, and `done` when it has stopped. */
   #running: { readonly registered: Promise<void>; readonly done: Promise<void> } | undefined;
   readonly #warnings = new Set<string>();
+  /** The last canary that this process has tried to join. `error` is logged once there is a logger. */
+  #join: { readonly releaseId: string; readonly version: number; isJoined: boolean; error?: string } | undefined;
 
   constructor(client: Client, keys: ReleaseKeys, sessions: Sessions, identity: Identity) {
     this.#client = client;
@@ -95,6 +101,64 @@ export class Reporter {
       check && new HealthProbe(this.#client.clock, { ...check, run }, (isHealthy) => this.#onHealth(isHealthy));
   }
 
+  /**
+   * Joins the canary if it selects this instance's labels, and returns `current` as it then applies to the instance.
+   * The join is stored before the instance sees the values, so that a publisher knows whose verdict it must await. After
+   * an error that a retry cannot fix, the instance keeps the stable release.
+   */
+  async join(current: Current, modRevision: bigint, signal: AbortSignal): Promise<Current> {
+    const { id, labels } = this.#identity;
+    const { canary } = current;
+    if (!canary?.joinLabels?.some((wanted) => hasLabels(labels, wanted)) || canary.instances.includes(id))
+      return current;
+    const { id: releaseId, version } = canary.release;
+    if (this.#join?.releaseId !== releaseId) this.#join = { releaseId, version, isJoined: false };
+    const join = this.#join;
+    for (let attempt = 1; !join.isJoined && !signal.aborted; attempt++) {
+      try {
+        join.isJoined = await this.#commitJoin(version, modRevision, signal);
+        break;
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) break;
+        const isLeaseLost = error instanceof SessionLostError && attempt === 1;
+        if (!isRetryable(error) && !isLeaseLost) {
+          join.error = `failed to join the canary of version ${version}: ${reasonOf(error)}; using the stable release`;
+          break;
+        }
+        await backoff(this.#client, attempt, signal, { ref: false });
+      }
+    }
+    return join.isJoined ? withJoined(current, [id]) : current;
+  }
+
+  /** Returns `false` if the canary has failed or is full, or if `current` has changed, which causes another attempt. */
+  async #commitJoin(version: number, modRevision: bigint, signal: AbortSignal): Promise<boolean> {
+    const keys = this.#keys;
+    const { id, labels } = this.#identity;
+    if ((await this.#client.kv.count({ prefix: keys.joins(version) }, { signal })) >= maxJoins) return false;
+    const session = await this.#sessions.get(signal);
+    const placeholder: Report = { id, labels, schema: "", hasSchema: false, version: 0, isBaked: false };
+    const txn = this.#client
+      .txn()
+      .if(compare(keys.current).modRevision("==", modRevision), compare(keys.failure(version)).missing())
+      .then(
+        op.put(keys.joins(version) + id, ""),
+        op.put(this.#placeholderKey(version), JSON.stringify(placeholder), { leaseId: session.id }),
+        // An earlier process with this ID may have shut down, which must not excuse a crash of this one.
+        op.delete(keys.departures(version) + id),
+      );
+    try {
+      return (await txn.commit({ signal })).succeeded;
+    } catch (error) {
+      throwIfNoLease(session, error);
+      throw error;
+    }
+  }
+
+  #placeholderKey(version: number): string {
+    return this.#keys.placeholders(version) + this.#key.slice(this.#keys.instances.length);
+  }
+
   receive(current: Current): void {
     this.#received = current;
     this.#wasHealthy = this.#health === "healthy";
@@ -104,6 +168,7 @@ export class Reporter {
   report(outcome: SourceOutcome): Promise<void> | undefined {
     if (this.#stopping.signal.aborted) return undefined;
     this.#outcome = outcome;
+    if (this.#join?.error !== undefined) this.#warn(this.#join.error);
     const target = releaseFor(this.#received, this.#identity.id)?.version ?? 0;
     // A validation that another source triggered may still have used the previous state.
     if (outcome.latest.release?.version === target) this.#current = this.#received;
@@ -148,12 +213,20 @@ export class Reporter {
     const ops = [...this.#failureOps(), ...(this.#running === undefined ? [] : [op.delete(this.#key)])];
     if (this.#running !== undefined && rollout !== undefined && (canary?.instances.includes(id) ?? true)) {
       ops.push(op.put(this.#keys.departures(rollout.version) + (canary === undefined ? anyInstance : id), ""));
-    }
+      if (this.#join !== undefined) ops.push(op.delete(this.#placeholderKey(this.#join.version)));
+    } else if (this.#join !== undefined) ops.push(this.#leaveOp(this.#join.version));
     if (ops.length === 0) return;
     const limit = timeLimit(this.#client.clock, cleanupTimeoutMs);
     const closing = this.#commitClose(ops);
     await raceAbort(closing, limit.signal).catch(() => undefined);
     limit.dispose();
+  }
+
+  /** Undoes a join that was interrupted. Only the cluster knows whether it took effect. */
+  #leaveOp(version: number): Op<unknown> {
+    const key = this.#placeholderKey(version);
+    const departure = op.put(this.#keys.departures(version) + this.#identity.id, "");
+    return this.#client.txn().if(compare(key).exists()).then(op.delete(key), departure).asOp();
   }
 
   /** The session may be shared and outlive this report, so the delete is retried until the session ends. */

@@ -33,7 +33,8 @@ import type { ConfigKeys } from "./release-types.ts";
 export interface ReleaseSourceOptions {
   /** Identifies this instance in the status and in canary selectors. Default: `<hostname>-<pid>`. */
   readonly instance?: string | undefined;
-  /** Labels by which canaries can be selected, such as `{ zone: "a" }`. Default: none. */
+  /** Labels by which canaries can be selected, such as `{ zone: "a" }`. An instance that starts during such a canary
+   * receives it too. Default: none. */
   readonly labels?: { readonly [name: string]: string } | undefined;
   /** Keys that decrypt secrets. A release with a secret that they cannot decrypt is rejected. Default: none. */
   readonly keys?: ConfigKeys | undefined;
@@ -113,18 +114,21 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
   const watch = ({ onState, onError }: FollowOptions): LiveFeed => {
     const identity = { id, labels, keyIds: keyring.ids, relativeName: keyring.relativeName, check, jsonSchema };
     const reporter = report ? new Reporter(client, keys, sessions, identity) : undefined;
+    const closing = new AbortController();
     let waitingSinceMs: number | undefined = client.clock.nowMs();
     const onBatch = async ({ events, revision, isFullState }: WatchBatch<Current | undefined>): Promise<void> => {
       waitingSinceMs = undefined;
       // Only the latest state matters. An earlier one may hold a canary that has since been rolled back.
       const last = events.at(-1);
       if (last === undefined && !isFullState) return;
-      const current =
+      const stored =
         last === undefined || last.type === "delete" ? emptyCurrent : (last.kv.value as Current | undefined);
-      if (current === undefined) {
+      if (stored === undefined) {
         const message = `${keys.current} is not in the format ${format}`;
         return onState({ tree: {}, problems: [{ path: [], message }], revision });
       }
+      const mayJoin = reporter !== undefined && stored.canary !== undefined && last?.type === "put";
+      const current = mayJoin ? await reporter.join(stored, last.kv.modRevision, closing.signal) : stored;
       const state = await stateOf(current, revision);
       reporter?.receive(current);
       await onState(state);
@@ -140,6 +144,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
       staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : client.clock.nowMs() - waitingSinceMs),
       report: (outcome) => reporter?.report(outcome),
       async close() {
+        closing.abort();
         await listWatch.close();
         await listWatch.done;
         await reporter?.close();

@@ -1,11 +1,12 @@
 // Derives the status of a configuration, and the verdict on its rollout, from one snapshot of its keys. A publisher
 // keeps no state of its own, so any process can finish a rollout.
 import { createHash } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import { isTree } from "./config-tree.ts";
-import { anyInstance, infoOf, type Report, releaseFor } from "./release-layout.ts";
+import { anyInstance, type Canary, hasLabels, infoOf, type Report, releaseFor } from "./release-layout.ts";
 import type { Snapshot } from "./release-store.ts";
 import type { CanarySelector, ReleaseInstance, ReleaseStatus, Rollout } from "./release-types.ts";
 
@@ -16,8 +17,8 @@ export function listIds(ids: readonly string[]): string {
 }
 
 export function statusOf(name: string, snapshot: Snapshot): ReleaseStatus {
-  const { current, reports } = snapshot;
-  const instances = reports.map((report) => instanceOf(snapshot, report));
+  const { current, reports, placeholders } = snapshot;
+  const instances = [...reports, ...placeholders].map((report) => instanceOf(snapshot, report));
   const stable = current.stable && infoOf(current.stable, "released");
   const rollout = rolloutOf(snapshot, instances);
   return { name, stable, rollout, instances, summary: summarize({ stable, rollout, instances }) };
@@ -36,13 +37,20 @@ function instanceOf({ current }: Snapshot, report: Report): ReleaseInstance {
 
 function rolloutOf(snapshot: Snapshot, instances: readonly ReleaseInstance[]): Rollout | undefined {
   const { canary, stable, rollout } = snapshot.current;
+  const bakeTimeMs = rollout?.bakeTimeMs ?? 0;
   if (canary !== undefined) {
     const canaries = instances.filter(({ isCanary }) => isCanary);
     const verdict = verdictOf(snapshot, canaries, canary.instances);
-    return { release: infoOf(canary.release, "canary"), stage: "canary", selector: canary.selector, ...verdict };
+    return {
+      release: infoOf(canary.release, "canary"),
+      stage: "canary",
+      selector: canary.selector,
+      bakeTimeMs,
+      ...verdict,
+    };
   }
   if (rollout === undefined || stable === undefined) return undefined;
-  return { release: infoOf(stable, "released"), stage: "all", ...verdictOf(snapshot, instances, []) };
+  return { release: infoOf(stable, "released"), stage: "all", bakeTimeMs, ...verdictOf(snapshot, instances, []) };
 }
 
 /** `required` lists the instances that must not disappear. */
@@ -65,6 +73,9 @@ function verdictOf(
   if (rejecting !== undefined) return failed(`${rejecting.id} rejected it: ${rejecting.reason}`);
   const waiting = instances.filter(({ state }) => state === "pending" || state === "baking").map(({ id }) => id);
   if (waiting.length > 0) return { verdict: "pending", reason: `waiting for ${listIds(waiting)}` };
+  // A canary that is being recreated shuts down before its replacement starts.
+  if (instances.length === 0 && current.canary?.joinLabels?.length)
+    return { verdict: "pending", reason: "waiting for an instance with the canary's labels" };
   const applied = instances.filter(({ state }) => state === "applied").length;
   if (applied === 0 && required.length > 0) return failed("no healthy canary is running");
   return { verdict: "passed", reason: `${applied} of ${instances.length} applied it` };
@@ -99,8 +110,35 @@ export function checkSelector(selector: CanarySelector): void {
   );
 }
 
+type Audience = Pick<Canary, "selector" | "instances" | "joinLabels">;
+
+/** Returns who receives a canary. It never loses the instances and labels that it had `before`. */
+export function audienceOf(
+  selector: CanarySelector,
+  reports: readonly Report[],
+  version: number,
+  before?: Audience,
+): Audience {
+  const { instances = [], joinLabels = [] } = before ?? {};
+  if (before && "percent" in before.selector && "percent" in selector && selector.percent < before.selector.percent) {
+    const cause = `the canary already covers ${before.selector.percent}% and cannot be narrowed`;
+    throw new RecipeError("CONFLICT", `failed to select canaries: ${cause}; give a higher percentage, or roll it back`);
+  }
+  const isNew = "labels" in selector && !joinLabels.some((labels) => isDeepStrictEqual(labels, selector.labels));
+  return {
+    selector,
+    instances: [...new Set([...instances, ...selectCanaries(selector, reports, version, new Set(instances))])],
+    joinLabels: isNew ? [...joinLabels, selector.labels] : joinLabels,
+  };
+}
+
 /** Returns the IDs of the canaries. A canary without instances would pass untested, so that is an error. */
-export function selectCanaries(selector: CanarySelector, reports: readonly Report[], version: number): string[] {
+function selectCanaries(
+  selector: CanarySelector,
+  reports: readonly Report[],
+  version: number,
+  existing: ReadonlySet<string>,
+): string[] {
   const idsOf = (selected: readonly Report[]): string[] => [...new Set(selected.map(({ id }) => id))];
   const running = idsOf(reports);
   let ids: string[];
@@ -110,12 +148,12 @@ export function selectCanaries(selector: CanarySelector, reports: readonly Repor
     if (absent.length > 0)
       throw new RecipeError("CONFLICT", `failed to select canaries: not running: ${listIds(absent)}`);
   } else if ("labels" in selector) {
-    const wanted = Object.entries(selector.labels);
-    ids = idsOf(reports.filter(({ labels }) => wanted.every(([name, value]) => labels[name] === value)));
+    ids = idsOf(reports.filter(({ labels }) => hasLabels(labels, selector.labels)));
   } else {
-    // Healthy instances come first, in an order that varies by release.
+    // Existing canaries count toward the share. Healthy instances come next, in an order that varies by release.
     const rank = ({ id, unhealthy }: Report): string =>
-      Number(unhealthy !== undefined) + createHash("sha256").update(`${version}/${id}`).digest("hex");
+      (existing.has(id) ? 0 : unhealthy === undefined ? 1 : 2) +
+      createHash("sha256").update(`${version}/${id}`).digest("hex");
     const ranked = reports.map((report) => ({ report, rank: rank(report) })).sort((a, b) => (a.rank < b.rank ? -1 : 1));
     ids = idsOf(ranked.map(({ report }) => report)).slice(0, Math.ceil((running.length * selector.percent) / 100));
   }

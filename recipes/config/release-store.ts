@@ -7,6 +7,7 @@ import { retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { ConfigError } from "./config-error.ts";
 import { noSecrets, remember, trim } from "./known-secrets.ts";
 import {
+  type Canary,
   type Current,
   codecs,
   earlierOf,
@@ -20,11 +21,13 @@ import {
   type StoredRelease,
   versionKey,
   versionRange,
+  withJoined,
 } from "./release-layout.ts";
 import type { ReleaseInfo } from "./release-types.ts";
 
 /** The keys of a configuration at one revision. */
 export interface Snapshot {
+  /** Its canary includes the instances that have joined. */
   readonly current: Current;
   /** Mod revision of `current`. */
   readonly revision: bigint;
@@ -37,6 +40,10 @@ export interface Snapshot {
   readonly failure: string | undefined;
   /** IDs of the canaries that have shut down. */
   readonly departed: readonly string[];
+  /** Mod revision of the last join of the canary; 0 if there is none. */
+  readonly joinRevision: bigint;
+  /** Stand-ins for the processes that have joined the canary and have no report yet. */
+  readonly placeholders: readonly Report[];
   /** By hash. Empty without `forDraft`. */
   readonly schemas: ReadonlyMap<string, KeyValue<Requirements | undefined>>;
   /** Covers all releases. Empty without `forDraft`. */
@@ -95,20 +102,33 @@ export class ReleaseStore {
       throw ConfigError.of([{ path: "", message }]);
     }
     const version = current.rollout?.version ?? 0;
-    const left = keys.departures(version);
+    const below = (prefix: string) =>
+      verdicts.items.flatMap((item) =>
+        item.key.startsWith(prefix) ? { ...item, id: item.key.slice(prefix.length) } : [],
+      );
+    const joins = below(keys.joins(version));
+    const reportKeys = new Set(instances.items.map(({ key }) => key));
+    const placeholders = (current.canary === undefined ? [] : below(keys.placeholders(version)))
+      .filter(({ id }) => !reportKeys.has(keys.instances + id))
+      .flatMap(({ value }) => (codecs.report.decode(Buffer.from(value)) as Report | undefined) ?? []);
     const reports = instances.items.flatMap(({ value }) => value ?? []);
     // An instance may still run a release whose keys were deleted. Its version must not be reused, or the instance's
     // report would count as having applied the new release.
     const orphaned =
       stored === undefined ? reports.map((report) => report.version).filter((v) => v < maxOrphanedVersion) : [];
     return {
-      current,
+      current: withJoined(
+        current,
+        joins.map(({ id }) => id),
+      ),
       revision: stored?.modRevision ?? 0n,
       latest: orphaned.reduce((a, b) => Math.max(a, b), Math.max(listed, current.stable?.version ?? 0, version)),
       reports,
       instanceCount: instances.count,
       failure: verdicts.items.find(({ key }) => key === keys.failure(version))?.value,
-      departed: verdicts.items.filter(({ key }) => key.startsWith(left)).map(({ key }) => key.slice(left.length)),
+      departed: below(keys.departures(version)).map(({ id }) => id),
+      joinRevision: joins.reduce((last, { modRevision }) => (modRevision > last ? modRevision : last), 0n),
+      placeholders,
       schemas: new Map(schemas.items.map((item) => [item.key.slice(keys.schemas.length), item])),
       secrets: forDraft ? await this.#completeSecrets(secrets, current, listed) : noSecrets,
     };
@@ -181,7 +201,7 @@ export class ReleaseStore {
     return (await this.release(release.version))?.release.id === release.id;
   }
 
-  /** Makes the canary stable. Unless forced, this fails if an instance has reported a failure in the meantime. */
+  /** Makes the canary stable. Unless forced, this fails if an instance has failed or joined in the meantime. */
   promote(snapshot: Snapshot, options: { readonly isForced: boolean; readonly isAwaited: boolean }): Promise<boolean> {
     const { current } = snapshot;
     const { release, earlierVersions = [] } = current.canary!;
@@ -198,8 +218,13 @@ export class ReleaseStore {
       rollout,
       earlier: { of: release.version, releases },
     };
-    const guards = options.isForced ? [] : [this.#hasNotFailed(release.version)];
+    const guards = options.isForced ? [] : this.#verdictHolds(snapshot);
     return this.#commit(snapshot, next, guards, [this.#record(release, "released"), ...forget]);
+  }
+
+  /** Replaces the canary by a wider one, unless an instance has failed or joined in the meantime. */
+  widen(snapshot: Snapshot, canary: Canary): Promise<boolean> {
+    return this.#commit(snapshot, { ...snapshot.current, canary }, this.#verdictHolds(snapshot), []);
   }
 
   withdrawCanary(snapshot: Snapshot, reason: string): Promise<boolean> {
@@ -211,6 +236,12 @@ export class ReleaseStore {
   complete(snapshot: Snapshot): Promise<boolean> {
     const guard = this.#hasNotFailed(snapshot.current.rollout!.version);
     return this.#commit(snapshot, { ...snapshot.current, rollout: undefined }, [guard], []);
+  }
+
+  #verdictHolds({ current, joinRevision }: Snapshot): Compare[] {
+    const { version } = current.canary!.release;
+    const hasNoNewJoin = compare({ prefix: this.#keys.joins(version) }).modRevision("<", joinRevision + 1n);
+    return [this.#hasNotFailed(version), hasNoNewJoin];
   }
 
   #hasNotFailed(version: number): Compare {

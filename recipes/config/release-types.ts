@@ -79,14 +79,47 @@ export interface ReleaseDiff {
   readonly warnings?: readonly ConfigIssue[] | undefined;
 }
 
-/** Selects the instances that receive a release first. Instances that start later receive the stable release. */
+/** Options of {@link ConfigReleases.compare}. */
+export interface CompareOptions extends WaitOptions {
+  /** The version of this configuration. Default: its stable release. */
+  readonly from?: number | undefined;
+  /** The version of the source. Default: its stable release. */
+  readonly sourceVersion?: number | undefined;
+}
+
+/** What {@link ConfigReleases.copy} copies. */
+export interface CopyOptions {
+  /** The version of the source. Default: its stable release. */
+  readonly sourceVersion?: number | undefined;
+  /**
+   * Values that replace those of the source, as a JSON merge patch (RFC 7386): objects are merged, `null` removes a
+   * value, and anything else replaces it. `"***"` keeps a secret that only the target has. Default: none.
+   */
+  readonly overrides?: ConfigTree | undefined;
+  /**
+   * Secrets to take from the source, such as `license.key`, or `*` for all. They are decrypted with the source's `keys`
+   * and encrypted with the target's. Each path must match a secret. Default: none; the target keeps its own.
+   */
+  readonly copySecrets?: readonly string[] | undefined;
+}
+
+/** Result of {@link ConfigReleases.compare} and {@link ConfigReleases.previewCopy}. */
+export interface EnvironmentDiff extends ReleaseDiff {
+  /** The version of the source that was read. */
+  readonly sourceVersion: number;
+}
+
+/**
+ * Selects the instances that receive a release first. An instance that starts later receives the stable release, unless
+ * it has the ID of a canary or the selected `labels`.
+ */
 export type CanarySelector =
   | {
       /** Instance IDs. All of them must be running. */
       readonly instances: readonly string[];
     }
   | {
-      /** Selects the running instances that have all of these labels. */
+      /** Selects the instances that have all of these labels. At least one must be running. */
       readonly labels: { readonly [name: string]: string };
     }
   | {
@@ -108,6 +141,17 @@ export interface PromoteOptions extends FinishOptions {
   readonly force?: boolean | undefined;
   /** Waits until all instances have applied the release, and rolls it back if one fails. Default: `false`. */
   readonly wait?: boolean | undefined;
+}
+
+/** Options of {@link ConfigReleases.widen}. */
+export interface WidenOptions extends FinishOptions {
+  /** The canary's version. The call fails with `CONFLICT` if another one is in progress. Default: any. */
+  readonly version?: number | undefined;
+  /**
+   * Waits until the present canaries have run the release for its bake time, widens it, and then waits like
+   * {@link PublishOptions.wait}. Default: `false`, which widens at once.
+   */
+  readonly wait?: boolean | "verdicts" | undefined;
 }
 
 /** Options of {@link ConfigReleases.publish}. */
@@ -218,8 +262,10 @@ export interface Rollout {
   readonly release: ReleaseInfo;
   /** Whether the canaries or all instances receive it. */
   readonly stage: "canary" | "all";
-  /** How the canaries were selected. */
+  /** How the canaries were last selected or widened. */
   readonly selector?: CanarySelector | undefined;
+  /** How long each instance must run the release before it passes. */
+  readonly bakeTimeMs: number;
   /** What {@link ConfigReleases.finish} would do now: wait (`pending`), proceed (`passed`) or roll back (`failed`). */
   readonly verdict: "pending" | "passed" | "failed";
   /** Explains the verdict, for example by naming the instance that failed. */
@@ -234,7 +280,7 @@ export interface ReleaseStatus {
   readonly stable: ReleaseInfo | undefined;
   /** The unfinished rollout, if any. Its publisher may or may not be running. */
   readonly rollout: Rollout | undefined;
-  /** The running instances, sorted by ID. */
+  /** The running instances, sorted by ID, and then any that are starting with the canary. */
   readonly instances: readonly ReleaseInstance[];
   /** One sentence that describes the state. */
   readonly summary: string;

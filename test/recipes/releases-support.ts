@@ -9,7 +9,7 @@ import {
   type ReleaseStatus,
   releaseSource,
 } from "../../recipes/index.ts";
-import type { Client, Logger, StandardSchema } from "../../sdk/index.ts";
+import type { Client, ClientOptions, Logger, StandardSchema } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 
@@ -37,6 +37,17 @@ export const startWith = <S extends StandardSchema>(
   options: ReleaseSourceOptions = {},
   config: Partial<ConfigOptions<S>> = {},
 ) => loadConfig({ schema, sources: [releaseSource(client, name, options)], logger: silent, timeout: "1m", ...config });
+
+/** Client options that run `hook` before each transaction that writes. */
+export const beforeWrite = (hook: () => unknown): Partial<ClientOptions> => ({
+  middleware: [
+    async function* (call, options) {
+      const { success = [] } = call.request as { success?: { request?: { $case: string } }[] };
+      if (success.some(({ request }) => request?.$case === "requestPut")) await hook();
+      return yield* call.next(call.request, options);
+    },
+  ],
+});
 
 export async function waitForStatus(
   publisher: ConfigReleases,

@@ -16,25 +16,13 @@ import {
   releaseSource,
   sharedSession,
 } from "../../recipes/index.ts";
-import type { ClientOptions } from "../../sdk/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
-import { assertFails, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";
+import { assertFails, beforeWrite, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "quorate-releases-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
-
-/** Client options that run `hook` before each transaction that writes. */
-const beforeWrite = (hook: () => unknown): Partial<ClientOptions> => ({
-  middleware: [
-    async function* (call, options) {
-      const { success = [] } = call.request as { success?: { request?: { $case: string } }[] };
-      if (success.some(({ request }) => request?.$case === "requestPut")) await hook();
-      return yield* call.next(call.request, options);
-    },
-  ],
-});
 
 eachTarget((world) => {
   async function setUp() {
@@ -186,7 +174,7 @@ eachTarget((world) => {
       "canary",
     );
     await assertFails(shop.publish({ n: 3 }), "CONFLICT", /canary of version 2 by ci is in progress/);
-    await using late = await startInstance(client, name, "late", { labels: { zone: "x" } });
+    await using late = await startInstance(client, name, "late", { labels: { zone: "y" } });
     const { summary } = await waitForStatus(shop, ({ instances }) => instances[0]?.state === "baking");
     assert.equal(summary, "the canary of version 2 is in progress: waiting for a");
     assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 0, 0]);

@@ -98,7 +98,8 @@ export const joinProbes = [
 export const recipeProbes = [
   ...["mutex", "election", "read", "write", "semaphore", "several locks"].map((kind) => `wrote under: ${kind}`),
   ...["lock lost while held", "late write fenced off", "registered again", "release promoted", "canary rolled back"],
-  ...["canary rejected", "item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
+  ...["canary rejected", "canary widened", "canary joined"],
+  ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
   ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],
   ...["write applied unconfirmed", "write not applied", "watch resynced"],
 ];

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { z } from "zod";
 import * as current from "../../../recipes/everything.ts";
-import { assertFails, silent } from "../../recipes/releases-support.ts";
+import { assertFails, silent, startInstance, waitForStatus } from "../../recipes/releases-support.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { release03Commit, transpileCommit } from "./old-build.ts";
@@ -36,7 +36,7 @@ test("configuration releases work across 0.3 and this version", async (t) => {
       resources.push(config);
       return config;
     };
-    return { start, publisher: new build.ConfigReleases(client, name, { keys }) };
+    return { client, start, publisher: new build.ConfigReleases(client, name, { keys }) };
   }
 
   await t.test("secrets stay readable in both directions, with and without a namespace", async () => {
@@ -90,6 +90,37 @@ test("configuration releases work across 0.3 and this version", async (t) => {
     await before.publisher.publish({ isBad: true });
     assert.deepEqual((await after.start()).current, { n: 1 });
   });
+
+  await t.test(
+    "instances of 0.3 follow a widened canary, and its publishers honor a joined instance's failure",
+    async () => {
+      const [before, after] = [await open(old, "canary"), await open(current, "canary")];
+      const labels = { track: "canary" };
+      const startOld = (instance: string, options = {}) =>
+        old.loadConfig({ schema, sources: [old.releaseSource(before.client, "canary", { instance, ...options })] });
+      await using _first = await startOld("first", { labels });
+      await using rest = await startOld("rest");
+      await after.publisher.publish({ n: 1 }, { canary: { labels }, bakeTime: 0 });
+      await using lateOld = await startOld("late-old", { labels });
+      await using lateNew = await startInstance(after.client, "canary", "late-new", { labels });
+      assert.deepEqual([rest.current, lateOld.current, lateNew.current], [{}, {}, { n: 1 }]);
+      await after.publisher.widen({ percent: 100 }, { wait: "verdicts" });
+      assert.deepEqual([rest.current, lateOld.current], [{ n: 1 }, { n: 1 }]);
+      assert.equal((await before.publisher.finish()).outcome, "released");
+
+      await after.publisher.publish({ n: 2, breaks: "broken" }, { canary: { labels }, bakeTime: 0 });
+      await using _broken = await startInstance(after.client, "canary", "broken", { labels });
+      await waitForStatus(after.publisher, ({ rollout }) => rollout?.verdict === "failed");
+      assert.match((await before.publisher.finish()).reason ?? "", /broken rejected it/);
+      assert.deepEqual(rest.current, { n: 1 });
+
+      // A publisher of 0.3 would not await a joined instance, so its canaries cannot be joined.
+      await before.publisher.publish({ n: 3 }, { canary: { labels }, bakeTime: 0 });
+      await using outside = await startInstance(after.client, "canary", "outside", { labels });
+      assert.equal(outside.current.n, 1);
+      assert.equal((await after.publisher.widen({ labels }, { wait: true })).outcome, "released");
+    },
+  );
 
   await t.test("each version starts from the other's lastGood file", async () => {
     const [before, after] = [await open(old, "cached", "prod/"), await open(current, "cached", "prod/")];

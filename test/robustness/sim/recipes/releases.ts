@@ -1,6 +1,7 @@
 // Configuration releases with canaries. Two rules are checked at every change:
 // 1. An instance's values are exactly those of one release.
-// 2. A canary that one of its instances rejects never passes, and never reaches another instance.
+// 2. A canary that one of its instances rejects never passes, and never reaches another instance. This includes
+//    instances that join it by their labels.
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import {
@@ -13,7 +14,7 @@ import {
   releaseSource,
 } from "../../../../recipes/index.ts";
 import type { StandardSchema } from "../../../../sdk/index.ts";
-import { type App, hostNames, type Workload } from "./app.ts";
+import { type App, hostNames, valuesOf, type Workload } from "./app.ts";
 
 interface Published {
   readonly values: ConfigTree;
@@ -38,9 +39,39 @@ function ignoreConflict(error: unknown): undefined {
   if (!(error instanceof RecipeError && error.code === "CONFLICT")) throw error;
 }
 
-export const config: Workload = ({ world, fail }) => {
+export const config: Workload = (cluster) => {
+  const { world, fail } = cluster;
   const published: Published[] = [];
   const configs = new Map<string, Config<ConfigTree>>();
+  /** The tags of the canaries that a joined instance has rejected. */
+  const rejectedByJoiner = new Set<number>();
+  let joiners = 0;
+
+  const wasPromoted = (tag: number): boolean =>
+    valuesOf(cluster, `${name}/current`).some((text) => JSON.parse(text).stable?.values.tag === tag);
+
+  /** Runs a short-lived instance with a new ID, like a recreated container. It rejects some canaries. */
+  async function join(app: App): Promise<void> {
+    const instance = `${app.host}-${++joiners}`;
+    const validate = (value: unknown) => {
+      const { tag, breaksJoiners } = value as { tag: number; breaksJoiners?: boolean };
+      if (!breaksJoiners || wasPromoted(tag)) return { value: value as ConfigTree };
+      rejectedByJoiner.add(tag);
+      world.note("canary joined");
+      return { issues: [{ message: "broken here" }] };
+    };
+    await using _config = await loadConfig({
+      schema: { "~standard": { version: 1, vendor: "test", validate } } satisfies StandardSchema<ConfigTree>,
+      sources: [releaseSource(app.client, name, { ...app.options, instance, labels: { host: app.host } })],
+    });
+    await app.dwell();
+  }
+
+  async function widen(app: App, publisher: ConfigReleases): Promise<void> {
+    const wait = app.pick([false, "verdicts"] as const);
+    const { outcome } = await publisher.widen({ percent: 100 }, { wait, timeout: 8000, onProgress: checkVerdict });
+    if (outcome === "canary") world.note("canary widened");
+  }
 
   function checkValues(host: string, values: ConfigTree): void {
     const release = published[values["tag"] as number];
@@ -58,13 +89,16 @@ export const config: Workload = ({ world, fail }) => {
   async function publish(app: App, publisher: ConfigReleases): Promise<void> {
     const rest = app.pick(hostNames);
     const canaries = hostNames.filter((host) => host !== rest);
-    const breaks = app.pick([undefined, app.pick(canaries)]);
+    const breaks = app.pick([undefined, undefined, app.pick(canaries)]);
+    const breaksJoiners = breaks === undefined && app.pick([false, true]);
+    const canary = breaksJoiners ? { labels: { host: app.pick(canaries) } } : { instances: canaries };
     const tag = published.length;
     // Each release has a key that no other has, so both missing and leftover values are noticed.
-    const values = { tag, [`only${tag}`]: tag, nested: { tag, [`only${tag}`]: tag }, ...(breaks && { breaks }) };
+    const own = { tag, [`only${tag}`]: tag };
+    const values = { ...own, nested: own, breaksJoiners, ...(breaks && { breaks }) };
     published.push({ values, canaries, breaks });
     const { outcome } = await publisher.publish(values, {
-      ...{ message: String(tag), canary: { instances: canaries }, bakeTime: app.pick([0, 300]) },
+      ...{ message: String(tag), canary, bakeTime: app.pick([0, 300]) },
       ...{ wait: app.random.below(4) > 0, timeout: 8000, onProgress: checkVerdict },
     });
     if (outcome === "rolledBack") world.note("canary rolled back");
@@ -74,7 +108,8 @@ export const config: Workload = ({ world, fail }) => {
 
   return {
     async run(app) {
-      const sources = () => [releaseSource(app.client, name, { ...app.options, instance: app.host })];
+      const identity = { instance: app.host, labels: { host: app.host } };
+      const sources = () => [releaseSource(app.client, name, { ...app.options, ...identity })];
       const config = await loadConfig({ schema: schemaFor(app.host), sources: sources() });
       configs.set(app.host, config);
       checkValues(app.host, config.current);
@@ -83,11 +118,16 @@ export const config: Workload = ({ world, fail }) => {
       const publisher = new ConfigReleases(app.client, name, { author: app.host });
       const finish = () => publisher.finish({ timeout: 8000, onProgress: checkVerdict });
       const steps = [() => publish(app, publisher), () => publish(app, publisher), () => publisher.promote(), finish];
-      await app.repeat(2500, () => app.dwell().then<unknown>(app.pick(steps)).catch(ignoreConflict));
+      steps.push(() => widen(app, publisher));
+      await Promise.all([
+        app.repeat(2500, () => app.dwell().then<unknown>(app.pick(steps)).catch(ignoreConflict)),
+        app.repeat(4000, () => join(app)),
+      ]);
     },
     async verify(app) {
       const operator = new ConfigReleases(app.client, name, { author: app.host });
       await app.retry(() => operator.finish({ onProgress: checkVerdict }));
+      assert.deepEqual([...rejectedByJoiner].filter(wasPromoted), [], "a joined instance rejected a promoted canary");
       await app.eventually(async () => {
         const stable = (await operator.get())?.values ?? {};
         assert.equal(stable["breaks"], undefined, "a rejected canary was promoted");
