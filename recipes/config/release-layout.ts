@@ -20,6 +20,8 @@ export class ReleaseKeys {
   readonly secrets: string;
   /** A leased {@link Report} per process. */
   readonly instances: string;
+  /** Leased markers that keep the delayed writes of a closed instance from recreating its report. */
+  readonly closed: string;
   /** {@link Requirements} by their hash. They are not leased, because many instances share them. */
   readonly schemas: string;
   /** What must outlive an instance during a rollout; see {@link failure}, {@link departures} and {@link joins}. */
@@ -38,6 +40,7 @@ export class ReleaseKeys {
     this.history = `${name}/history/`;
     this.secrets = `${name}/known-secrets`;
     this.instances = `${name}/reports/instances/`;
+    this.closed = `${name}/reports/closed/`;
     this.schemas = `${name}/reports/schemas/`;
     this.verdicts = `${name}/reports/verdicts/`;
   }

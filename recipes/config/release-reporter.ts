@@ -3,7 +3,7 @@
 // The instance, not the publisher, times the bake and then says so. A canary that has crashed or is partitioned
 // therefore never passes, although its earlier report lasts until its lease expires.
 import { createHash } from "node:crypto";
-import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
+import { type Client, ClientError, ClosedError, type Compare, compare, type Op, op } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
@@ -82,6 +82,9 @@ export class Reporter {
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
   #failure: { readonly version: number; readonly reason: string } | undefined;
   #written: { readonly revision: bigint; readonly schema: string; readonly session: Session } | undefined;
+  /** The session of the last write, and that of the last one that failed and so may still arrive. */
+  #session: Session | undefined;
+  #unconfirmed: Session | undefined;
   /** Set once the writer has started. `registered` resolves after its first attempt, and `done` when it has stopped. */
   #running: { readonly registered: Promise<void>; readonly done: Promise<void> } | undefined;
   readonly #warnings = new Set<string>();
@@ -137,26 +140,29 @@ export class Reporter {
     const { id, labels } = this.#identity;
     if ((await this.#client.kv.count({ prefix: keys.joins(version) }, { signal })) >= maxJoins) return false;
     const session = await this.#sessions.get(signal);
+    this.#session = session;
     const placeholder: Report = { id, labels, schema: "", hasSchema: false, version: 0, isBaked: false };
     const txn = this.#client
       .txn()
-      .if(compare(keys.current).modRevision("==", modRevision), compare(keys.failure(version)).missing())
+      .if(compare(keys.current).modRevision("==", modRevision), compare(keys.failure(version)).missing(), this.#isOpen)
       .then(
         op.put(keys.joins(version) + id, ""),
-        op.put(this.#placeholderKey(version), JSON.stringify(placeholder), { leaseId: session.id }),
+        op.put(this.#keyIn(this.#keys.placeholders(version)), JSON.stringify(placeholder), { leaseId: session.id }),
         // An earlier process with this ID may have shut down, which must not excuse a crash of this one.
         op.delete(keys.departures(version) + id),
       );
     try {
       return (await txn.commit({ signal })).succeeded;
     } catch (error) {
+      this.#unconfirmed = session;
       throwIfNoLease(session, error);
       throw error;
     }
   }
 
-  #placeholderKey(version: number): string {
-    return this.#keys.placeholders(version) + this.#key.slice(this.#keys.instances.length);
+  /** Returns the key of this process under `prefix`. */
+  #keyIn(prefix: string): string {
+    return prefix + this.#key.slice(this.#keys.instances.length);
   }
 
   receive(current: Current): void {
@@ -213,7 +219,7 @@ export class Reporter {
     const ops = [...this.#failureOps(), ...(this.#running === undefined ? [] : [op.delete(this.#key)])];
     if (this.#running !== undefined && rollout !== undefined && (canary?.instances.includes(id) ?? true)) {
       ops.push(op.put(this.#keys.departures(rollout.version) + (canary === undefined ? anyInstance : id), ""));
-      if (this.#join !== undefined) ops.push(op.delete(this.#placeholderKey(this.#join.version)));
+      if (this.#join !== undefined) ops.push(op.delete(this.#keyIn(this.#keys.placeholders(this.#join.version))));
     } else if (this.#join !== undefined) ops.push(this.#leaveOp(this.#join.version));
     if (ops.length === 0) return;
     const limit = timeLimit(this.#client.clock, cleanupTimeoutMs);
@@ -224,25 +230,37 @@ export class Reporter {
 
   /** Undoes a join that was interrupted. Only the cluster knows whether it took effect. */
   #leaveOp(version: number): Op<unknown> {
-    const key = this.#placeholderKey(version);
+    const key = this.#keyIn(this.#keys.placeholders(version));
     const departure = op.put(this.#keys.departures(version) + this.#identity.id, "");
     return this.#client.txn().if(compare(key).exists()).then(op.delete(key), departure).asOp();
   }
 
   /** The session may be shared and outlive this report, so the delete is retried until the session ends. */
   async #commitClose(ops: readonly Op<unknown>[]): Promise<void> {
+    const isLive = (session: Session | undefined): session is Session => session !== undefined && !session.lost;
     for (let attempt = 1; ; attempt++) {
+      const unconfirmed = this.#unconfirmed;
+      const fence = isLive(unconfirmed)
+        ? [op.put(this.#keyIn(this.#keys.closed), "", { leaseId: unconfirmed.id })]
+        : [];
       try {
         await this.#client
           .txn()
-          .then(...ops)
+          .then(...ops, ...fence)
           .commit();
         return;
       } catch (error) {
-        if (!isRetryable(error) || this.#written === undefined || this.#written.session.lost !== undefined) return;
+        // A write cannot arrive for a lease that has expired, so it needs no fence.
+        if (fence.length > 0 && error instanceof ClientError && error.code === "LEASE_NOT_FOUND")
+          this.#unconfirmed = undefined;
+        else if (!isRetryable(error) || !isLive(this.#session)) return;
         await backoff(this.#client, attempt, undefined, { ref: false });
       }
     }
+  }
+
+  get #isOpen(): Compare {
+    return compare(this.#keyIn(this.#keys.closed)).missing();
   }
 
   get #version(): number {
@@ -377,6 +395,7 @@ export class Reporter {
 
   async #write(session: Session): Promise<void> {
     const scope = anySignal(this.#stopping.signal, session.signal);
+    this.#session = session;
     try {
       // The compare keeps a delayed request from overwriting a newer report. If it fails, the key may have been deleted
       // along with the schema, which is then written too.
@@ -390,7 +409,7 @@ export class Reporter {
           ...this.#failureOps(),
         ];
         if (schema !== known?.schema) ops.push(op.put(this.#keys.schemas + schema, text));
-        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", at));
+        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", at), this.#isOpen);
         const result = await txn
           .then(...ops)
           .else(op.keys(this.#key))
@@ -404,6 +423,7 @@ export class Reporter {
         at = result.responses[0][0]?.modRevision ?? 0n;
       }
     } catch (error) {
+      this.#unconfirmed = session;
       throwIfNoLease(session, error);
       throw error;
     } finally {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ConfigReleases, openSession } from "../../recipes/index.ts";
+import { op } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { assertFails, beforeWrite, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";
@@ -136,6 +137,23 @@ eachTarget((world) => {
     });
   }
 
+  test("a join or first report that arrives after close() does not block the rollout", async () => {
+    const { client, name, shop } = await setUp();
+    await using _a = await startInstance(client, name, "a", { labels });
+    await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0 });
+    for (const options of [{ labels }, {}]) {
+      await using faulty = await connectWithFaults(world);
+      const held = faulty.faults.holdRequest("KV/Txn");
+      held.drop();
+      await (await startInstance(faulty.client, name, "late", options)).close();
+      await held.release();
+      assert.deepEqual(
+        (await shop.status()).instances.map(({ id }) => id),
+        ["a"],
+      );
+    }
+  });
+
   test("an instance keeps the stable release if the canary ends before it has joined, or is full", async () => {
     const { client, name, shop } = await setUp();
     await using _a = await startInstance(client, name, "a", { labels });
@@ -149,7 +167,13 @@ eachTarget((world) => {
 
     await shop.publish({ n: 3 }, { canary: { labels } });
     const joins = `${name}/reports/verdicts/0000000003/joined/`;
-    await Promise.all(Array.from({ length: 1000 }, (_, index) => client.kv.put(joins + index, "")));
+    for (let start = 0; start < 1000; start += 100) {
+      const puts = Array.from({ length: 100 }, (_, index) => op.put(joins + (start + index), ""));
+      await client
+        .txn()
+        .then(...puts)
+        .commit();
+    }
     await using extra = await startInstance(client, name, "extra", { labels });
     assert.equal(extra.current.n, 1);
   });

@@ -412,6 +412,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: "config",
   },
   {
+    name: "recipes/closed-instance-reappears",
+    description: "A delayed write recreates the report of a closed instance, which then blocks every rollout.",
+    file: "recipes/config/release-reporter.ts",
+    line: ".then(...ops, ...fence)",
+    broken: ".then(...ops)",
+    killedBy: ["releases-canary", "a join or first report"],
+  },
+  {
     name: "recipes/copy-takes-source-secret",
     description: "A copy replaces the target's secrets by those of the source.",
     file: "recipes/config/release-copy.ts",
