@@ -16,11 +16,11 @@ export const keysFlag = flag.string(
   `File with the encryption keys, one per line, newest first; overrides ${keysVariable}`,
 );
 
-export function readKeys({ flags, io }: CommandContext): readonly string[] | undefined {
-  const path = flags.string("keys-file");
+export function readKeys({ flags, io }: CommandContext, flagName = "keys-file"): readonly string[] | undefined {
+  const path = flags.string(flagName);
   const text = path === "" ? (io.environment[keysVariable] ?? "") : readInputFile(path).toString();
   const keys = text.split(/[\s,]+/).filter((key) => key !== "");
-  if (keys.length === 0 && path !== "") throw badArguments(`invalid --keys-file: ${path} is empty`);
+  if (keys.length === 0 && path !== "") throw badArguments(`invalid --${flagName}: ${path} is empty`);
   return keys.length === 0 ? undefined : keys;
 }
 

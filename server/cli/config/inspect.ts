@@ -2,7 +2,13 @@
 import { text as readText } from "node:stream/consumers";
 import { stringify } from "yaml";
 import { valueAt } from "../../../recipes/config/config-tree.ts";
-import { type ConfigIssue, ConfigReleases, type ConfigTree, listConfigs } from "../../../recipes/index.ts";
+import {
+  type ConfigIssue,
+  ConfigReleases,
+  type ConfigTree,
+  listConfigs,
+  type ReleaseDiff,
+} from "../../../recipes/index.ts";
 import { parseConfigDocument } from "../../../recipes/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -12,6 +18,7 @@ import type { CommandContext } from "../client/context.ts";
 import { escapeControls, print, shortTime, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, toCommandError } from "./arguments.ts";
 import { diffText, historyText, statusText, suggestCommand } from "./output.ts";
+import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 
 export const secretFlag = flag.list(
   "secret",
@@ -27,15 +34,36 @@ export function warnAbout(context: CommandContext, warnings: readonly ConfigIssu
   for (const { path, message } of warnings) context.warn(escapeControls(`Warning: ${path}: ${message}`));
 }
 
-/** Reads a JSON or YAML document from a file, or from stdin if `path` is `-`. */
-export async function readDocument({ io }: CommandContext, path: string): Promise<ConfigTree> {
+const malformed = (path: string, cause: string): CommandError =>
+  new CommandError(
+    escapeControls(`failed to parse ${path === "-" ? "stdin" : path}: ${cause}`),
+    exitStatus.invalidInput,
+  );
+
+/** Reads a file, or stdin if `path` is `-`. */
+export async function readInput({ io }: CommandContext, path: string): Promise<string> {
   const text = path === "-" ? await readText(io.input) : readInputFile(path).toString();
-  const source = path === "-" ? "stdin" : path;
   // An empty input usually means that the command before the pipe failed.
-  if (text.trim() === "") throw new CommandError(`failed to parse ${source}: it is empty`, exitStatus.invalidInput);
-  return parseConfigDocument(text).catch((error: Error) => {
-    throw new CommandError(escapeControls(`failed to parse ${source}: ${error.message}`), exitStatus.invalidInput);
+  if (text.trim() === "") throw malformed(path, "it is empty");
+  return text;
+}
+
+/** Reads a JSON or YAML document with {@link readInput}. */
+export async function readDocument(context: CommandContext, path: string): Promise<ConfigTree> {
+  return parseConfigDocument(await readInput(context, path)).catch((error: Error) => {
+    throw malformed(path, error.message);
   });
+}
+
+/** Prints the differences, and fails if the new values were validated and would be rejected. */
+export async function printDiff(context: CommandContext, result: ReleaseDiff, isValidated = true): Promise<void> {
+  warnAbout(context, result.warnings);
+  await print(context, result, () => diffText(result));
+  if (!isValidated || result.issues.length === 0) return;
+  const issues = result.issues.map(({ path, message, source }) =>
+    escapeControls(`${path || "(root)"}: ${message}${source === undefined ? "" : ` (${source})`}`),
+  );
+  throw new CommandError(`the release would be rejected:\n  ${issues.join("\n  ")}`, exitStatus.invalidInput);
 }
 
 export const notFound = (name: string): CommandError =>
@@ -94,14 +122,16 @@ const get = configCommand({
 const diff = configCommand({
   name: "config diff",
   usage: "<name> [file]",
-  summary: "Compares a file or a version with the stable release",
+  summary: "Compares a file, a version or another environment with the stable release",
   details:
     "[file] is JSON or YAML; - reads stdin. A file is also validated as config publish would, and the exit status is 3 " +
-    "if it would be rejected. Secrets are masked.",
+    "if it would be rejected. Lines with - show the stable release, and lines with + the other side. Secrets are " +
+    "masked.\n\nExample: quorate --context production config diff releases/shop --source-context staging",
   maxArguments: 2,
   flags: [
     flag.integer("from", "Version to compare with; by default the stable release"),
     flag.integer("to", "Version to compare, instead of a file"),
+    ...sourceFlags,
     secretFlag,
     plainTextFlag,
     keysFlag,
@@ -109,20 +139,23 @@ const diff = configCommand({
   async run(context, name) {
     const [, path] = context.args;
     const [from, to] = [readCount(context, "from"), readCount(context, "to")];
-    if ((path === undefined) === (to === undefined)) throw badArguments("config diff requires either a file or --to");
-    const target = to ?? (await readDocument(context, path!));
+    const source = await openSource(context, name);
+    if ([path, to, source].filter((side) => side !== undefined).length !== 1) {
+      throw badArguments(`config diff requires either a file, --to, or ${sourceChoices}`);
+    }
+    const target = source ?? to ?? (await readDocument(context, path!));
     const releases = new ConfigReleases(await context.client(), name, { keys: readKeys(context) });
     const paths = { secrets: context.flags.list("secret"), plainText: context.flags.list("plain-text") };
+    if (target instanceof ConfigReleases) {
+      if (paths.secrets.length + paths.plainText.length > 0)
+        throw badArguments("--secret and --plain-text do not apply to a comparison of environments");
+      const sourceVersion = readCount(context, "source-version");
+      return printDiff(context, await releases.compare(target, { from, sourceVersion, ...context.callOptions }));
+    }
     const result = await releases.diff(target, { from, ...paths, ...context.callOptions });
     if (result.baseVersion === 0 && from === undefined)
       context.warn(`Warning: ${name} has no stable release; check the name`);
-    warnAbout(context, result.warnings);
-    await print(context, result, () => diffText(result));
-    if (to !== undefined || result.issues.length === 0) return;
-    const issues = result.issues.map(({ path, message, source }) =>
-      escapeControls(`${path || "(root)"}: ${message}${source === undefined ? "" : ` (${source})`}`),
-    );
-    throw new CommandError(`the release would be rejected:\n  ${issues.join("\n  ")}`, exitStatus.invalidInput);
+    await printDiff(context, result, to === undefined);
   },
 });
 

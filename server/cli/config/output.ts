@@ -1,5 +1,6 @@
 // Output of `quorate config`: text and tables on a terminal, JSON otherwise.
 import type {
+  EnvironmentDiff,
   PublishResult,
   ReleaseDiff,
   ReleaseInfo,
@@ -35,13 +36,19 @@ export function historyText(history: readonly ReleaseInfo[]): string {
   return table(["Version", "State", "Time", "Author", "Message"], rows) + lines(reasons);
 }
 
-export function diffText({ differences }: ReleaseDiff): string {
-  if (differences.length === 0) return "No differences.\n";
-  return lines(
-    differences.flatMap(({ path, before, after }) => [
-      ...(before === undefined ? [] : [`- ${path}: ${JSON.stringify(before)}`]),
-      ...(after === undefined ? [] : [`+ ${path}: ${JSON.stringify(after)}`]),
-    ]),
+export function diffText(diff: ReleaseDiff | EnvironmentDiff): string {
+  const { differences, baseVersion } = diff;
+  const base = baseVersion === 0 ? "no release" : `version ${baseVersion}`;
+  const heading = "sourceVersion" in diff ? `# - ${base} here, + version ${diff.sourceVersion} of the source\n` : "";
+  if (differences.length === 0) return `${heading}No differences.\n`;
+  return (
+    heading +
+    lines(
+      differences.flatMap(({ path, before, after }) => [
+        ...(before === undefined ? [] : [`- ${path}: ${JSON.stringify(before)}`]),
+        ...(after === undefined ? [] : [`+ ${path}: ${JSON.stringify(after)}`]),
+      ]),
+    )
   );
 }
 

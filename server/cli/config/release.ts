@@ -1,13 +1,15 @@
-// `config publish|promote|rollback|finish|keygen|rotate-keys`: the commands that change releases, and their progress.
+// The `config` commands that change releases, and their progress.
 import {
   type CanarySelector,
   ConfigReleases,
   type FinishOptions,
   generateConfigKey,
+  type PublishOptions,
   type PublishResult,
   RecipeError,
   type ReleaseStatus,
 } from "../../../recipes/index.ts";
+import { parseValue } from "../../../recipes/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -16,11 +18,13 @@ import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, keysVariable, readCount, readKeys, readLabels } from "./arguments.ts";
-import { notFound, plainTextFlag, readDocument, secretFlag, warnAbout } from "./inspect.ts";
-import { resultText, suggestCommand } from "./output.ts";
+import { notFound, plainTextFlag, printDiff, readDocument, readInput, secretFlag, warnAbout } from "./inspect.ts";
+import { diffText, resultText, suggestCommand } from "./output.ts";
+import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 
 const authorFlag = flag.string("author", "Author to record; by default the name in --user, or user@host");
 const baseVersionFlag = flag.integer("base-version", "Fail unless this is the stable version; 0 means none");
+const versionFlag = flag.integer("version", "Fail unless the canary has this version");
 /** Without --wait, a stalled instance must not block a script forever. */
 const defaultTimeoutMs = 120_000;
 const timeoutFlag = flag.duration(
@@ -128,6 +132,61 @@ function readCanary(context: CommandContext): CanarySelector | undefined {
   throw badArguments(`invalid --${name}: expected a number above 0 and at most 100, got ${flags.string(name)}`);
 }
 
+const canaryFlags = (when: string) => [
+  flag.list("canary-instances", `Release to the instances with these IDs ${when}`),
+  flag.list("canary-labels", `Release to the instances with all of these name=value labels ${when}`),
+  flag.string("canary-percent", `Release to this percentage of the running instances ${when}`),
+];
+
+/** Only an explicit --wait promotes a canary. */
+const readWaitOption = ({ flags }: CommandContext) =>
+  flags.isSet("wait") ? flags.boolean("wait") : ("verdicts" as const);
+
+/** The flags of the commands that create a release. */
+const publishFlags = [
+  flag.string("message", "Description of the change", "", "m"),
+  authorFlag,
+  flag.boolean("create", "Create the configuration if it does not exist"),
+  baseVersionFlag,
+  ...canaryFlags("first"),
+  flag.duration("bake-time", "How long each instance must run the release; without a canary, 0s unless set", "15s"),
+  ...waitFlags,
+  secretFlag,
+  plainTextFlag,
+  keysFlag,
+  flag.boolean("force", "Skip validation against the applications' schemas and keys"),
+  flag.integer("max-history", "Number of releases to keep from now on, from 2 to 1000; initially 100"),
+];
+
+function readPublishOptions(context: CommandContext) {
+  const { flags } = context;
+  return {
+    message: flags.isSet("message") ? flags.string("message") : undefined,
+    baseVersion: readCount(context, "base-version"),
+    canary: readCanary(context),
+    bakeTime: flags.isSet("bake-time") ? flags.durationMs("bake-time") : undefined,
+    wait: readWaitOption(context),
+    create: flags.boolean("create"),
+    secrets: flags.list("secret"),
+    plainText: flags.list("plain-text"),
+    force: flags.boolean("force"),
+    maxHistory: readCount(context, "max-history"),
+  };
+}
+
+/** Runs a call that creates a release. */
+async function release(
+  context: CommandContext,
+  name: string,
+  options: ReturnType<typeof readPublishOptions>,
+  call: (releases: ConfigReleases, options: PublishOptions) => Promise<PublishResult>,
+): Promise<void> {
+  const releases = await openReleases(context, name);
+  await change(context, name, readWait(context, options.wait !== false, options.bakeTime), (more) =>
+    call(releases, { ...options, ...more }),
+  );
+}
+
 const publish = configCommand({
   name: "config publish",
   usage: "<name> <file>",
@@ -138,42 +197,134 @@ const publish = configCommand({
     `explicit --wait, it goes to all instances once the canaries have run it for --bake-time.\n\n${exitStatuses}\n\n` +
     "Example: quorate config publish releases/shop shop.yaml -m 'Raise the timeout' --canary-percent 10 --wait",
   maxArguments: 2,
+  flags: publishFlags,
+  async run(context, name) {
+    const [, path] = context.args;
+    if (path === undefined) throw badArguments("config publish requires a JSON or YAML file, or - for stdin");
+    const options = readPublishOptions(context);
+    const values = await readDocument(context, path);
+    await release(context, name, options, (releases, all) => releases.publish(values, all));
+  },
+});
+
+/** Splits `path=text`. The error does not quote the argument, which may be a secret. */
+function splitAssignment(argument: string, expected: string): [path: string, text: string] {
+  const at = argument.indexOf("=");
+  if (at < 1) throw badArguments(`invalid argument: expected ${expected}`);
+  return [argument.slice(0, at), argument.slice(at + 1)];
+}
+
+async function readAssignments(context: CommandContext): Promise<Record<string, unknown>> {
+  const entries = context.args.slice(1).map((argument): [string, unknown] => {
+    const [path, text] = splitAssignment(argument, "path=value, such as db.poolSize=20");
+    return [path, parseValue(text)];
+  });
+  for (const argument of context.flags.list("from-file")) {
+    const [path, file] = splitAssignment(argument, "--from-file path=file");
+    entries.push([path, (await readInput(context, file)).replace(/\r?\n$/, "")]);
+  }
+  if (entries.length === 0) throw badArguments("config set requires path=value or --from-file");
+  const values = Object.fromEntries(entries);
+  if (Object.keys(values).length < entries.length) throw badArguments("invalid arguments: a path is given twice");
+  return values;
+}
+
+const set = configCommand({
+  name: "config set",
+  usage: "<name> [path=value]...",
+  summary: "Publishes the stable release with single values changed",
+  details:
+    "A value is read as JSON, or else as a string: 20 is a number, and '\"20\"' a string. Other users can read a " +
+    "command line, so pass secrets with --from-file. The release is validated and rolled out as by config publish. " +
+    `A concurrent release is never overwritten.\n\n${exitStatuses}\n\n` +
+    "Example: quorate config set releases/shop db.poolSize=20 --canary-percent 10 --wait",
+  maxArguments: Number.POSITIVE_INFINITY,
   flags: [
-    flag.string("message", "Description of the change", "", "m"),
-    authorFlag,
-    flag.boolean("create", "Create the configuration if it does not exist"),
-    baseVersionFlag,
-    flag.list("canary-instances", "Release to the instances with these IDs first"),
-    flag.list("canary-labels", "Release to the instances with all of these name=value labels first"),
-    flag.string("canary-percent", "Release to this percentage of the running instances first"),
-    flag.duration("bake-time", "How long each instance must run the release; without a canary, 0s unless set", "15s"),
-    ...waitFlags,
-    secretFlag,
-    plainTextFlag,
-    keysFlag,
-    flag.boolean("force", "Skip validation against the applications' schemas and keys"),
-    flag.integer("max-history", "Number of releases to keep from now on, from 2 to 1000; initially 100"),
+    flag.list("from-file", "Strings to read from files, as path=file, without the final newline; the file - is stdin"),
+    ...publishFlags,
   ],
   async run(context, name) {
-    const { flags, args } = context;
-    if (args[1] === undefined) throw badArguments("config publish requires a JSON or YAML file, or - for stdin");
-    const options = {
-      message: flags.string("message"),
-      baseVersion: readCount(context, "base-version"),
-      canary: readCanary(context),
-      bakeTime: flags.isSet("bake-time") ? flags.durationMs("bake-time") : undefined,
-      // Only an explicit flag promotes a canary.
-      wait: flags.isSet("wait") ? flags.boolean("wait") : ("verdicts" as const),
-      create: flags.boolean("create"),
-      secrets: flags.list("secret"),
-      plainText: flags.list("plain-text"),
-      force: flags.boolean("force"),
-      maxHistory: readCount(context, "max-history"),
+    const options = readPublishOptions(context);
+    const values = await readAssignments(context);
+    await release(context, name, options, (releases, all) => releases.set(values, all));
+  },
+});
+
+const unset = configCommand({
+  name: "config unset",
+  usage: "<name> <path>...",
+  summary: "Publishes the stable release without the given values",
+  details: `The release is validated and rolled out as by config publish.\n\n${exitStatuses}`,
+  maxArguments: Number.POSITIVE_INFINITY,
+  flags: publishFlags,
+  async run(context, name) {
+    const paths = context.args.slice(1);
+    if (paths.length === 0) throw badArguments("config unset requires a path, such as db.poolSize");
+    await release(context, name, readPublishOptions(context), (releases, all) => releases.unset(paths, all));
+  },
+});
+
+const copy = configCommand({
+  name: "config copy",
+  usage: "<name>",
+  summary: "Publishes a release of another environment in this one",
+  details:
+    "The command prints the changes, validates them against the instances of this environment, and rolls them out as " +
+    "config publish does. This environment keeps its own secrets, except for those in --copy-secrets and " +
+    `--overrides. Secrets are masked.\n\n${exitStatuses}\n\n` +
+    "Example: quorate --context production config copy releases/shop --source-context staging --overrides production.yaml",
+  flags: [
+    ...sourceFlags,
+    flag.string("overrides", "JSON or YAML file that is merged over the source's values; null removes a value"),
+    flag.list("copy-secrets", "Secrets to take from the source and encrypt with this environment's key; * for all"),
+    flag.boolean("dry-run", "Print and validate the changes, and publish nothing"),
+    ...publishFlags,
+  ],
+  async run(context, name) {
+    const { flags, callOptions } = context;
+    const options = readPublishOptions(context);
+    const source = await openSource(context, name);
+    if (source === undefined) throw badArguments(`config copy requires ${sourceChoices}`);
+    const content = {
+      // An empty file name, as from an unset shell variable, must not drop the overrides.
+      overrides: flags.isSet("overrides") ? await readDocument(context, flags.string("overrides")) : undefined,
+      copySecrets: flags.list("copy-secrets"),
+      sourceVersion: readCount(context, "source-version"),
+      secrets: options.secrets,
+      plainText: options.plainText,
     };
-    const values = await readDocument(context, args[1]);
+    const preview = await (await openReleases(context, name)).previewCopy(source, { ...content, ...callOptions });
+    const { baseVersion, sourceVersion } = preview;
+    if (flags.boolean("dry-run")) return printDiff(context, preview);
+    if (preview.issues.length === 0 || options.force) context.io.errors.write(diffText(preview));
+    // Publish what was shown, even if either environment has changed since.
+    await release(context, name, options, (releases, all) =>
+      releases.copy(source, { ...all, ...content, sourceVersion, baseVersion: options.baseVersion ?? baseVersion }),
+    );
+  },
+});
+
+const widen = configCommand({
+  name: "config widen",
+  usage: "<name>",
+  summary: "Releases the canary to more instances",
+  details:
+    "The command waits until the present canaries have run the release for its bake time, adds the selected " +
+    "instances, and waits until they have applied it. If an instance rejects it, it is rolled back. With an explicit " +
+    "--wait, it then bakes again and goes to all instances. --wait=false widens at once, if every canary has applied " +
+    `it. --canary-percent includes the present canaries.\n\n${exitStatuses}\n\n` +
+    "Example: quorate config widen releases/shop --canary-percent 50",
+  flags: [...canaryFlags("too"), versionFlag, ...waitFlags, authorFlag, keysFlag],
+  async run(context, name) {
+    const selector = readCanary(context);
+    if (selector === undefined) {
+      throw badArguments("config widen requires --canary-percent, --canary-labels or --canary-instances");
+    }
+    const options = { version: readCount(context, "version"), wait: readWaitOption(context) };
     const releases = await openReleases(context, name);
-    await change(context, name, readWait(context, options.wait !== false, options.bakeTime), (more) =>
-      releases.publish(values, { ...options, ...more }),
+    const { rollout } = await releases.status(context.callOptions);
+    await change(context, name, readWait(context, options.wait !== false, rollout?.bakeTimeMs), (more) =>
+      releases.widen(selector, { ...options, ...more }),
     );
   },
 });
@@ -184,7 +335,7 @@ const promote = configCommand({
   summary: "Releases the canary to all instances",
   details: exitStatuses,
   flags: [
-    flag.integer("version", "Fail unless the canary has this version"),
+    versionFlag,
     flag.boolean("force", "Promote even if canaries have failed or have not applied it yet; implies --wait=false"),
     ...waitFlags,
     authorFlag,
@@ -282,4 +433,15 @@ const rotateKeys = configCommand({
   },
 });
 
-export const releaseCommands: readonly Command[] = [publish, promote, rollback, finish, keygen, rotateKeys];
+export const releaseCommands: readonly Command[] = [
+  publish,
+  set,
+  unset,
+  copy,
+  widen,
+  promote,
+  rollback,
+  finish,
+  keygen,
+  rotateKeys,
+];

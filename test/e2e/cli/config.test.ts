@@ -20,7 +20,15 @@ for (const target of targets()) {
   describe(target.name, () => {
     let cluster: ConfigCluster;
     before(async () => {
-      cluster = await startConfigCluster(target, ["canary", "killed", "manual", "default", "fallback", "crashing"]);
+      cluster = await startConfigCluster(target, [
+        "canary",
+        "killed",
+        "manual",
+        "default",
+        "fallback",
+        "crashing",
+        "wide",
+      ]);
     });
     after(() => cluster.close());
 
@@ -229,6 +237,100 @@ for (const target of targets()) {
       assert.equal(moved.status, 3);
       await publish(name, { login: "hunter2" }, ["--plain-text=login"], env);
       assert.deepEqual(await json(["get", name]), { login: "hunter2" });
+    });
+
+    test("set and unset change single values, and print no secret", async () => {
+      const { json, run } = cluster;
+      const [name, env] = ["config/set", { QUORATE_CONFIG_KEYS: await keygen() }];
+      assert.equal((await run("deploy", ["set", name, "a=1"])).status, 7);
+      await json(["set", name, "--create", "a=1", 'b.c="2"', "d=1.10", "e=x=y,z", 'f=["g"]', "old=true"]);
+      await json(["set", name, "--from-file=pin=-", "--secret=pin"], { input: "1234\n", env });
+      await json(["unset", name, "old"]);
+      const values = { a: 1, b: { c: "2" }, d: "1.10", e: "x=y,z", f: ["g"], pin: "1234" };
+      assert.deepEqual(await json(["get", name, "--reveal"], { env }), values);
+      for (const [status, verb, ...args] of [
+        [128, "set"],
+        [128, "set", "pin", "hunter2"],
+        [128, "set", "a=1", "a=2"],
+        [3, "set", "--from-file=pin=-"],
+        [3, "set", "pin=hunter2"],
+        [7, "set", "a=2", "--base-version=1"],
+        [128, "unset"],
+        [3, "unset", "old"],
+      ] as const) {
+        const result = await run("deploy", [verb, name, ...args]);
+        assert.deepEqual([result.status, result.stderr.includes("hunter2")], [status, false], result.stderr);
+      }
+    });
+
+    test("diff and copy read another namespace, or another cluster through its context", async (t) => {
+      const { json, run } = cluster;
+      const dir = tempDir(t);
+      const [file, keysFile, overrides] = [join(dir, "staging.json"), join(dir, "keys"), join(dir, "overrides.yaml")];
+      const env = { QUORATE_CONFIG_KEYS: await keygen() };
+      writeFileSync(keysFile, await keygen());
+      writeFileSync(overrides, "host: production");
+      await using other = await target.start();
+      writeFileSync(file, JSON.stringify({ version: 1, endpoints: [other.endpoint], namespace: "staging/" }));
+      const set = [
+        "set",
+        "shop",
+        "--create",
+        "host=staging",
+        "token=hunter2",
+        "--secret=token",
+        `--keys-file=${keysFile}`,
+      ];
+      assert.equal((await runInProcess([`--context=${file}`, "config", ...set])).status, 0);
+
+      const source = ["shop", "--namespace=config/production/", `--source-context=${file}`];
+      const copy = ["copy", ...source, `--overrides=${overrides}`, "--create", "-w=simple"];
+      const secrets = ["--copy-secrets=token", `--source-keys-file=${keysFile}`];
+      const outputs = [];
+      for (const [status, args] of [
+        [3, copy],
+        [3, [...copy, "--dry-run"]],
+        [3, [...copy, "--copy-secrets=token"]],
+        [0, [...copy, ...secrets, "--dry-run"]],
+        [0, [...copy, ...secrets, "--base-version=0"]],
+        [7, [...copy, "--base-version=0"]],
+        [128, ["copy", "shop"]],
+        [128, ["copy", "shop", "--source-namespace=config"]],
+        [128, ["diff", ...source, "--to=1"]],
+        [128, ["diff", "shop", "--to=1", "--source-version=1"]],
+        [1, ["diff", "shop", "--namespace=config/production/", "--source-namespace=forbidden/"]],
+      ] as const) {
+        const result = await run("deploy", args, { env });
+        assert.equal(result.status, status, `${args}: ${result.stderr}`);
+        outputs.push(result.stdout + result.stderr);
+      }
+      assert.match(outputs[4]!, /\+ host: "production"\n\+ token: "\*\*\*"/);
+      assert.doesNotMatch(outputs.join(), /hunter2/);
+      const { differences } = await json(["diff", ...source, `--source-keys-file=${keysFile}`], { env });
+      assert.deepEqual(differences, [{ path: "host", before: "production", after: "staging" }]);
+
+      const local = ["shop", "--namespace=config/test/", "--source-namespace=config/production/"];
+      await json(["copy", ...local, "--create", "--copy-secrets=*"], { env });
+      assert.deepEqual((await json(["diff", ...local], { env }))["differences"], []);
+    });
+
+    test("an application's role suffices to join a canary, which widen then spreads", async () => {
+      const { json, publish, run } = cluster;
+      const name = "config/wide";
+      await publish(name, { limit: 1 });
+      const startPod = (instance: string) =>
+        loadConfig({ schema, sources: [releaseSource(cluster.app, name, { instance, labels: { track: "canary" } })] });
+      const first = await startPod("pod-1");
+      await using b = await startInstance(name, "b");
+      await using c = await startInstance(name, "c");
+      await json(["set", name, "limit=2", "--canary-labels=track=canary", "--bake-time=0s"]);
+      await first.close();
+      await (await startPod("pod-2")).close();
+      await using pod = await startPod("pod-3");
+      assert.equal((await run("deploy", ["widen", name])).status, 128);
+      assert.equal((await json(["widen", name, "--canary-instances=b"]))["outcome"], "canary");
+      assert.deepEqual([pod.current.limit, b.current.limit, c.current.limit], [2, 2, 1]);
+      assert.equal((await json(["widen", name, "--canary-percent=100", "--wait"]))["outcome"], "released");
     });
 
     test("an interrupted wait leaves the canary, which promote then releases", async (t) => {

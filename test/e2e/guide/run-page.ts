@@ -65,6 +65,8 @@ export async function runPage(page: Page, context: PageContext): Promise<readonl
     ...longTimeouts,
     PATH: `${createShims(context.dir)}${delimiter}${process.env["PATH"]}`,
     ETCDCTL_ENDPOINTS: context.endpoint,
+    // Contexts that a page creates must not reach the user's own.
+    XDG_CONFIG_HOME: context.dir,
     // Example tests must report to stdout, not to the parent test runner.
     NODE_TEST_CONTEXT: undefined,
   };
