@@ -401,7 +401,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/release-store.ts",
     line: "const joins = below(keys.joins(version));",
     broken: "const joins = below(keys.failure(0));",
-    killedBy: "config",
+    killedBy: ["releases-canary", "a joined instance that rejects"],
   },
   {
     name: "recipes/rejected-canary-is-widened",
