@@ -4,19 +4,7 @@ import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { connectionVariables, currentContextOf } from "../client/select-context.ts";
-
-/**
- * Variables of the client and of the server that hold a credential or the path of one. The suffixes follow the flag names,
- * so they also cover flags that are added later. `WATCH_KEY` and `LOCK_KEY` name keys in the store.
- */
-const credentialVariable =
-  /^(QUORATE|ETCD)(CTL)?_(?!(WATCH|LOCK)_KEY$)(\w+_)?(USER|PASSWORD|TOKEN|SECRET|KEYS?|CERT|PKI_DIR|CONTEXT|REJOIN)(_FILE)?$/i;
-
-/** Returns `environment` without credentials, except for the variables in `passed`. */
-export const withoutCredentials = (environment: Environment, passed: readonly string[] = []): Environment =>
-  Object.fromEntries(
-    Object.entries(environment).filter(([name]) => passed.includes(name) || !credentialVariable.test(name)),
-  );
+import { withoutCredentials } from "./credentials.ts";
 
 export const passEnvFlag = flag.list(
   "pass-env",
@@ -41,12 +29,14 @@ export function programEnvironment({ io, flags, namespace }: CommandContext): En
   const [{ context }, passed] = [flags, flags.list("pass-env")];
   const environment = { ...withoutCredentials(io.environment, passed) };
   // With --context this command ignores the connection variables, which describe another cluster.
-  for (const name of context && flags.isTyped("context") ? connectionVariables : []) delete environment[name];
+  for (const name of context && flags.isTyped("context") ? connectionVariables : []) {
+    if (!passed.includes(name)) delete environment[name];
+  }
   delete environment["QUORATECTL_CONTEXT"];
   delete environment["QUORATECTL_NAMESPACE"];
   if (namespace !== "") environment["QUORATECTL_NAMESPACE"] = namespace;
   // The variable also keeps a `quorate` command in the program from using the current context.
-  if (flags.isSet("endpoints") && (context ?? currentContextOf(io.environment)) !== "") {
+  if (!flags.isSet("discovery-srv") && (context ?? currentContextOf(io.environment)) !== "") {
     environment["QUORATECTL_ENDPOINTS"] = flags.list("endpoints").join();
   }
   if (context === undefined || !passed.includes("QUORATECTL_CONTEXT")) return environment;
