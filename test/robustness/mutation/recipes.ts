@@ -399,8 +399,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/joined-canary-is-not-awaited",
     description: "Publishers do not await the verdict of an instance that has joined the canary by its labels.",
     file: "recipes/config/release-store.ts",
-    line: "const joins = below(keys.joins(version));",
-    broken: "const joins = below(keys.failure(0));",
+    line: "joins.map(({ id }) => id)",
+    broken: "[]",
     killedBy: ["releases-canary", "a joined instance that rejects"],
   },
   {
