@@ -99,12 +99,10 @@ export async function draftCopy(
     path: "",
     message: `version ${source.info.version} of the source ${state}; use force to copy it`,
   };
-  return {
-    ...draft,
-    // The draft would report the same secrets again, with remedies that do not apply to a copy.
-    problems: problems.length > 0 ? problems : draft.problems,
-    objections: [...(source.isReleased ? [] : [objection]), ...draft.objections],
-  };
+  const objections = source.isReleased ? [] : [objection];
+  // The draft would report the same secrets again, with remedies that do not apply to a copy.
+  if (problems.length > 0) return { ...draft, problems, objections };
+  return { ...draft, objections: [...objections, ...draft.objections] };
 }
 
 /** Applies a JSON merge patch (RFC 7386). */
