@@ -3,7 +3,7 @@
 // The instance, not the publisher, times the bake and then says so. A canary that has crashed or is partitioned
 // therefore never passes, although its earlier report lasts until its lease expires.
 import { createHash } from "node:crypto";
-import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
+import { type Client, ClientError, ClosedError, type Compare, compare, type Op, op } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
@@ -17,10 +17,12 @@ import {
   anyInstance,
   type Current,
   emptyCurrent,
+  hasLabels,
   type ReleaseKeys,
   type Report,
   type Requirements,
   releaseFor,
+  withJoined,
 } from "./release-layout.ts";
 import { exportJsonSchema, pathsSetBy } from "./release-schema.ts";
 
@@ -38,6 +40,8 @@ const maxRetryDelayMs = 10_000;
 /** Reports are delayed by up to this much per instance, so that they do not compete with the release's delivery. */
 const spreadMsPerInstance = 2;
 const maxSpreadMs = 5000;
+/** Each join leaves keys until the next release, so a crash loop must not join without limit. */
+const maxJoins = 1000;
 
 /** The bake of the version in effect: first its time elapses, then a health check must complete. */
 type Bake =
@@ -78,9 +82,14 @@ export class Reporter {
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
   #failure: { readonly version: number; readonly reason: string } | undefined;
   #written: { readonly revision: bigint; readonly schema: string; readonly session: Session } | undefined;
+  /** The session of the last write, and that of the last one that failed and so may still arrive. */
+  #session: Session | undefined;
+  #unconfirmed: Session | undefined;
   /** Set once the writer has started. `registered` resolves after its first attempt, and `done` when it has stopped. */
   #running: { readonly registered: Promise<void>; readonly done: Promise<void> } | undefined;
   readonly #warnings = new Set<string>();
+  /** The last canary that this process has tried to join. `error` is logged once there is a logger. */
+  #join: { readonly releaseId: string; readonly version: number; isJoined: boolean; error?: string } | undefined;
 
   constructor(client: Client, keys: ReleaseKeys, sessions: Sessions, identity: Identity) {
     this.#client = client;
@@ -95,6 +104,67 @@ export class Reporter {
       check && new HealthProbe(this.#client.clock, { ...check, run }, (isHealthy) => this.#onHealth(isHealthy));
   }
 
+  /**
+   * Joins the canary if it selects this instance's labels, and returns `current` as it then applies to the instance.
+   * The join is stored before the instance sees the values, so that a publisher knows whose verdict it must await. After
+   * an error that a retry cannot fix, the instance keeps the stable release.
+   */
+  async join(current: Current, modRevision: bigint, signal: AbortSignal): Promise<Current> {
+    const { id, labels } = this.#identity;
+    const { canary } = current;
+    if (!canary?.joinLabels?.some((wanted) => hasLabels(labels, wanted)) || canary.instances.includes(id))
+      return current;
+    const { id: releaseId, version } = canary.release;
+    if (this.#join?.releaseId !== releaseId) this.#join = { releaseId, version, isJoined: false };
+    const join = this.#join;
+    for (let attempt = 1; !join.isJoined && !signal.aborted; attempt++) {
+      try {
+        join.isJoined = await this.#commitJoin(version, modRevision, signal);
+        break;
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) break;
+        const isLeaseLost = error instanceof SessionLostError && attempt === 1;
+        if (!isRetryable(error) && !isLeaseLost) {
+          join.error = `failed to join the canary of version ${version}: ${reasonOf(error)}; using the stable release`;
+          break;
+        }
+        await backoff(this.#client, attempt, signal, { ref: false });
+      }
+    }
+    return join.isJoined ? withJoined(current, [id]) : current;
+  }
+
+  /** Returns `false` if the canary has failed or is full, or if `current` has changed, which causes another attempt. */
+  async #commitJoin(version: number, modRevision: bigint, signal: AbortSignal): Promise<boolean> {
+    const keys = this.#keys;
+    const { id, labels } = this.#identity;
+    if ((await this.#client.kv.count({ prefix: keys.joins(version) }, { signal })) >= maxJoins) return false;
+    const session = await this.#sessions.get(signal);
+    this.#session = session;
+    const placeholder: Report = { id, labels, schema: "", hasSchema: false, version: 0, isBaked: false };
+    const txn = this.#client
+      .txn()
+      .if(compare(keys.current).modRevision("==", modRevision), compare(keys.failure(version)).missing(), this.#isOpen)
+      .then(
+        op.put(keys.joins(version) + id, ""),
+        op.put(this.#keyIn(this.#keys.placeholders(version)), JSON.stringify(placeholder), { leaseId: session.id }),
+        // An earlier process with this ID may have shut down, which must not excuse a crash of this one.
+        op.delete(keys.departures(version) + id),
+      );
+    try {
+      return (await txn.commit({ signal })).succeeded;
+    } catch (error) {
+      this.#unconfirmed = session;
+      throwIfNoLease(session, error);
+      throw error;
+    }
+  }
+
+  /** Returns the key of this process under `prefix`. */
+  #keyIn(prefix: string): string {
+    return prefix + this.#key.slice(this.#keys.instances.length);
+  }
+
   receive(current: Current): void {
     this.#received = current;
     this.#wasHealthy = this.#health === "healthy";
@@ -104,6 +174,7 @@ export class Reporter {
   report(outcome: SourceOutcome): Promise<void> | undefined {
     if (this.#stopping.signal.aborted) return undefined;
     this.#outcome = outcome;
+    if (this.#join?.error !== undefined) this.#warn(this.#join.error);
     const target = releaseFor(this.#received, this.#identity.id)?.version ?? 0;
     // A validation that another source triggered may still have used the previous state.
     if (outcome.latest.release?.version === target) this.#current = this.#received;
@@ -148,7 +219,8 @@ export class Reporter {
     const ops = [...this.#failureOps(), ...(this.#running === undefined ? [] : [op.delete(this.#key)])];
     if (this.#running !== undefined && rollout !== undefined && (canary?.instances.includes(id) ?? true)) {
       ops.push(op.put(this.#keys.departures(rollout.version) + (canary === undefined ? anyInstance : id), ""));
-    }
+      if (this.#join !== undefined) ops.push(op.delete(this.#keyIn(this.#keys.placeholders(this.#join.version))));
+    } else if (this.#join !== undefined) ops.push(this.#leaveOp(this.#join.version));
     if (ops.length === 0) return;
     const limit = timeLimit(this.#client.clock, cleanupTimeoutMs);
     const closing = this.#commitClose(ops);
@@ -156,20 +228,39 @@ export class Reporter {
     limit.dispose();
   }
 
+  /** Undoes a join that was interrupted. Only the cluster knows whether it took effect. */
+  #leaveOp(version: number): Op<unknown> {
+    const key = this.#keyIn(this.#keys.placeholders(version));
+    const departure = op.put(this.#keys.departures(version) + this.#identity.id, "");
+    return this.#client.txn().if(compare(key).exists()).then(op.delete(key), departure).asOp();
+  }
+
   /** The session may be shared and outlive this report, so the delete is retried until the session ends. */
   async #commitClose(ops: readonly Op<unknown>[]): Promise<void> {
+    const isLive = (session: Session | undefined): session is Session => session !== undefined && !session.lost;
     for (let attempt = 1; ; attempt++) {
+      const unconfirmed = this.#unconfirmed;
+      const fence = isLive(unconfirmed)
+        ? [op.put(this.#keyIn(this.#keys.closed), "", { leaseId: unconfirmed.id })]
+        : [];
       try {
         await this.#client
           .txn()
-          .then(...ops)
+          .then(...ops, ...fence)
           .commit();
         return;
       } catch (error) {
-        if (!isRetryable(error) || this.#written === undefined || this.#written.session.lost !== undefined) return;
+        // A write cannot arrive for a lease that has expired, so it needs no fence.
+        if (fence.length > 0 && error instanceof ClientError && error.code === "LEASE_NOT_FOUND")
+          this.#unconfirmed = undefined;
+        else if (!isRetryable(error) || !isLive(this.#session)) return;
         await backoff(this.#client, attempt, undefined, { ref: false });
       }
     }
+  }
+
+  get #isOpen(): Compare {
+    return compare(this.#keyIn(this.#keys.closed)).missing();
   }
 
   get #version(): number {
@@ -304,6 +395,7 @@ export class Reporter {
 
   async #write(session: Session): Promise<void> {
     const scope = anySignal(this.#stopping.signal, session.signal);
+    this.#session = session;
     try {
       // The compare keeps a delayed request from overwriting a newer report. If it fails, the key may have been deleted
       // along with the schema, which is then written too.
@@ -317,7 +409,7 @@ export class Reporter {
           ...this.#failureOps(),
         ];
         if (schema !== known?.schema) ops.push(op.put(this.#keys.schemas + schema, text));
-        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", at));
+        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", at), this.#isOpen);
         const result = await txn
           .then(...ops)
           .else(op.keys(this.#key))
@@ -331,6 +423,7 @@ export class Reporter {
         at = result.responses[0][0]?.modRevision ?? 0n;
       }
     } catch (error) {
+      this.#unconfirmed = session;
       throwIfNoLease(session, error);
       throw error;
     } finally {
