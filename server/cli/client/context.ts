@@ -108,7 +108,10 @@ export class CommandContext implements AsyncDisposable {
   /** Creates a client for the given endpoints only, unless `followMembership` is set. It is closed when the command ends. */
   async connect(
     endpoints: readonly string[],
-    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy" | "onStoreReplaced" | "followMembership" | "namespace"> = {},
+    more: Pick<
+      ClientOptions,
+      "loadBalancingPolicy" | "lazy" | "onStoreReplaced" | "followMembership" | "namespace"
+    > = {},
   ): Promise<Client> {
     this.#options ??= readClientOptions(this);
     const options = { ...(await this.#options), followMembership: false, ...more };

@@ -9,7 +9,7 @@ import { VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { run, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { waitFor } from "../../support/wait.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "./run-program.ts";
 
 const hasNamespaces = await run("unshare", ["--net", "ip", "link", "set", "lo", "up"]).then(
@@ -84,7 +84,7 @@ const plaintextFlags = [
 
 /** Starts the first member, and returns the arguments with which others join it. */
 async function found(host: Host, isManaged: boolean): Promise<string[]> {
-  await host.start(isManaged ? ["init"] : plaintextFlags).waitForOutput(isManaged ? "Back up" : ready);
+  await host.start(isManaged ? ["init"] : plaintextFlags).waitForOutput(isManaged ? "recovery key" : ready);
   if (isManaged) return /--join \S+ --token \S+/.exec(host.member.stdout)![0].split(" ");
   return [...plaintextFlags, `--join=http://${host.address}:2380`];
 }
@@ -110,10 +110,10 @@ function untilMembers(hosts: readonly Host[]): Promise<void> {
 }
 
 const application = `
-  const { connect } = await import("${new URL("../../../sdk/index.js", import.meta.url)}");
+  const { clientOptionsFromEnv, connect } = await import("${new URL("../../../sdk/index.js", import.meta.url)}");
   const { Mutex } = await import("${new URL("../../../recipes/index.js", import.meta.url)}");
-  const tls = { caFile: "ca.pem", certFile: "cert.pem", keyFile: "key.pem" };
-  const client = await connect({ endpoints: "https://10.77.0.1:2379", tls });
+  const options = clientOptionsFromEnv({ endpoints: "https://10.77.0.1:2379" }, { QUORATECTL_CONTEXT: "app.json" });
+  const client = await connect(options);
   const lock = await new Mutex(client, "app/lock").acquire();
   const watch = client.watch("app/go");
   await watch.ready;
@@ -128,14 +128,13 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
     const [app, ...hosts] = await Promise.all([create(9), create(1), create(2), create(3)]);
     const joinFlags = await found(hosts[0], true);
     for (const host of hosts.slice(1)) host.start(joinFlags);
-    await hosts[0].must("cert", "issue", "app", `--out=${app.cwd}`);
-    await hosts[0].must("user", "add", "app", "--no-password");
-    await hosts[0].must("role", "add", "app");
-    await hosts[0].must("role", "grant-permission", "app", "readwrite", "app/", "--prefix");
-    await hosts[0].must("user", "grant-role", "app", "app");
     await untilMembers(hosts);
+    // A long run also outlasts three lifetimes of the certificate, in real time.
+    const ttlSeconds = isLongRun ? 20 : 3600;
+    await hosts[0].must("app", "create", "app", `--ttl=${ttlSeconds}s`, `--out=${app.cwd}/app.json`);
     const running = app.node("--input-type=module", "-e", application);
     await running.waitForOutput("holding");
+    if (isLongRun) await sleep(3 * ttlSeconds * 1000);
     // The application's member goes last, so that no failover makes it read the member list.
     for (const number of [4, 5, 6]) {
       const [old, host] = [hosts.pop()!, await create(number)];
