@@ -156,7 +156,7 @@ test("a context with inline PEM is self-contained, and never gains the local mem
     env: { ...cleanEnvironment(), ...env },
   });
   try {
-    await member.waitForOutput("Back up");
+    await member.waitForOutput("recovery key");
     for (const line of ["user add app --no-password", "role add app", "user grant-role app app"]) await must(line);
     await must("role grant-permission app readwrite staging/ --prefix");
     const out = join(dir, "app");
