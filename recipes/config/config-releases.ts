@@ -238,8 +238,8 @@ export class ConfigReleases {
    * @throws {RecipeError} As `publish`, and `CONFLICT` if `source` does not have the release.
    *
    * @example
-   * const staging = new ConfigReleases(client.namespace("staging/"), "releases/shop");
-   * const production = new ConfigReleases(client.namespace("production/"), "releases/shop");
+   * const staging = new ConfigReleases(client, "staging/releases/shop");
+   * const production = new ConfigReleases(client, "production/releases/shop");
    * await production.copy(staging, { overrides: { db: { host: "db.production" } }, wait: true });
    */
   async copy(source: ConfigReleases, options: CopyOptions & PublishOptions = {}): Promise<PublishResult> {
