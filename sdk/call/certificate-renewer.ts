@@ -3,7 +3,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { constants } from "node:fs";
-import { access, readFile, realpath, stat } from "node:fs/promises";
+import { access, lstat, readFile, realpath, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
 import { filesOf, type Renewal, readTls, rememberRenewal, withRenewal } from "../connection/tls-source.ts";
@@ -83,15 +83,14 @@ export class CertificateRenewer {
   async #renew(current: X509Certificate): Promise<void> {
     const { source, invoker, logger } = this.#options;
     const files = await filesOf(source);
-    const canStore = files.cert !== undefined && (await isReplaceable(files.cert.path));
+    const canStore = files.cert !== undefined && (await replaceable(files.cert.path).then(Boolean, () => false));
     const request = { certificate: current.toString(), canStore };
     const response = await invoker.unary(renewMethod, request, { signal: this.#closed.signal });
     const renewal = { cert: new X509Certificate(response.certificate), ca: new X509Certificate(response.ca) };
     rememberRenewal(source, renewal);
     logger?.info({ expires: renewal.cert.validTo }, "renewed the client certificate");
     try {
-      if (!canStore)
-        throw new Error(files.cert === undefined ? "it is not from a file" : `${files.cert.path} is read-only`);
+      if (files.cert === undefined) throw new Error("it is not from a file");
       for (const file of [files.cert, files.ca]) if (file !== undefined) await store(file, renewal);
     } catch (error) {
       this.#warn(
@@ -110,19 +109,20 @@ export class CertificateRenewer {
 
 const causeOf = (error: unknown): string => (error as Error).message.replace("failed to renew the certificate: ", "");
 
-async function isReplaceable(link: string): Promise<boolean> {
-  try {
-    const path = await realpath(link);
-    await Promise.all([path, dirname(path)].map((each) => access(each, constants.W_OK)));
-    return true;
-  } catch {
-    return false;
+/** Returns the real path of a file. @throws Error if this process must not or cannot replace it. */
+async function replaceable(link: string): Promise<string> {
+  const path = await realpath(link);
+  await Promise.all([path, dirname(path)].map((each) => access(each, constants.W_OK)));
+  // The owner of any part of the path could replace that part with a link, and so redirect a write by root.
+  for (let part = path; process.geteuid?.() === 0 && part !== dirname(part); part = dirname(part)) {
+    if ((await lstat(part)).uid !== 0) throw new Error(`this process is root, and ${part} belongs to another user`);
   }
+  return path;
 }
 
 /** Replaces the older copies of the renewed certificates in a PEM file or a context file, and keeps everything else. */
 async function store(file: { readonly path: string; readonly isContext: boolean }, renewal: Renewal): Promise<void> {
-  const path = await realpath(file.path);
+  const path = await replaceable(file.path);
   const [text, { mode, uid, gid }] = await Promise.all([readFile(path, "utf8"), stat(path)]);
   const update = (_: string, value: unknown) => (typeof value === "string" ? withRenewal(value, renewal) : value);
   const updated = file.isContext ? `${JSON.stringify(JSON.parse(text), update, 2)}\n` : withRenewal(text, renewal);

@@ -4,7 +4,7 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Clock } from "../lib/clock.ts";
-import { storedExpiryMsOf } from "../pki/client-certificates.ts";
+import { keyIdOf, storedExpiryMsOf } from "../pki/client-certificates.ts";
 import { expiryMsOf, localUnit } from "../pki/pki-dir.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
@@ -16,6 +16,8 @@ interface Use {
   readonly expiresMs: number;
   /** How long before its expiry the certificate is reported. */
   readonly noticeMs: number;
+  /** Undefined unless the certificate is renewable. */
+  readonly keyId: string | undefined;
 }
 
 const maxNoticeMs = 30 * dayMs;
@@ -31,9 +33,12 @@ export function describeCertificatesInUse(metrics: PrometheusMetrics, replica: R
     const due = new Map<string, Use>();
     for (const use of uses) {
       if (use.expiresMs - nowMs > use.noticeMs) continue;
-      const { user, address } = use;
+      const { user, address, keyId } = use;
       // A renewal does not replace the connection.
-      const expiresMs = Math.max(use.expiresMs, storedExpiryMsOf(replica.machine.settings, user, address) ?? 0);
+      const expiresMs = Math.max(
+        use.expiresMs,
+        (keyId && storedExpiryMsOf(replica.machine.settings, keyId, address)) || 0,
+      );
       const key = `${address} ${user}`;
       if (expiresMs - nowMs <= use.noticeMs && expiresMs < (due.get(key)?.expiresMs ?? Infinity))
         due.set(key, { ...use, expiresMs });
@@ -48,8 +53,10 @@ export function describeCertificatesInUse(metrics: PrometheusMetrics, replica: R
     if (ownUnits.test(certificate.subject) || socket.destroyed) return;
     const expiresMs = expiryMsOf(certificate);
     // The SDK renews after half of the lifetime, and other issuers usually after two thirds.
-    const ttlMs = renewalTtlMsOf(certificate) ?? expiresMs - Date.parse(certificate.validFrom);
-    const use = { user, address, expiresMs, noticeMs: Math.min(maxNoticeMs, ttlMs / 4) };
+    const renewalTtlMs = renewalTtlMsOf(certificate);
+    const keyId = renewalTtlMs === undefined ? undefined : keyIdOf(certificate);
+    const ttlMs = renewalTtlMs ?? expiresMs - Date.parse(certificate.validFrom);
+    const use = { user, address, keyId, expiresMs, noticeMs: Math.min(maxNoticeMs, ttlMs / 4) };
     uses.add(use);
     socket.once("close", () => uses.delete(use));
   };

@@ -37,6 +37,7 @@ import { recoveryKeyIdOf } from "../pki/recovery.ts";
 import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
 import { createSidecarUser } from "../pki/sidecar-user.ts";
 import { unsealedFromMsOf } from "../pki/x509.ts";
+import { putSetting } from "../replica/membership/records.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
 import { recoverySetting } from "../state/cluster/settings-table.ts";
@@ -299,10 +300,25 @@ export class ManagedPki {
     this.#options.metrics.beforeScrape(() =>
       hasCas.set(recoveryKeyIdOf(replica.machine.settings.get(recoverySetting), this.#dir) === undefined ? 0 : 1),
     );
+    await this.#dropReplacedCas(replica);
+    this.#repeat(renewalCheckIntervalMs, () => this.#dropReplacedCas(replica));
     await this.#createSidecarUser(replica);
     return config.pki?.isInit === true
       ? initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs())
       : undefined;
+  }
+
+  /** Keeps replaced CAs out of later snapshots, because a restore would trust their thief again. */
+  async #dropReplacedCas(replica: Replica): Promise<void> {
+    const [dir, sealed] = [this.#dir, replica.machine.settings.get(recoverySetting)];
+    try {
+      if (sealed === undefined || !dir.hasUsableKeys || recoveryKeyIdOf(sealed, dir) !== undefined) return;
+      // During a rotation, the setting may be for the CAs that other members already sign with.
+      if (this.#trustedHashes().includes(",")) return;
+      await putSetting(replica, { name: recoverySetting, value: undefined, expected: { value: sealed } });
+    } catch (error) {
+      this.#logger.log("warn", "failed to remove the replaced CAs from snapshots; retrying", { error: String(error) });
+    }
   }
 
   /** A failure is retried in the background, because the member must start even if its sidecar cannot work. */

@@ -13,7 +13,12 @@ export type RotationStep = (typeof rotationSteps)[number];
  *
  * @throws Error if the previous step is not complete in this directory.
  */
-export async function rotateAuthorities(dir: PkiDir, next: PkiDir, step: RotationStep, nowMs: number): Promise<void> {
+export async function rotateAuthorities(
+  dir: PkiDir,
+  next: Pick<PkiDir, "authority">,
+  step: RotationStep,
+  nowMs: number,
+): Promise<void> {
   const states = await Promise.all(
     caNames.map(async (ca) => {
       const authority = next.authority(ca);

@@ -1,10 +1,11 @@
 // Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
-import { X509Certificate } from "node:crypto";
+import { createHash, X509Certificate } from "node:crypto";
 import { renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import type { SettingsTable } from "../state/cluster/settings-table.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
+import { spkiOf } from "../transport/tls/x509-library.ts";
 import { expiryMsOf } from "./pki-dir.ts";
 import { propose } from "./token-store.ts";
 import { type Authority, signLeaf } from "./x509.ts";
@@ -15,8 +16,8 @@ export interface CertificateRecord {
   readonly issuedMs: number;
   readonly expiresMs: number;
   readonly isRenewable: boolean;
-  /** Set for a renewal: the client's address, and whether it keeps the certificate across a restart. */
-  readonly renewal?: { readonly address: string; readonly isStored: boolean };
+  /** Set for a renewal: the client's address, its {@link keyIdOf}, and whether it keeps the certificate across a restart. */
+  readonly renewal?: { readonly address: string; readonly keyId: string; readonly isStored: boolean };
 }
 
 type Settings = Pick<SettingsTable, "get" | "list">;
@@ -24,13 +25,19 @@ type Settings = Pick<SettingsTable, "get" | "list">;
 const prefix = "certificate/";
 /** Leaves room for other cluster settings. */
 const maxRecords = 2000;
+/** Keeps one user from displacing the renewals of all others. */
+const maxRenewalsPerUser = 200;
 const expiredRetentionMs = 7 * 24 * 3600_000;
 const maxPrunedRecords = 16;
 
-/** Only the latest renewal of a user at an address is kept, so that a client cannot fill the table. */
-const renewalSetting = (user: string, address: string): string => `${prefix}renewed/${address}/${user}`;
-const settingOf = ({ user, serialNumber, renewal }: CertificateRecord): string =>
-  renewal === undefined ? `${prefix}issued/${serialNumber}` : renewalSetting(user, renewal.address);
+/** Identifies a certificate together with its renewals, which keep the key. */
+export const keyIdOf = ({ publicKey }: X509Certificate): string =>
+  createHash("sha256").update(spkiOf(publicKey)).digest("hex").slice(0, 32);
+
+/** Only the latest renewal of a key at an address is kept. */
+const renewalSetting = (keyId: string, address: string): string => `${prefix}renewed/${address}/${keyId}`;
+const settingOf = ({ serialNumber, renewal }: CertificateRecord): string =>
+  renewal === undefined ? `${prefix}issued/${serialNumber}` : renewalSetting(renewal.keyId, renewal.address);
 
 /** Returns the records, soonest expiry first. */
 export const listCertificates = (settings: Settings): CertificateRecord[] =>
@@ -40,9 +47,9 @@ export const listCertificates = (settings: Settings): CertificateRecord[] =>
     .sort((a, b) => a.expiresMs - b.expiresMs);
 
 /** Returns the expiry of the certificate that a client would use after a restart, if it has stored a renewal. */
-export function storedExpiryMsOf(settings: Settings, user: string, address: string): number | undefined {
+export function storedExpiryMsOf(settings: Settings, keyId: string, address: string): number | undefined {
   const record: CertificateRecord | undefined =
-    JSON.parse(settings.get(renewalSetting(user, address)) ?? "null") ?? undefined;
+    JSON.parse(settings.get(renewalSetting(keyId, address)) ?? "null") ?? undefined;
   return record?.renewal?.isStored === true ? record.expiresMs : undefined;
 }
 
@@ -59,7 +66,11 @@ export async function recordCertificate(
   const all = listCertificates(replica.machine.settings);
   const stale = all.filter(({ expiresMs }) => expiresMs + expiredRetentionMs < record.issuedMs);
   const surplus = [...all.filter(({ renewal }) => renewal), ...all].slice(0, Math.max(0, all.length + 1 - maxRecords));
-  const pruned = (stale.length > 0 ? stale : surplus).slice(0, maxPrunedRecords);
+  const own = all.filter(({ user, renewal }) => renewal && record.renewal && user === record.user);
+  const pruned = (own.length >= maxRenewalsPerUser ? own.slice(0, 1) : stale.length > 0 ? stale : surplus).slice(
+    0,
+    maxPrunedRecords,
+  );
   await Promise.all(
     pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, systemUser)),
   );
@@ -87,6 +98,9 @@ export async function renewCertificate(
   const ttlMs = renewalTtlMsOf(current);
   if (ttlMs === undefined) return "it is not renewable";
   if (expiryMsOf(current) <= nowMs) return "it has expired";
+  // The SDK asks after half of the lifetime. The margin is for its clock.
+  if (expiryMsOf(current) - nowMs > (ttlMs * 2) / 3)
+    return "less than a third of its lifetime has passed; check the clocks";
   const profile = { unit: renewableUnit(ttlMs), commonName: user, hosts: [], ttlMs };
   return new X509Certificate(await signLeaf(authority, current.publicKey, profile, nowMs));
 }

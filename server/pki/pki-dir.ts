@@ -1,8 +1,8 @@
 // Reads and writes a PKI directory: the two CAs and the certificates that a member issues to itself.
 
 import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
-import { open } from "node:fs/promises";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { systemDisk } from "../lib/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
@@ -68,25 +68,14 @@ export const withLoopbackSources = (hosts: readonly string[]): string[] => [
   ...new Set([...hosts, ...(hosts.some(isLoopback) ? ["127.0.0.1", "::1"] : [])]),
 ];
 
-/**
- * Replaces a file atomically and durably. Only its owner can read it. A file that root writes gets the owner of its
- * directory, because operators run the CLI with sudo on the directory of a service user.
- */
+/** Replaces a file atomically and durably. Only its owner can read it. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
   const dir = dirname(resolve(path));
   const created = mkdirSync(dir, { recursive: true, mode: 0o700 });
   // The name is unique, because the CLI writes to the directory of a running member.
   const temporary = `${path}.${randomBytes(4).toString("hex")}.tmp`;
   try {
-    const file = await open(temporary, "wx", 0o600);
-    try {
-      const [own, parent] = [await file.stat(), statSync(dir)];
-      if (own.uid === 0 && parent.uid !== 0) await file.chown(parent.uid, parent.gid);
-      await file.writeFile(text);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
+    await writeFile(temporary, text, { flag: "wx", mode: 0o600, flush: true });
     renameSync(temporary, path);
   } finally {
     rmSync(temporary, { force: true });

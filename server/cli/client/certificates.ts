@@ -1,5 +1,6 @@
 // The calls of the Certificates service, for the commands that work on a PKI directory.
 import { X509Certificate } from "node:crypto";
+import { statSync } from "node:fs";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { renewableUnit } from "../../../sdk/internal/renewable-certificate.ts";
@@ -20,6 +21,24 @@ const recoverySet = method(CertificatesDefinition, methods.recoverySet, "write")
 export const expiryOf = (certificate: X509Certificate): string =>
   shortTime(new Date(expiryMsOf(certificate)).toISOString());
 
+/**
+ * Runs `work` as the owner of `dir` if this process is root, as with sudo on the directory of a service user. The member can
+ * then read the files, and a link that it has placed there cannot redirect a write by root.
+ */
+export async function asOwnerOf<T>(dir: PkiDir, work: () => Promise<T>): Promise<T> {
+  const { uid, gid } = statSync(dir.path);
+  if (process.geteuid?.() !== 0 || uid === 0) return work();
+  const ownGid = process.getegid!();
+  process.setegid!(gid);
+  process.seteuid!(uid);
+  try {
+    return await work();
+  } finally {
+    process.seteuid!(0);
+    process.setegid!(ownGid);
+  }
+}
+
 /** A client renews after half of the lifetime, and needs time to retry. */
 const minRenewableTtlMs = 10_000;
 
@@ -31,7 +50,8 @@ export async function issueCertificate(context: CommandContext, dir: PkiDir, use
   // RFC 5280 limits a common name to 64 characters.
   if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
   // Renew a CA that is not yet valid first: the client gets a copy of it and would keep that.
-  if (isNotYetValid(dir.authority("client").certificate, Date.now())) await dir.renewAuthorities(Date.now());
+  if (isNotYetValid(dir.authority("client").certificate, Date.now()))
+    await asOwnerOf(dir, () => dir.renewAuthorities(Date.now()));
   const authority = dir.authority("client");
   const [ttlMs, nowMs] = [context.flags.durationMs("ttl"), Date.now()];
   if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {

@@ -3,7 +3,7 @@
 import { randomBytes, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { type ContextFile, readContext } from "../../../sdk/context.ts";
+import { type ContextFile, endpointsIn, readContext } from "../../../sdk/context.ts";
 import { type Client, type PermissionType, rpcMethods } from "../../../sdk/index.ts";
 import { readTls as loadTls, prefixEnd } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
@@ -33,6 +33,7 @@ const prefix = (type: PermissionType, name: string): Grant => ({ type, key: `${n
 const needs: { readonly [flag: string]: (name: string) => readonly Grant[] } = {
   calls: (name) => [prefix("read", name)],
   config: (name) => [{ type: "read", key: `${name}/current`, isPrefix: false }, prefix("readwrite", `${name}/reports`)],
+  keys: (name) => [prefix("readwrite", name)],
   locks: (name) => [prefix("readwrite", name)],
   values: (name) => [{ type: "readwrite", key: name, isPrefix: false }, prefix("readwrite", name)],
 };
@@ -66,13 +67,15 @@ const create: Command = {
   usage: "<name>",
   summary: "Creates the user, role and credentials of an application",
   details:
-    "The application may register as <name>, and use all keys under <name>/. Its credentials go into one file; set " +
-    "QUORATECTL_CONTEXT to its path. With managed certificates, run the command on a member: the file then has a certificate " +
-    "that the SDK renews. Otherwise it has a password. Running the command again replaces the permissions, and keeps an " +
-    "existing file.\n\nExample: quorate app create shop --calls billing,search --config releases/shop --locks jobs/nightly",
+    "The application may register as <name>. Its callers can read all keys under <name>/, so keep its own data under --keys. " +
+    "Its credentials go into one file; set QUORATECTL_CONTEXT to its path. With managed certificates, run the command on a " +
+    "member: the file then has a new certificate, which the SDK renews. Otherwise it has a password. Running the command again " +
+    "replaces the permissions; earlier credentials stay valid.\n\n" +
+    "Example: quorate app create shop --calls billing,search --config releases/shop --locks jobs/nightly",
   flags: [
     flag.list("calls", "Services that it resolves or calls"),
     flag.list("config", "Configurations whose releases it loads"),
+    flag.list("keys", "Prefixes of the keys that it reads and writes, without the final slash"),
     flag.list("locks", "Locks, elections, semaphores, groups, queues and topics that it uses"),
     flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
     flag.string("out", "File for the credentials; defaults to <name>.context.json"),
@@ -91,9 +94,16 @@ const create: Command = {
     if (held !== undefined && !held.includes(role) && (held.length > 0 || before === undefined)) {
       throw new CommandError(`failed to create ${user}: a user of that name exists, and is not an application`);
     }
-    const isKept = existsSync(path);
-    if (isKept) checkKept(path, user, held !== undefined);
-    const file = isKept ? undefined : await credentialsOf(context, client, user, held?.includes(role) === true);
+    const overlapping = (await roles.list()).roles.find(
+      (other) => other.startsWith(`${role}/`) || (other.startsWith("app:") && role.startsWith(`${other}/`)),
+    );
+    if (overlapping !== undefined && before === undefined) {
+      throw new CommandError(
+        `failed to create ${user}: its keys overlap with those of ${overlapping.slice(4)}; choose another name`,
+      );
+    }
+    const file = await credentialsOf(context, client, { user, path, hasUser: held !== undefined });
+    const isKept = file === undefined;
     // The file comes first, so that an interrupted run cannot leave a user whose password is lost.
     if (file !== undefined) {
       await writePrivateFile(path, `${JSON.stringify(file, null, 2)}\n`).catch((cause: Error) => {
@@ -130,42 +140,48 @@ const create: Command = {
   },
 };
 
-/** @throws CommandError unless the file has the credentials of `user`. */
-function checkKept(path: string, user: string, hasUser: boolean): void {
-  const { username, tls } = readContext(path, {});
-  const owner = username ?? (tls?.cert && certificateNames(new X509Certificate(tls.cert)).commonName);
-  if (owner === user && hasUser) return;
-  const cause = owner === user ? "the user does not exist in this cluster" : `it is not the file of ${user}`;
-  throw new CommandError(`failed to use ${path}: ${cause}; delete it, or set --out`);
-}
-
+/**
+ * Returns the contents of the file at `path`, or undefined if it already has the user's password.
+ *
+ * @throws CommandError if a file exists that is not this user's in this cluster.
+ */
 async function credentialsOf(
   context: CommandContext,
   client: Client,
-  user: string,
-  hasUser: boolean,
-): Promise<ContextFile> {
+  { user, path, hasUser }: { readonly user: string; readonly path: string; readonly hasUser: boolean },
+): Promise<ContextFile | undefined> {
   const { flags, namespace } = context;
   const own = await loadTls(readTls(flags, ""));
   const isTls = own !== undefined || !flags.boolean("insecure-transport");
-  const common = {
-    version: 1,
-    endpoints: withScheme(await context.endpoints(), isTls),
-    ...(namespace && { namespace }),
-  } as const;
-  const listed = await client.raw.call(certificateList, {}).catch(ignoreCodes("UNIMPLEMENTED"));
-  if (listed?.hasManagedCertificates === true) {
-    const dir = pkiDirOf(flags, context.io.environment);
-    // The directory may belong to another cluster than the flags name.
-    if (dir === undefined || flags.string("cacert") !== caFileOf(dir, "client")) {
-      throw new CommandError(
-        "failed to issue the certificate: it needs the CA key; run this command on a member, without a context",
-      );
-    }
-    const { ca, cert, key } = await issueCertificate(context, new PkiDir(dir), user, true);
+  const endpoints = withScheme(await context.endpoints(), isTls);
+  const common = { version: 1, endpoints, ...(namespace && { namespace }) } as const;
+  const old = existsSync(path) ? readContext(path, {}) : undefined;
+  const foreign = new CommandError(
+    `failed to use ${path}: it is not the file of ${user} in this cluster; delete it, or set --out`,
+  );
+  const dirPath = pkiDirOf(flags, context.io.environment);
+  // The directory may belong to another cluster than the flags name.
+  if (dirPath !== undefined && flags.string("cacert") === caFileOf(dirPath, "client")) {
+    const dir = new PkiDir(dirPath);
+    const held = old?.tls?.cert === undefined ? undefined : new X509Certificate(old.tls.cert);
+    const isOwn =
+      held &&
+      certificateNames(held).commonName === user &&
+      dir.trusted("client").some((ca) => held.verify(ca.publicKey));
+    if (old !== undefined && !isOwn) throw foreign;
+    const { ca, cert, key } = await issueCertificate(context, dir, user, true);
     return { ...common, tls: { ca, cert, key } };
   }
+  if ((await client.raw.call(certificateList, {}).catch(ignoreCodes("UNIMPLEMENTED")))?.hasManagedCertificates) {
+    throw new CommandError(
+      "failed to issue the certificate: it needs the CA key; run this command on a member, without a context",
+    );
+  }
   if (flags.isSet("ttl")) throw badArguments("--ttl requires a cluster with managed certificates");
+  if (old !== undefined) {
+    if (old.username === user && endpoints.some((endpoint) => endpointsIn(old, [endpoint]))) return undefined;
+    throw foreign;
+  }
   if (hasUser) {
     throw new CommandError(
       `failed to write the credentials of ${user}: its password cannot be read. Set --out to its existing file, or run app delete first`,
@@ -173,13 +189,10 @@ async function credentialsOf(
   }
   if (own?.cert !== undefined)
     context.warn("The file has no client certificate. Add one with `quorate context set FILE --cert --key`.");
-  const ca =
-    own?.ca === undefined
-      ? undefined
-      : [own.ca]
-          .flat()
-          .map((pem) => Buffer.from(pem))
-          .join("");
+  const ca = [own?.ca ?? []]
+    .flat()
+    .map((pem) => Buffer.from(pem))
+    .join("");
   return { ...common, ...(ca && { tls: { ca } }), username: user, password: randomBytes(24).toString("base64url") };
 }
 

@@ -9,7 +9,7 @@ import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
-import { createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
+import { asOwnerOf, createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -186,7 +186,9 @@ const rotateCa: Command = {
     const [dir, next] = [ownDir(context), openDir(context.args[1])];
     const isFirstStep = step === "trust" && !dir.authority("peer").key.equals(next.authority("peer").key);
     const revokedTokens = isFirstStep ? await revokeTokens(context, dir) : [];
-    await rotateAuthorities(dir, next, step, Date.now());
+    // The owner of the member's directory may be unable to read the new CAs.
+    const authorities = { peer: next.authority("peer"), client: next.authority("client") };
+    await asOwnerOf(dir, () => rotateAuthorities(dir, { authority: (ca) => authorities[ca] }, step, Date.now()));
     const revoked = lines(revokedTokens.map(({ id }) => `Token ${id} revoked`)) + usesTable(revokedTokens);
     await print(context, { step, next: nextSteps[step], revokedTokens }, () => `${revoked}Done. ${nextSteps[step]}\n`);
   }),

@@ -61,7 +61,7 @@ const install: Command = {
     }
     await apply(context, steps);
     if (starts) await awaitMember(context, plan, state);
-    const joinCommand = starts && command === "init" ? await createJoinCommand(plan) : undefined;
+    const joinCommand = command === "init" ? await createJoinCommand(plan) : undefined;
     const recovery = joinCommand === undefined ? undefined : await ensureRecoveryKey(plan.config.member.pki!.dir);
     if (recovery?.key === undefined && recovery !== undefined) context.warn(recovery.text);
     const { name, advertiseClientUrls: clientUrls, dataDir, pki } = plan.config.member;
@@ -163,11 +163,15 @@ async function createJoinCommand({ config, flags }: Plan): Promise<string | unde
   if ((await client.cluster.list()).members.length > 1) return undefined;
   const request = { ttlMs: tokenTtlMs, description: "created by quorate install", token: "" };
   const { token, joinUrls } = await client.raw.call(tokenCreate, request);
-  // Any member may be the leader, which takes the backups. A flag that names this host's address is not for the others.
+  // Any member may be the leader, which takes the backups.
   const host = new URL(joinUrls[0]!).hostname;
   const shared = [...flags]
-    .filter(([name, text]) => /^(backup-|max-backups|console|registry-)/.test(name) && !text.includes(host))
-    .map(([name, text]) => (text === "true" ? ` --${name}` : ` --${name}=${shellQuote(text)}`));
+    .filter(([name]) => /^(backup-|max-backups|console|registry-)/.test(name))
+    .map(([name, text]) => {
+      if (name.endsWith("-addr") && text.replace(/:\d+$/, "") === host)
+        return ` --${name}=${text.replace(host, "<its-address>")}`;
+      return text === "true" ? ` --${name}` : ` --${name}=${shellQuote(text)}`;
+    });
   return `sudo quorate install --join ${joinUrls.join()} --token ${token}${shared.join("")}`;
 }
 

@@ -9,7 +9,7 @@ import { parseFlags } from "../serve/parse-flags.ts";
 import { resolveConfig, type ServeConfig } from "../serve/resolve-config.ts";
 import { isInside } from "../serve/resolve-join.ts";
 import { formatProblems, type Setting } from "../serve/setting.ts";
-import { defaultDataDir, defaultPkiDir, environmentText, stateDir, unitText } from "./unit.ts";
+import { defaultDataDir, defaultPkiDir, environmentText, localFile, recordDirs, stateDir, unitText } from "./unit.ts";
 
 export interface Plan {
   readonly config: ServeConfig;
@@ -47,6 +47,11 @@ export async function planInstall(
       "install does not accept --force-new-cluster, because every restart would remove the other members",
     );
   }
+  if (config.sidecars.length > 0 && environment["QUORATECTL_NAMESPACE"]) {
+    throw badArguments(
+      `install does not store QUORATECTL_NAMESPACE: unset it, and use --registry-namespace, --console-namespace or ${localFile}`,
+    );
+  }
   const variables = parseEnvironment(environment).settings.filter(({ source }) => source !== "image default");
   // From the lowest precedence to the highest.
   const given = [...variables.reverse(), ...parseFlags(args).settings];
@@ -66,6 +71,9 @@ export async function planInstall(
   const location = member.backup?.location.startsWith("s3://") ? undefined : member.backup?.location;
   if (location !== undefined) checkPath(location);
   const backupDir = owned.some((dir) => isInside(dir, location ?? dir)) ? undefined : location;
+  const nested = dirs.find((dir) => backupDir !== undefined && isInside(backupDir, dir));
+  if (nested !== undefined)
+    throw badArguments(`failed to use ${nested}: it is inside --backup-location; choose another path`);
   const token = given.some(isToken) ? member.join?.token : undefined;
   return {
     config,
@@ -76,12 +84,14 @@ export async function planInstall(
       backupDir,
       hasPrivilegedPorts: hasPrivilegedPorts(member, flags),
     }),
-    settings: environmentText({
-      ...defaults,
-      // With managed certificates, the rejoin file is in the PKI directory, wherever that is.
-      ...(member.pki === undefined && { QUORATE_DEFAULT_REJOIN_FILE: `${defaultPkiDir}/rejoin.json` }),
-      ...Object.fromEntries([...flags].map(([name, text]) => [variableOf("QUORATE_", name), text])),
-    }),
+    settings:
+      environmentText({
+        ...defaults,
+        // With managed certificates, the rejoin file is in the PKI directory, wherever that is.
+        ...(member.pki === undefined && { QUORATE_DEFAULT_REJOIN_FILE: `${defaultPkiDir}/rejoin.json` }),
+        ...Object.fromEntries([...flags].map(([name, text]) => [variableOf("QUORATE_", name), text])),
+      }) +
+      recordDirs({ "data-dir": member.dataDir, "wal-dir": member.walDir, "pki-dir": member.pki?.dir ?? defaultPkiDir }),
     token: token === undefined ? undefined : environmentText({ QUORATE_TOKEN: token }),
     dirs,
     backupDir,
@@ -96,6 +106,12 @@ function writableDirs({ member, log }: ServeConfig): string[] {
   );
   const dirs = [dataDir, walDir, pki?.dir].filter((path) => path !== undefined);
   for (const path of [...dirs, ...files]) checkPath(path!);
+  const shallow = files.find((file) => dirname(dirname(file!)) === "/");
+  if (shallow !== undefined) {
+    throw badArguments(
+      `failed to use ${shallow}: the member would own ${dirname(shallow)}; put the file in a directory of its own`,
+    );
+  }
   const all = new Set(
     [...dirs, ...files.map((file) => dirname(file!))].map((dir) => normalize(dir).replace(/(?<=.)\/$/, "")),
   );

@@ -21,6 +21,7 @@ import {
   defaultPkiDir,
   marker,
   parseEnvironmentText,
+  recordedDirsOf,
   serviceUser,
   settingsFile,
   stateDir,
@@ -73,11 +74,12 @@ export function droppedFlags({ settings }: Plan): string[] {
       .replace(/^QUORATE_/, "")
       .toLowerCase()
       .replaceAll("_", "-")}`;
-  const moved = ["DATA", "WAL", "PKI"].map((dir) => `QUORATE_${dir}_DIR`).find((name) => before[name] !== after[name]);
+  const [had, has] = [recordedDirsOf(installed), recordedDirsOf(settings)];
+  const moved = Object.keys({ ...had, ...has }).find((name) => had[name] !== has[name]);
   if (moved !== undefined) {
     throw new CommandError(
-      `failed to change ${flagOf(moved)}: the installed member has ${before[moved] ?? "the default"}, and would start ` +
-        "without its files. Repeat that setting, or run `quorate uninstall` and move the files first",
+      `failed to change --${moved}: the installed member has ${had[moved] ?? "none"}, and would start without its files. ` +
+        "Repeat that setting, or run `quorate uninstall` and move the files first",
     );
   }
   return Object.keys(before)
@@ -94,6 +96,11 @@ function hasOtherOwners(dir: string, uid: number | undefined): boolean {
 
 /** @throws CommandError if giving `dir` to the service user would take it from others, or leave its files unreadable. */
 function checkOwner(dir: string, uid: number | undefined): void {
+  // The unit changes the owner as root. Whoever owns a parent could redirect that with a link.
+  for (let parent = dirname(dir); parent !== "/"; parent = dirname(parent)) {
+    if (!exists(parent) || (lstatSync(parent).uid === 0 && statSync(parent).uid === 0)) continue;
+    throw new CommandError(`failed to use ${dir}: its parent ${parent} does not belong to root; choose another path`);
+  }
   if (!hasOtherOwners(dir, uid)) return;
   const create = uid === undefined ? `useradd --system --user-group ${serviceUser} && ` : "";
   throw new CommandError(

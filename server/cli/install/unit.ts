@@ -1,4 +1,5 @@
 // The files that `quorate install` writes: a systemd unit, and the member's settings as its environment.
+import { resolve } from "node:path";
 
 export const serviceUser = "quorate";
 export const unitName = "quorate.service";
@@ -103,3 +104,13 @@ export const parseEnvironmentText = (text: string): { readonly [name: string]: s
   Object.fromEntries(
     [...text.matchAll(/^(\w+)="(.*)"$/gm)].map(([, name, value]) => [name, value!.replace(/\\(.)/g, "$1")]),
   );
+
+/** Returns comments that record the member's directories by flag name, wherever they were set, such as in a configuration file. */
+export const recordDirs = (dirs: { readonly [flag: string]: string | undefined }): string =>
+  Object.entries(dirs)
+    .flatMap(([name, dir]) => (dir === undefined ? [] : `# ${name}: ${resolve(dir)}\n`))
+    .join("");
+
+/** The inverse of {@link recordDirs}. */
+export const recordedDirsOf = (text: string): { readonly [flag: string]: string } =>
+  Object.fromEntries([...text.matchAll(/^# (\w+-dir): (.*)$/gm)].map(([, name, dir]) => [name, dir]));

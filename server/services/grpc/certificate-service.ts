@@ -1,15 +1,16 @@
 // The Certificates service: renews and records client certificates, and stores the encrypted CAs for snapshots.
 
 import { ServerError, Status } from "nice-grpc-common";
-import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import { type CertificateRenewRequest, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { listCertificates, recordCertificate, renewCertificate } from "../../pki/client-certificates.ts";
+import { keyIdOf, listCertificates, recordCertificate, renewCertificate } from "../../pki/client-certificates.ts";
 import type { TokenAuthority } from "../../pki/join-token.ts";
 import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
 import { recoveryKeyIdOf } from "../../pki/recovery.ts";
 import { propose } from "../../pki/token-store.ts";
+import { ReplicaError } from "../../replica/errors.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import { recoverySetting } from "../../state/cluster/settings-table.ts";
 import { addressOf } from "../../transport/call-context.ts";
@@ -32,31 +33,40 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
   const refusal = (action: string, cause: string) =>
     new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${cause}`);
 
+  /** One renewal per user is in flight, which limits the work that a client can cause. */
+  const renewing = new Set<string>();
+
+  async function renew({ certificate: pem, canStore }: CertificateRenewRequest, user: string, address: string) {
+    const refuse = (cause: string) => refusal("renew the certificate", cause);
+    if (pki === undefined) throw refuse(unmanaged);
+    if (pem.length > maxCertificateBytes) throw refuse("it is too large");
+    // A partitioned member must not renew for a user that was deleted.
+    await replica.readBarrier();
+    if (replica.machine.auth.user(byteStringFrom(Buffer.from(user))) === undefined)
+      throw refuse("its user does not exist");
+    // A thief of the old CA keys can connect as any user until the rotation is complete.
+    if (pki.tokenAuthority().isRotating) throw refuse("the CAs are being replaced");
+    const [authority, issuedMs] = [pki.dir.authority("client"), clock.wallMs()];
+    const renewed = await renewCertificate(authority, pem, user, issuedMs);
+    if (typeof renewed === "string") throw refuse(renewed);
+    const [{ serialNumber }, expiresMs] = [renewed, expiryMsOf(renewed)];
+    const renewal = { address, keyId: keyIdOf(renewed), isStored: canStore };
+    await recordCertificate(
+      replica,
+      { user, serialNumber, issuedMs, expiresMs, isRenewable: true, renewal },
+      systemUser,
+    );
+    const fields = { user, serialNumber, expires: new Date(expiresMs).toISOString(), address, isStored: canStore };
+    logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
+    return { header: header.fields(0), certificate: renewed.toString(), ca: authority.certificate.toString() };
+  }
+
   return bindService(CertificatesDefinition, {
-    certificateRenew: interceptor.unary(path("CertificateRenew"), async ({ certificate: pem, canStore }, context) => {
-      const refuse = (cause: string) => refusal("renew the certificate", cause);
-      if (pki === undefined) throw refuse(unmanaged);
-      if (pem.length > maxCertificateBytes) throw refuse("it is too large");
-      // A partitioned member must not renew for a user that was deleted.
-      await replica.readBarrier();
-      const user = context.connection.clientCertificate?.commonName ?? "";
-      if (replica.machine.auth.user(byteStringFrom(Buffer.from(user))) === undefined)
-        throw refuse("its user does not exist");
-      // A thief of the old CA keys can connect as any user until the rotation is complete.
-      if (pki.tokenAuthority().isRotating) throw refuse("the CAs are being replaced");
-      const [authority, issuedMs] = [pki.dir.authority("client"), clock.wallMs()];
-      const renewed = await renewCertificate(authority, pem, user, issuedMs);
-      if (typeof renewed === "string") throw refuse(renewed);
-      const [{ serialNumber }, expiresMs] = [renewed, expiryMsOf(renewed)];
-      const renewal = { address: addressOf(context.peer), isStored: canStore };
-      await recordCertificate(
-        replica,
-        { user, serialNumber, issuedMs, expiresMs, isRenewable: true, renewal },
-        systemUser,
-      );
-      const fields = { user, serialNumber, expires: new Date(expiresMs).toISOString(), ...renewal };
-      logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
-      return { header: header.fields(0), certificate: renewed.toString(), ca: authority.certificate.toString() };
+    certificateRenew: interceptor.unary(path("CertificateRenew"), async (request, { connection, peer }) => {
+      const user = connection.clientCertificate?.commonName ?? "";
+      if (renewing.has(user)) throw new ReplicaError("too-many-requests");
+      renewing.add(user);
+      return renew(request, user, addressOf(peer)).finally(() => renewing.delete(user));
     }),
     certificateRecord: interceptor.unary(path("CertificateRecord"), async (request, _context, caller) => {
       const { user, serialNumber, expiresMs, isRenewable } = request;

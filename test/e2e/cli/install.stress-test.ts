@@ -58,12 +58,16 @@ describe("quorate install", { skip }, () => {
     const { steps, files } = JSON.parse(await a.must(`quorate install ${initFlags} --dry-run`));
     assert.match(steps[0], /^run useradd/);
     assert.match(files["/etc/quorate/member.env"], /^QUORATE_CONSOLE_ADDR="0.0.0.0:2390"$/m);
+    await a.must("install -d -o 65534 /run/other");
     for (const [args, expected] of [
       ["", /takes `init` for a new cluster/],
       ["init --console-addr=2390", /expected: +host:port/],
       ["init --data-dir=data", /it is relative/],
       ["init --data-dir=/root/data", /no access to \/root/],
       ["init --audit-log=/var/log/audit.log", /failed to use \/var\/log: it is shared/],
+      ["init --audit-log=/srv/audit.log", /the member would own \/srv/],
+      ["init --backup-location=/srv/q --data-dir=/srv/q/data", /inside --backup-location/],
+      ["init --data-dir=/run/other/data", /its parent \/run\/other does not belong to root/],
       ["init --force-new-cluster", /every restart/],
     ] as const) {
       const { status, stderr } = await a.run(`quorate install ${args}`);
@@ -123,6 +127,10 @@ describe("quorate install", { skip }, () => {
     assert.deepEqual(JSON.parse(await a.must(`quorate install ${initFlags}`)).steps, []);
     assert.deepEqual(JSON.parse(await b.must(join)).steps, []);
     assert.match((await c.run(join)).stderr, /failed to change --data-dir: the installed member has \/srv\/data/);
+    const moved = await a.run(
+      "echo 'data-dir: /srv/moved' >/etc/quorate/m.yml; quorate install init --config-file=/etc/quorate/m.yml",
+    );
+    assert.match(moved.stderr, /failed to change --data-dir/);
     assert.equal(await stateOf(a, "MainPID"), pid);
 
     const { status, stdout, stderr } = await a.run(`quorate install init ${sidecars} --name='a "b" $c\\'`);

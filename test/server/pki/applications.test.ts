@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { chownSync, cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
@@ -86,9 +86,7 @@ test("an application can do what its flags say, in its namespace, and nothing el
   await assert.rejects(client.raw.call(certificateList, {}), denied);
   assert.match(await mustRunCli(`--context=${path}`, "service", "show", "shop"), /10\.0\.0\.1:80/);
 
-  const text = readFileSync(path, "utf8");
   await createApp(cluster, founder, "shop", "--namespace=staging/", "--calls=search,shop");
-  assert.equal(readFileSync(path, "utf8"), text);
   await client.kv.get("search/x");
   await client.kv.put("shop/x", "1");
   await assert.rejects(client.kv.get("billing/x"), denied);
@@ -97,9 +95,13 @@ test("an application can do what its flags say, in its namespace, and nothing el
     (await runInProcess([`--pki-dir=${founder.pki.path}`, "app", ...args])).stderr;
   assert.match(await fails("create", "root", `--out=${cluster.dir}/root.json`), /is not an application/);
   assert.match(await fails("create", "other", `--out=${path}`), /is not the file of other/);
+  assert.match(
+    await fails("create", "staging", `--out=${cluster.dir}/staging.json`),
+    /overlap with those of staging\/shop/,
+  );
   assert.match(await fails("delete", "root"), /is not an application/);
   const [record, ...others] = JSON.parse(await asRoot(founder, "cert", "issued"));
-  assert.deepEqual([record.user, record.isRenewable, others], ["staging/shop", true, []]);
+  assert.deepEqual([record.user, record.isRenewable, others.length], ["staging/shop", true, 1]);
   assert.match(cluster.log.join("\n"), new RegExp(`CertificateRecord.*${record.serialNumber}`));
 });
 
@@ -184,9 +186,30 @@ test("a renewal that cannot be stored is used, and doctor names the client", asy
   assert.match(warnings.join(), /failed to store the renewed client certificate: it is not from a file/);
   assert(expiryMsOf((await readTls(tls))?.cert) > storedExpiryMs(path) + 69 * dayMs);
   assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
+  // The stored renewal of another certificate of that user, at the same address, does not hide it.
+  const second = JSON.parse(await asRoot(founder, "app", "create", "shop", `--out=${cluster.dir}/second.json`)).context;
+  await (await connect({ ...optionsOf(second), ...controlled(cluster).options })).close({ timeout: "1m" });
+  assert(storedExpiryMs(second) > storedExpiryMs(path) + 69 * dayMs);
+  assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
   const { stdout } = await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor", "-w", "simple"]);
   assert.match(stdout.toString(), /The client "shop" at 127\.0\.0\.1 is connected with a certificate/);
   assert.doesNotMatch(stdout.toString(), /All certificates are valid|client "root"/);
+});
+
+test("root stores no renewal under a directory of another user", {
+  skip: process.geteuid?.() !== 0 && "requires root",
+}, async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const { context: path } = JSON.parse(
+    await asRoot(founder, "app", "create", "shop", `--out=${cluster.dir}/other/shop.json`),
+  );
+  chownSync(join(cluster.dir, "other"), 65_534, 65_534);
+  const [before, { options, warnings }] = [storedExpiryMs(path), controlled(cluster)];
+  await cluster.advance(46 * dayMs);
+  await (await connect({ ...optionsOf(path), ...options })).close({ timeout: "1m" });
+  assert.match(warnings.join(), /belongs to another user/);
+  assert.equal(storedExpiryMs(path), before);
 });
 
 test("a running client picks up a context file that was issued again, but not another user's", async () => {
@@ -222,8 +245,8 @@ test("a member renews only a current, renewable certificate of the caller, and n
   const attempt = (certificate: string) => client.raw.call(renew, { certificate, canStore: false });
 
   const short = await issue("--renewable", "--ttl=1h");
-  await attempt(short);
-  await cluster.advance(dayMs);
+  await assert.rejects(attempt(short), { message: /less than a third/ });
+  await cluster.advance(31 * dayMs);
   for (const [certificate, message] of [
     [short, /has expired/],
     [await issue(), /not renewable/],
@@ -234,7 +257,17 @@ test("a member renews only a current, renewable certificate of the caller, and n
     await assert.rejects(attempt(certificate), { code: "FAILED_PRECONDITION", message });
   }
   await attempt(certOf(path));
+  const burst = await Promise.allSettled(Array.from({ length: 20 }, () => attempt(certOf(path))));
+  assert(burst.some((result) => result.status === "rejected" && /too many requests/.test(result.reason.message)));
   await mustRunCli("cert", "create-ca", `${cluster.dir}/next`);
   await asRoot(founder, "cert", "rotate-ca", "trust", `${cluster.dir}/next`);
   await assert.rejects(attempt(certOf(path)), { message: /being replaced/ });
+
+  // Each step of the rotation gives the application a file that works. Another cluster does not touch that file.
+  await createApp(cluster, founder, "shop");
+  assert.equal(JSON.parse(readFileSync(path, "utf8")).tls.ca.match(/BEGIN/g).length, 2);
+  await asRoot(founder, "cert", "rotate-ca", "sign", `${cluster.dir}/next`);
+  await createApp(cluster, founder, "shop");
+  assert(new X509Certificate(certOf(path)).verify(founder.pki.authority("client").certificate.publicKey));
+  await assert.rejects(createApp(cluster, stranger, "shop"), /is not the file of shop in this cluster/);
 });

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { recoverySetting } from "../../../server/state/cluster/settings-table.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { waitFor } from "../../support/wait.ts";
 import { asRoot, issueFlags, ManagedCluster, metricOf, mustRunCli, type Node } from "./managed-cluster.ts";
 
 const hasCas = (node: Node): Promise<number> => metricOf(node.metricsUrl, 'quorate_snapshot_has_cas{pki="managed"}');
@@ -79,4 +81,11 @@ test("doctor asks for a recovery key until there is one for the current CAs", as
   await mustRunCli("cert", "create-ca", next);
   for (const step of ["trust", "sign"]) await asRoot(founder, "cert", "rotate-ca", step, next);
   assert.equal(await hasCas(founder), 0);
+
+  // A restore must not bring the replaced CAs back.
+  await cluster.advance(0);
+  await asRoot(founder, "cert", "rotate-ca", "finish", next);
+  await cluster.advance(0);
+  const { settings } = founder.member!.replica.machine;
+  await waitFor("snapshots no longer contain the old CAs", () => settings.get(recoverySetting) === undefined);
 });
