@@ -136,6 +136,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
           timeoutMs: this.#connectTimeoutMs,
         }),
       hasQuorum: (connection) => this.#membership.hasQuorum(connection),
+      isRestore: (mismatch) => this.#guard.isRestore(mismatch),
       onState: (state) => this.#onPoolState(state),
       onReplaced: (mismatch, isMajority) => this.#shouldFollow(mismatch, isMajority) && this.#follow(mismatch),
     });

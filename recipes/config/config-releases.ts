@@ -10,8 +10,8 @@ import { RecipeError, WaitTimeoutError } from "../errors.ts";
 import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
 import { type ConfigTree, maskSecrets, pathText } from "./config-tree.ts";
-import { findMoved } from "./known-secrets.ts";
-import { compareReleases, draftCopy, type SourceRelease } from "./release-copy.ts";
+import { findMoved, reveal } from "./known-secrets.ts";
+import { compareReleases, defectOf, draftCopy, type SourceRelease } from "./release-copy.ts";
 import {
   contentOf,
   copyValues,
@@ -289,15 +289,21 @@ export class ConfigReleases {
       throw new InvalidArgumentError("invalid source: expected a ConfigReleases");
     checkInteger(options.sourceVersion, "sourceVersion", 1);
     return source.#run(options, async (store) => {
-      const snapshot = await store.read({ forDraft: true, mayOmitReports: true });
+      const snapshot = await store.read({ forDraft: true });
       const version = options.sourceVersion ?? snapshot.current.stable?.version;
       const keyring = source.#keyring;
       if (version === undefined) {
-        throw new RecipeError("CONFLICT", `failed to read ${keyring.absoluteName}: it has no stable release`);
+        throw new RecipeError(
+          "CONFLICT",
+          `failed to read ${keyring.absoluteName}: it has no stable release; publish or copy one first`,
+        );
       }
       const { release, info } = await store.requireRelease(version);
-      const isReleased = info.state === "released" && snapshot.current.rollout?.version !== version;
-      return { keyring, info, isReleased, values: release.values, secrets: secretsOf(snapshot, [release.values]) };
+      const [{ values }, known] = [release, await reveal(keyring, snapshot.secrets)];
+      // An earlier release may have, in plain text, what has since become a secret at another path.
+      const secrets = secretsOf(snapshot, [values]);
+      for (const { path } of findMoved(values, snapshot.current.stable?.values ?? {}, known)) secrets.add(path);
+      return { keyring, info, defect: defectOf(snapshot, info), values, secrets, known };
     });
   }
 

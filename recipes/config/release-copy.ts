@@ -13,23 +13,35 @@ import {
   type Path,
   PathPatterns,
   pathText,
+  quotesAny,
   valueAt,
   withValueAt,
 } from "./config-tree.ts";
+import type { RevealedSecret } from "./known-secrets.ts";
 import { copyValues, type Draft, draftValues, issueOf, type SecretOptions, secretsOf } from "./release-draft.ts";
 import { encryptedPaths, type Keyring, unmask } from "./release-secrets.ts";
+import type { Snapshot } from "./release-store.ts";
 import type { CopyOptions, ReleaseDiff, ReleaseInfo } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
 
 export interface SourceRelease {
   readonly keyring: Keyring;
   readonly info: ReleaseInfo;
-  /** Whether its rollout has finished, and it has not been rolled back. */
-  readonly isReleased: boolean;
+  /** See {@link defectOf}. */
+  readonly defect: string | undefined;
   /** As stored. */
   readonly values: ConfigTree;
   /** The paths that its configuration masks. */
   readonly secrets: PathPatterns;
+  readonly known: readonly RevealedSecret[];
+}
+
+/** Returns why a release has not proven itself in its configuration, if it has not. */
+export function defectOf({ current, reports }: Snapshot, { state, version }: ReleaseInfo): string | undefined {
+  if (state === "rolledBack") return "was rolled back";
+  if (state !== "released" || current.rollout?.version === version) return "has not finished its rollout";
+  const rejecting = reports.find(({ rejected }) => rejected?.version === version);
+  return rejecting && `is rejected by ${rejecting.id}`;
 }
 
 /** Returns the outermost paths in `trees` that one of `patterns` matches. */
@@ -84,7 +96,11 @@ export async function draftCopy(
   // What the source protects is encrypted here too, unless the target has its own rule for the path.
   const allowed = new PathPatterns(plainText);
   const encrypted = new PathPatterns(encryptedPaths(source.values));
-  const named = secretPaths([values], source.secrets)
+  const quoting = findPaths(
+    overrides,
+    (value) => !isTree(value) && source.known.some(({ texts = [] }) => quotesAny(value, texts)),
+  );
+  const named = [...secretPaths([values], source.secrets), ...quoting]
     .filter((path) => valueAt(values, path) !== masked && !allowed.has(path) && (encrypted.has(path) || !own.has(path)))
     .map(pathText);
   const kept = unmask(values, new PathPatterns(hidden), base);
@@ -94,12 +110,14 @@ export async function draftCopy(
 
   const draft = await draftValues(context, kept.tree, { secrets: [...secrets, ...named], plainText });
   for (const path of hidden) draft.hidden.add(path);
-  const state = source.info.state === "rolledBack" ? "was rolled back" : "has not finished its rollout";
-  const objection = {
-    path: "",
-    message: `version ${source.info.version} of the source ${state}; use force to copy it`,
-  };
-  const objections = source.isReleased ? [] : [objection];
+  const { locked: foreign } = await context.keyring.decrypt(base);
+  const hasOtherKey = copySecrets.length > 0 && foreign.length > 0 && foreign.length === encryptedPaths(base).length;
+  const objections = [
+    ...(source.defect === undefined ? [] : [`version ${source.info.version} of the source ${source.defect}`]),
+    ...(hasOtherKey
+      ? ["the keys decrypt none of the target's secrets, so its instances may be unable to read the copied ones"]
+      : []),
+  ].map((cause) => ({ path: "", message: `${cause}; use force to copy it` }));
   // The draft would report the same secrets again, with remedies that do not apply to a copy.
   if (problems.length > 0) return { ...draft, problems, objections };
   return { ...draft, objections: [...objections, ...draft.objections] };

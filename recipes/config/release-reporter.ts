@@ -112,7 +112,10 @@ export class Reporter {
   async join(current: Current, modRevision: bigint, signal: AbortSignal): Promise<Current> {
     const { id, labels } = this.#identity;
     const { canary } = current;
-    if (!canary?.joinLabels?.some((wanted) => hasLabels(labels, wanted)) || canary.instances.includes(id))
+    if (canary === undefined) return current;
+    // A listed instance has the canary in any case. A new process with its ID joins too, so that its crash is noticed.
+    const isListed = canary.instances.includes(id);
+    if (isListed ? this.#running !== undefined : !canary.joinLabels?.some((wanted) => hasLabels(labels, wanted)))
       return current;
     const { id: releaseId, version } = canary.release;
     if (this.#join?.releaseId !== releaseId) this.#join = { releaseId, version, isJoined: false };
@@ -125,13 +128,14 @@ export class Reporter {
         if (signal.aborted || error instanceof ClosedError) break;
         const isLeaseLost = error instanceof SessionLostError && attempt === 1;
         if (!isRetryable(error) && !isLeaseLost) {
-          join.error = `failed to join the canary of version ${version}: ${reasonOf(error)}; using the stable release`;
+          if (!isListed)
+            join.error = `failed to join the canary of version ${version}: ${reasonOf(error)}; using the stable release`;
           break;
         }
         await backoff(this.#client, attempt, signal, { ref: false });
       }
     }
-    return join.isJoined ? withJoined(current, [id]) : current;
+    return join.isJoined && !isListed ? withJoined(current, [id]) : current;
   }
 
   /** Returns `false` if the canary has failed or is full, or if `current` has changed, which causes another attempt. */

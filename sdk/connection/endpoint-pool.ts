@@ -31,6 +31,8 @@ export interface PoolOptions {
   readonly handshake: Handshake;
   /** Whether the member on a connection can serve requests. Never rejects. */
   readonly hasQuorum: (connection: Connection) => Promise<boolean>;
+  /** Whether a different store is a restore of the client's. */
+  readonly isRestore: (mismatch: StoreMismatchError) => boolean;
   /** Called on each state change. */
   readonly onState: (state: PoolState) => void;
   /**
@@ -45,7 +47,7 @@ const staggerMs = 250;
 /** How long a search waits for configured endpoints that have not failed before it also tries the fallbacks. */
 const fallbackDelayMs = 1000;
 /** Delay between attempts to return from a fallback. The configured endpoints may be gone permanently. */
-const returnBackoff = { initialMs: 1000, maxMs: 60_000 };
+const returnBackoff = { initialMs: 1000, maxMs: 30_000 };
 
 export class EndpointPool {
   readonly #options: PoolOptions;
@@ -239,13 +241,23 @@ export class EndpointPool {
   }
 
   /**
-   * Set when a majority of the configured endpoints have a different store, and no fallback can be used. The rest cannot
-   * form a quorum, so the original store is unavailable.
+   * Set when a majority of the configured endpoints have a different store. The rest cannot form a quorum, so the original
+   * store is unavailable.
    */
   get mismatch(): StoreMismatchError | undefined {
-    if (!this.#fallbacks.every(({ isDown }) => isDown)) return undefined;
     const mismatches = this.#endpoints.flatMap((endpoint) => endpoint.mismatch ?? []);
     return mismatches.length * 2 > this.#endpoints.length ? mismatches[0] : undefined;
+  }
+
+  /**
+   * Forgets the fallbacks if the configured endpoints lead to another store. New clients use that store, so a client that
+   * stayed with surviving members of the old one could hold the same lock. Call it when no configured endpoint is usable.
+   */
+  #dropFallbacksIfReplaced(): void {
+    const hasRestore = this.#endpoints.some(
+      ({ mismatch }) => mismatch !== undefined && this.#options.isRestore(mismatch),
+    );
+    if (this.#fallbacks.length > 0 && (hasRestore || this.mismatch !== undefined)) this.setAdvertised([]);
   }
 
   /** Returns true if the client switches to the new store. Rejected endpoints are then retried immediately. */
@@ -304,7 +316,9 @@ export class EndpointPool {
         if (this.#current?.connection !== undefined) return this.#use(this.#current);
         fallBack();
         // A fallback that connects ends the round.
-        const found = (await Promise.race([this.#race(this.#due()), this.#search!.promise])) ?? this.connected;
+        const raced = await Promise.race([this.#race(this.#due()), this.#search!.promise]);
+        if (!raced) this.#dropFallbacksIfReplaced();
+        const found = raced ?? this.connected;
         if (found !== undefined) return this.#use(found);
         if (this.#followsReplacement()) continue;
         if (this.mismatch !== undefined) this.#setState("rejected");
@@ -349,11 +363,7 @@ export class EndpointPool {
         this.#search?.resolve();
         this.#pause?.abort();
       },
-      () => {
-        // The search may have been waiting for this result to report a replaced store.
-        if (this.mismatch !== undefined) this.#pause?.abort();
-        this.#tryFallback();
-      },
+      () => this.#tryFallback(),
     );
   }
 
@@ -375,6 +385,7 @@ export class EndpointPool {
           this.setAdvertised(this.#advertised, []);
         }
       }
+      if (this.isOnFallback) this.#dropFallbacksIfReplaced();
     }
     this.#isReturning = false;
   }

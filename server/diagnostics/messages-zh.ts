@@ -200,7 +200,7 @@ export const messagesZh = {
   "peer.partitioned":
     "{from} 和 {to} 都在运行，但无法通过 {fromUrls} 和 {toUrls} 相互连接。请修复它们之间的网络；如果网络正常，请检查其对等证书。",
   "peer.oneWay":
-    "{from} 无法通过 {toUrls} 连接 {to}，尽管两者都在运行。请放通该方向的连接；如果已放通，请检查该对等 URL 及其证书。",
+    "{from} 无法通过 {toUrls} 连接 {to}，尽管两者都在运行。请放通该方向的连接；如果已放通，请检查该对等 URL 及其证书。若该地址是新的，{from} 可能只知道旧地址：请使用 --moved-members 重启它。",
   "peer.connected": "所有成员均已相互连接。",
   "port.good": "所有客户端 URL 都接受来自本机的连接。",
   "certificate.expired": "{url} 的证书已于 {date} 过期。请替换其证书和私钥文件，无需重启。",

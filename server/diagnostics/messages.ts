@@ -221,7 +221,7 @@ export const texts = {
   "peer.partitioned":
     "{from} and {to} are running, but cannot connect to each other at {fromUrls} and {toUrls}. Repair the network between them; if it works, check their peer certificates.",
   "peer.oneWay":
-    "{from} cannot connect to {to} at {toUrls}, although both are running. Allow connections in that direction; if they are allowed, check that peer URL and its certificate.",
+    "{from} cannot connect to {to} at {toUrls}, although both are running. Allow connections in that direction; if they are allowed, check that peer URL and its certificate. If the URL is new, {from} may know only the old one: restart it with --moved-members.",
   "peer.connected": "All members are connected to each other.",
   "port.good": "All client URLs accept connections from this host.",
   "certificate.expired":

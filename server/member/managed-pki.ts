@@ -66,11 +66,24 @@ export async function openManagedPki(options: MemberContext, memberDir: string):
   const hasData = env.disk.list(memberDir).includes("identity.json");
   const lacksCas = config.pki.isInit && !existsSync(caDirOf(config.pki.dir));
   const hasRun = hasDirectoryId(env.disk, memberDir);
+  if (!hasData && !hasRun && wouldFoundWithoutInit(options)) throw new StartError(lostDataText(config.dataDir));
   const isUpgrade = lacksCas && hasRun && hasData && (await isPlaintextSingleMember(options, memberDir));
   await pki.prepare(hasData, lacksCas && (!hasRun || isUpgrade));
   if (isUpgrade) options.logger.child("member/managed-pki").log("warn", upgradeWarning);
   return pki;
 }
+
+/** Whether a member that has served before would now create an empty cluster. Only `init` enables RBAC for one. */
+function wouldFoundWithoutInit({ config, env }: MemberContext): boolean {
+  const { pki, join, initialCluster } = config;
+  if (pki?.isInit !== false || join !== undefined || initialCluster.length > 1) return false;
+  const rejoinFile = rejoinFileOf(env, config);
+  return existsSync(endpointsFileOf(pki.dir)) && (rejoinFile && readRejoinFile(rejoinFile)) === undefined;
+}
+
+const lostDataText = (dataDir: string): string =>
+  `failed to start the member: ${dataDir} has no data, but its PKI directory belongs to a cluster. Restore a backup, or ` +
+  "start with --join; to create an empty cluster, run `quorate init`";
 
 const retiredText =
   "this member was permanently removed from its cluster and has deleted the CA keys. " +

@@ -109,6 +109,18 @@ eachTarget((world) => {
     assert.equal((await shop.finish()).reason, "crashing disappeared without shutting down");
   });
 
+  test("a listed instance that restarts with its ID and then crashes fails the canary", async () => {
+    const { client, name, shop } = await setUp();
+    await using _a = await startInstance(client, name, "a", { labels });
+    const first = await startInstance(client, name, "b", { labels });
+    await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0, wait: "verdicts" });
+    await first.close();
+    const session = await openSession(client);
+    await using _second = await startInstance(client, name, "b", { labels, session });
+    await session.close();
+    assert.equal((await shop.finish()).reason, "b disappeared without shutting down");
+  });
+
   for (const verb of ["promote", "widen"] as const) {
     test(`an instance that joins during ${verb} prevents it until it has applied the canary`, async () => {
       const { client, name, shop, passed } = await setUp();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ConfigReleases, generateConfigKey } from "../../recipes/index.ts";
-import { assertFails, beforeWrite, startInstance } from "./releases-support.ts";
+import { assertFails, beforeWrite, startInstance, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
 
 const name = "shop";
@@ -68,6 +68,30 @@ eachTarget((world) => {
     await shop.set({ token: "hunter-3", "db.password": "hunter-4" });
     assert.deepEqual(await revealed(shop), { token: "hunter-3", db: { user: "u", password: "hunter-4" }, n: 1 });
     assert.doesNotMatch(await stored(), /hunter/);
+  });
+
+  test("a secret is recognized at its former path and in an override, and is not encrypted with a foreign key", async () => {
+    const [staging, production] = [await environment(), await environment()];
+    await staging.shop.publish({ pass: "hunter2hunter2" });
+    await staging.shop.publish({ password: "hunter2hunter2" }, { secrets: ["password"] });
+    await production.shop.publish({ token: "hunter-t" }, { secrets: ["token"] });
+    assert.doesNotMatch(JSON.stringify(await production.shop.compare(staging.shop, { sourceVersion: 1 })), /hunter/);
+    await assertFails(production.shop.copy(staging.shop, { sourceVersion: 1 }), "CONFIG_INVALID", /no secret to keep/);
+    const options = { copySecrets: ["password"], overrides: { url: "x://hunter2hunter2@y" } };
+    const misconfigured = new ConfigReleases(production.client, name, { keys: staging.keys });
+    await assertFails(misconfigured.copy(staging.shop, options), "CONFIG_INVALID", /decrypt none of the target's/);
+    assert.doesNotMatch(JSON.stringify(await production.shop.previewCopy(staging.shop, options)), /hunter/);
+    await production.shop.copy(staging.shop, options);
+    assert.doesNotMatch(await production.stored(), /hunter/);
+  });
+
+  test("copy objects to a release that an instance of the source rejects", async () => {
+    const [staging, production] = [await environment(), await environment()];
+    await staging.shop.publish({ n: 1 });
+    await using _a = await startInstance(staging.client, name, "a");
+    await staging.shop.publish({ n: 2, breaks: "a" });
+    await waitForStatus(staging.shop, ({ summary }) => /rejected/.test(summary));
+    await assertFails(production.shop.copy(staging.shop), "CONFIG_INVALID", /is rejected by a/);
   });
 
   test("copy keeps the target's secrets, and encrypts the ones that it is told to copy", async () => {

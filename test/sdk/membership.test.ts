@@ -1,12 +1,7 @@
 // The client learns fallback endpoints from the member list, and trusts them less than the configured ones.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import {
-  AuthenticateResponse,
-  MemberListResponse,
-  RangeResponse,
-  WatchResponse,
-} from "../../proto/gen/etcdserverpb/rpc.ts";
+import { AuthenticateResponse, MemberListResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import { Mutex } from "../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
@@ -146,7 +141,6 @@ simulate("a client for given members stays with them", async (world) => {
 describe("which advertised URLs are used", () => {
   const memberList = "/etcdserverpb.Cluster/MemberList";
   const lineage = "/quoratepb.Lineage/Get";
-  const range = "/etcdserverpb.KV/Range";
   const tls = { key: testKey, cert: testCertificate };
 
   /** Connects to `given`, which advertises `own` for itself and `others` for another member. */
@@ -254,20 +248,25 @@ describe("which advertised URLs are used", () => {
     await waitFor("the restore is used", () => client.clusterId === 8n && client.status === "connected");
   });
 
-  test("a configured address that another cluster has taken gets no token, and does not stop the client", async () => {
-    await using given = await ScriptedServer.start();
-    await using other = await ScriptedServer.start();
-    other.on(range, (call) => call.answer(RangeResponse.encode(RangeResponse.fromPartial(other)).finish()));
-    await using client = await learn(given, given.endpoint, [other.endpoint], { token: "secret" });
-    const statuses: string[] = [];
-    client.on("status", (status) => statuses.push(status));
-    requireAuth(Object.assign(given, { clusterId: 8n }));
-    given.cut();
-    await waitFor("the fallback is used", () => currentOf(client) === other.endpoint);
-    await client.kv.get("k");
-    assert.deepEqual(statuses, ["suspended", "connected"]);
-    assert(!given.calls.includes(range));
-  });
+  for (const isRestore of [true, false]) {
+    test(`a client leaves a working fallback once its endpoint leads to ${isRestore ? "a restore" : "another cluster"}`, async () => {
+      await using given = await ScriptedServer.start();
+      await using other = await ScriptedServer.start();
+      for (const server of [other, given]) serveLineage(server, 1);
+      await using client = await learn(given, given.endpoint, [other.endpoint], {
+        logger: { debug() {}, info() {}, warn() {}, error() {} },
+      });
+      // Like a proxy that is stopped, and then pointed elsewhere.
+      given.on("/etcdserverpb.Maintenance/Status", () => given.cut());
+      given.cut();
+      await waitFor("the fallback is used", () => currentOf(client) === other.endpoint);
+      serveLineage(Object.assign(given, { clusterId: 8n, revision: 200n }), isRestore ? 1 : 2);
+      given.on("/etcdserverpb.Maintenance/Status", (call) => call.answer(given.status()));
+      const isDone = () =>
+        isRestore ? client.clusterId === 8n && currentOf(client) === given.endpoint : client.status === "lost";
+      await waitFor("the client has left the old cluster", isDone);
+    });
+  }
 });
 
 for (const target of targets()) {

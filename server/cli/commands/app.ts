@@ -78,14 +78,16 @@ const create: Command = {
     flag.list("keys", "Prefixes of the keys that it reads and writes, without the final slash"),
     flag.list("locks", "Locks, elections, semaphores, groups, queues and topics that it uses"),
     flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
-    flag.string("out", "File for the credentials; defaults to <name>.context.json"),
+    flag.string("out", "File for the credentials; defaults to <name>.context.json, after the namespace"),
     flag.duration("ttl", "Lifetime of the certificate and of each renewal", "2160h"),
   ],
   async run(context) {
     const { name, user, role } = identityOf(context, "create");
     const grants = grantsOf(context, name);
     isJsonOutput(context);
-    const path = resolve(context.flags.string("out") || `${encodeURIComponent(name)}.context.json`);
+    const path = resolve(
+      context.flags.string("out") || `${encodeURIComponent(user.replaceAll("/", "-"))}.context.json`,
+    );
     const client = await context.client();
     const { users, roles } = client.auth;
     const held = (await users.get(user).catch(ignoreCodes("NOT_FOUND")))?.roles;

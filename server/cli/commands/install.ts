@@ -10,7 +10,7 @@ import { connectAsRoot, tokenCreate } from "../client/join-tokens.ts";
 import type { Plan } from "../install/plan.ts";
 import { droppedFlags, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
 import { type UnitState, unitState, waitForUnit } from "../install/systemd.ts";
-import { settingsFile, tokenFile, unitFile } from "../install/unit.ts";
+import { initFile, settingsFile, tokenFile, unitFile } from "../install/unit.ts";
 import { lines, print } from "../printers/report.ts";
 import { flagsByName } from "../serve/flags-table.ts";
 
@@ -149,7 +149,7 @@ async function awaitMember(context: CommandContext, { config }: Plan, before: Un
     );
   }
   // The token could fetch the CA keys again after the member's removal. A wiped member uses its rejoin file instead.
-  rmSync(tokenFile, { force: true });
+  for (const file of [tokenFile, initFile]) rmSync(file, { force: true });
   if (outcome === "ready") return;
   // A first installation that fails leaves no service that would restart forever.
   if (outcome === "exited" && before.FragmentPath === "") await apply(context, uninstallSteps());

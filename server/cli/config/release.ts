@@ -234,7 +234,7 @@ const set = configCommand({
   usage: "<name> [path=value]...",
   summary: "Publishes the stable release with single values changed",
   details:
-    "A value is read as JSON, or else as a string: 20 is a number, and '\"20\"' a string. Other users can read a " +
+    "A value is read as JSON, or else as a string: 20 is a number, and '\"20\"' a string. So is 1.10, whose zero a number would lose. Other users can read a " +
     "command line, so pass secrets with --from-file. The release is validated and rolled out as by config publish. " +
     `A concurrent release is never overwritten.\n\n${exitStatuses}\n\n` +
     "Example: quorate config set releases/shop db.poolSize=20 --canary-percent 10 --wait",
@@ -295,7 +295,17 @@ const copy = configCommand({
     };
     const preview = await (await openReleases(context, name)).previewCopy(source, { ...content, ...callOptions });
     const { baseVersion, sourceVersion } = preview;
-    if (flags.boolean("dry-run")) return printDiff(context, preview);
+    if (flags.boolean("dry-run")) {
+      if (baseVersion === 0 && !options.create)
+        context.warn(`${name} has no release here, so the copy needs --create.`);
+      if ((options.baseVersion ?? baseVersion) !== baseVersion) {
+        throw new CommandError(
+          `failed to copy to ${name}: its version is ${baseVersion}, not --base-version`,
+          exitStatus.conflict,
+        );
+      }
+      return printDiff(context, preview);
+    }
     if (preview.issues.length === 0 || options.force) context.io.errors.write(diffText(preview));
     // Publish what was shown, even if either environment has changed since.
     await release(context, name, options, (releases, all) =>

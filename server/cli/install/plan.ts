@@ -79,7 +79,7 @@ export async function planInstall(
     config,
     flags,
     unit: unitText({
-      command: [...program, command],
+      program,
       dirs,
       backupDir,
       hasPrivilegedPorts: hasPrivilegedPorts(member, flags),
@@ -88,7 +88,10 @@ export async function planInstall(
       environmentText({
         ...defaults,
         // With managed certificates, the rejoin file is in the PKI directory, wherever that is.
-        ...(member.pki === undefined && { QUORATE_DEFAULT_REJOIN_FILE: `${defaultPkiDir}/rejoin.json` }),
+        // Naming that directory makes a member fail, instead of running without TLS, if the directory is lost.
+        ...(member.pki === undefined
+          ? { QUORATE_DEFAULT_REJOIN_FILE: `${defaultPkiDir}/rejoin.json` }
+          : { QUORATE_PKI_DIR: member.pki.dir }),
         ...Object.fromEntries([...flags].map(([name, text]) => [variableOf("QUORATE_", name), text])),
       }) +
       recordDirs({ "data-dir": member.dataDir, "wal-dir": member.walDir, "pki-dir": member.pki?.dir ?? defaultPkiDir }),

@@ -19,6 +19,8 @@ import type { Plan } from "./plan.ts";
 import { runTool, type UnitState } from "./systemd.ts";
 import {
   defaultPkiDir,
+  environmentText,
+  initFile,
   marker,
   parseEnvironmentText,
   recordedDirsOf,
@@ -148,6 +150,9 @@ export async function installSteps(plan: Plan, state: UnitState): Promise<{ step
   if (!hasSettings) steps.push(write(settingsFile, plan.settings));
   if (starts && plan.token !== undefined) steps.push(write(tokenFile, plan.token));
   else if (exists(tokenFile)) steps.push(remove(tokenFile));
+  if (starts && plan.config.member.pki?.isInit)
+    steps.push(write(initFile, environmentText({ MEMBER_COMMAND: "init" })));
+  else if (exists(initFile)) steps.push(remove(initFile));
   const pkiDir = plan.config.member.pki?.dir;
   if (pkiDir !== undefined && !(exists(systemPkiLink) && readlinkSync(systemPkiLink) === pkiDir)) {
     if (exists(systemPkiLink)) steps.push(remove(systemPkiLink));
@@ -163,7 +168,7 @@ export async function installSteps(plan: Plan, state: UnitState): Promise<{ step
 /** The user stays, because it owns the data. @throws CommandError */
 export function uninstallSteps(): Step[] {
   const hasUnit = readOwn(unitFile) !== undefined;
-  const files = [unitFile, settingsFile, tokenFile].filter((path) => readOwn(path) !== undefined);
+  const files = [unitFile, settingsFile, tokenFile, initFile].filter((path) => readOwn(path) !== undefined);
   const isLinked = lstatSync(systemPkiLink, { throwIfNoEntry: false })?.isSymbolicLink() === true;
   return [
     ...(hasUnit ? [tool("systemctl", "disable", "--now", unitName)] : []),

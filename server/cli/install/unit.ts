@@ -9,6 +9,8 @@ export const settingsFile = "/etc/quorate/member.env";
 export const localFile = "/etc/quorate/local.env";
 /** Exists only until the member has joined, and never on a disk. */
 export const tokenFile = "/run/quorate-token.env";
+/** Exists only until `init` has succeeded. Otherwise a member that has lost all its files would create an empty cluster. */
+export const initFile = "/etc/quorate/init.env";
 /** The data volume. The data directory is below it, so that a restore can replace that directory. */
 export const stateDir = "/var/lib/quorate";
 export const defaultDataDir = `${stateDir}/data`;
@@ -19,8 +21,8 @@ export const defaultPkiDir = "/var/lib/quorate.pki";
 export const marker = "# Written by `quorate install`, which replaces this file.";
 
 export interface UnitOptions {
-  /** The program and its arguments. Like the directories, they contain nothing that systemd would expand. */
-  readonly command: readonly string[];
+  /** Node.js and the script. Like the directories, they contain nothing that systemd would expand. */
+  readonly program: readonly string[];
   /** Writable directories besides the two defaults. */
   readonly dirs: readonly string[];
   /** It may be shared with other hosts, so the unit neither changes its owner nor waits for it. */
@@ -28,7 +30,7 @@ export interface UnitOptions {
   readonly hasPrivilegedPorts: boolean;
 }
 
-export function unitText({ command, dirs, backupDir, hasPrivilegedPorts }: UnitOptions): string {
+export function unitText({ program, dirs, backupDir, hasPrivilegedPorts }: UnitOptions): string {
   const capabilities = hasPrivilegedPorts ? "CAP_NET_BIND_SERVICE" : "";
   // `+` runs the command as root, so that it also prepares a volume that was replaced.
   const prepared = dirs.map(
@@ -50,10 +52,12 @@ Type=notify
 NotifyAccess=all
 # A member is not ready until the cluster has a quorum.
 TimeoutStartSec=infinity
+Environment=MEMBER_COMMAND=serve
 EnvironmentFile=${settingsFile}
+EnvironmentFile=-${initFile}
 EnvironmentFile=-${tokenFile}
 EnvironmentFile=-${localFile}
-${prepared.join("")}ExecStart=${command.join(" ")}
+${prepared.join("")}ExecStart=${program.join(" ")} $MEMBER_COMMAND
 SyslogIdentifier=quorate
 Restart=on-failure
 RestartSec=2s

@@ -18,7 +18,7 @@ export async function announcePki(
   const [dir, program] = [resolve(config.pki?.dir ?? ""), programName()];
   const clientCommand = linkPkiDir(dir, process.env) ? program : `${program} --pki-dir=${shellQuote(dir)}`;
   if (joinToken === undefined) return { clientCommand, banner: undefined };
-  if (isJournal()) return { clientCommand, banner: "Created a cluster with mutual TLS and RBAC.\n" };
+  if (isJournal()) return { clientCommand, banner: "Initialized the cluster, with mutual TLS and RBAC.\n" };
   // Imported lazily, because it depends on the SDK.
   const { ensureRecoveryKey } = await import("../client/certificates.ts");
   const { text } = await ensureRecoveryKey(dir);

@@ -20,10 +20,21 @@ export function movesOf(report: ClusterReport): ReadonlyMap<string, string> {
   return new Map(moves.map(({ id, peerUrls }) => [id, peerUrls]));
 }
 
+/** Whether a majority of the members runs, some at new addresses. Otherwise registering the addresses cannot restore a quorum. */
+export function hasMovedMajority(report: ClusterReport): boolean {
+  const [all, moves] = [metricsOf(report), movesOf(report)];
+  const running = new Set([
+    ...moves.keys(),
+    ...all.flatMap(({ memberId, peers }) => [memberId ?? [], peers?.active ?? []].flat()),
+  ]);
+  return moves.size > 0 && 2 * running.size > 1 + Math.max(...all.map(({ peers }) => peers?.known.length ?? 0));
+}
+
 export function checkMoves({ report, peerPorts }: CheckContext): readonly Finding[] {
   const moves = movesOf(report);
   if (moves.size === 0) return [];
   if (metricsOf(report).every(({ isLeaderless }) => isLeaderless)) {
+    if (!hasMovedMajority(report)) return [];
     const pairs = [...moves].flatMap(([id, urls]) => urls.split(",").map((url) => `${id}=${url}`));
     return [finding("problem", "quorum.moved", { moves: shellQuote(pairs.sort().join()) })];
   }

@@ -3,7 +3,7 @@ import type { ClusterReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { snapshotCommand } from "./advice.ts";
 import { type CheckContext, isRunning, nameOf } from "./check-context.ts";
-import { movesOf } from "./moves.ts";
+import { hasMovedMajority } from "./moves.ts";
 
 export function checkQuorum({ report }: CheckContext): readonly Finding[] {
   if (report.failure !== undefined) return checkWithoutMemberList(report);
@@ -43,7 +43,7 @@ function checkWithoutMemberList(report: ClusterReport): readonly Finding[] {
 
 /** Selects the survivor with the most recent data. */
 function suggestForcing(report: ClusterReport): readonly Finding[] {
-  if (movesOf(report).size > 0) return [];
+  if (hasMovedMajority(report)) return [];
   const survivors = [
     ...report.members.map((member) => ({
       name: nameOf(member),

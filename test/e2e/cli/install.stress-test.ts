@@ -91,7 +91,7 @@ describe("quorate install", { skip }, () => {
       const command = await host.must(`ps -o user=,args= -p ${await stateOf(host, "MainPID")}`);
       assert.match(command, /^quorate .*quorate\.js (init|serve)$/m);
       const stored = await host.must("journalctl -o cat; cat /etc/quorate/*.env; ls /run");
-      assert.doesNotMatch(stored, /qr[tk]1\.|quorate-token/);
+      assert.doesNotMatch(stored, /qr[tk]1\.|quorate-token|MEMBER_COMMAND/);
     }
     const asNobody = await b.run("setpriv --reuid=65534 quorate member list");
     assert.match(asNobody.stderr, /use sudo/);
@@ -170,6 +170,12 @@ describe("quorate install", { skip }, () => {
 
   test("after a total loss, a snapshot and the recovery key restore the cluster for its applications", async () => {
     await c.must(`quorate ${timeouts} snapshot save /run/backup.db`);
+    // No member creates an empty cluster by itself.
+    for (const host of [a, b]) {
+      const { status } = await host.run("systemctl stop quorate; rm -r /var/lib/quorate*; systemctl start quorate");
+      assert.notEqual(status, 0);
+      assert.match(await host.must("journalctl --sync; journalctl -o cat -u quorate"), /does not contain the CA keys/);
+    }
     await Promise.all(hosts.map((host) => host.must("quorate uninstall; rm -rf /var/lib/quorate* /srv/data")));
     const restore = "quorate snapshot restore /run/backup.db --data-dir=/var/lib/quorate/data --max-session-ttl=0";
     assert.match(

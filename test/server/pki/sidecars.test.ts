@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "node:tls";
@@ -78,6 +78,11 @@ test("the sidecar's user can only read, keeps an operator's changes, and has a c
   node.member = (await cluster.start({ ...node, isInit: false, flags: node.flags.slice(0, -1) })).member;
   await asRoot(node, "put", "a", "1");
   assert(!existsSync(leaf));
+
+  // Without `init`, an empty cluster would have no RBAC.
+  await cluster.stop(node);
+  rmSync(node.dataDir, { recursive: true });
+  await assert.rejects(cluster.start({ ...node, isInit: false }), /has no data, but its PKI directory/);
 });
 
 test("user add --role creates a login, and no user if a role does not exist", async () => {
