@@ -119,7 +119,15 @@ test("flags override variables, which override the current context, and credenti
   assert.equal((await second.kv.get("k"))?.value, "1");
 
   const printEnv = async (...more: string[]) => {
-    const args = ["lock", "l", ...more, "--", "sh", "-c", "env | grep CTL_ | grep -v TIMEOUT | sort"];
+    const args = [
+      "lock",
+      "l",
+      ...more,
+      "--",
+      "sh",
+      "-c",
+      "env | grep -E '^(QUORATE|ETCD)CTL_' | grep -v TIMEOUT | sort",
+    ];
     return (await runQuorate(args, { env: { ...env, ...others } })).stdout.toString();
   };
   const inherited = `QUORATECTL_ENDPOINTS=${one.endpoint}\nQUORATECTL_NAMESPACE=a/\n`;
