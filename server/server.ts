@@ -541,7 +541,15 @@ async function listenForClients(
   });
   memory.trackConnections(() => clientMux.connectionCount, tls !== undefined);
   const metricsGrpc = createGrpc(connections.metrics);
-  const metricsMux = new ConnectionMux({ grpc: metricsGrpc, http: metricsHttp, tls, reusePort, logger, clock });
+  const metricsMux = new ConnectionMux({
+    grpc: metricsGrpc,
+    http: metricsHttp,
+    tls,
+    onClientCertificate,
+    reusePort,
+    logger,
+    clock,
+  });
   parts.add(async () => {
     services.serving.set(false);
     await services.waitingCalls.stop(drainMs.queues);

@@ -121,6 +121,25 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     ["member.dead", "member.dead", "quorum.lost", "quorum.force", "leader.none"],
   ],
   [
+    "a lone survivor whose flags name another address",
+    {
+      members: [
+        member(1, {
+          status: { leaderId: undefined },
+          metrics: {
+            isLeaderless: true,
+            memberId: "a1",
+            peers: { known: ["a2", "a3"], active: [] },
+            moves: [{ id: "a1", peerUrls: "http://10.0.0.9:2380" }],
+          },
+        }),
+        ...[2, 3].map((index) => ({ ...member(index, dead), metrics: undefined })),
+      ],
+      report: { leaderId: undefined },
+    },
+    ["member.dead", "member.dead", "quorum.lost", "quorum.force", "leader.none"],
+  ],
+  [
     "members that only we cannot reach",
     { members: [member(1), member(2, dead), member(3, dead)] },
     ["member.dead", "member.dead", "quorum.hidden"],

@@ -1,6 +1,8 @@
 // A real Prometheus scrapes three member processes, and evaluates the shipped alert rules and dashboard queries.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { Agent, get } from "node:https";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -10,7 +12,7 @@ import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { mustRunCli } from "../pki/managed-cluster.ts";
-import { TestPki } from "../transport/support/certificates.ts";
+import { type Authority, TestPki } from "../transport/support/certificates.ts";
 import { dashboard, findProgram, rules } from "./deployed.ts";
 import { clientOptions } from "./fixture.ts";
 
@@ -25,6 +27,24 @@ const availabilityAlerts = ["QuorateMetricsAbsent", "QuorateMemberDown", "Quorat
 const expand = (query: string): string =>
   query.replaceAll("$job", "quorate").replaceAll("$instance", ".*").replaceAll("$__rate_interval", "5m");
 const selectorsOf = (query: string): string[] => query.match(/\w+\{[^}]*\}/g) ?? [];
+
+/** Keeps a connection to the TLS metrics port of the member that wrote `log`, with a certificate that expires in a day. */
+async function connectWithExpiringCertificate(log: string, authority: Authority): Promise<Disposable> {
+  const validity = { validFromMs: Date.now() - 100 * 86_400_000, validUntilMs: Date.now() + 86_400_000 };
+  const { certPem: cert, keyPem: key } = authority.issue({ commonName: "app", ...validity });
+  const url = /"metrics-urls":\["(https:[^"]+:[1-9]\d*)"/.exec(log)![1];
+  const agent = new Agent({ cert, key, rejectUnauthorized: false, keepAlive: true });
+  // Each request renews the connection, or replaces one that the member has closed.
+  const request = () => get(`${url}/health`, { agent }, (response) => response.resume());
+  await once(request(), "response");
+  const timer = setInterval(() => request().on("error", () => undefined), 1000);
+  return {
+    [Symbol.dispose]() {
+      clearInterval(timer);
+      agent.destroy();
+    },
+  };
+}
 
 test("Prometheus finds every series of the rules and the dashboard, and alerts when members die", async (t) => {
   const dir = tempDir(t);
@@ -96,6 +116,8 @@ test("Prometheus finds every series of the rules and the dashboard, and alerts w
     await fetch(`${members[2]!.endpoint}/metrics`).then((response) => response.text());
     await send("DEACTIVATE");
   }
+
+  using _expiring = await connectWithExpiringCertificate(members[2]!.log, authority);
 
   await t.test("every selector and every panel has data", async () => {
     const panels = dashboard.panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expand(expr)));
