@@ -132,7 +132,7 @@ export class EndpointPool {
   /** Returns one endpoint per distinct address, reusing those in `known`. */
   #endpointsAt(addresses: readonly Address[], known: readonly Endpoint[], isFallback: boolean): readonly Endpoint[] {
     const { connection, handshake } = this.#options;
-    // Whoever turned verification off has vouched only for the configured addresses.
+    // `rejectUnauthorized: false` applies only to the configured addresses, because the application did not choose the others.
     const tls = async () => ({ ...(await readTls(connection.tls)), rejectUnauthorized: true });
     const options = isFallback ? { ...connection, tls } : connection;
     return [...new Map(addresses.map((address) => [address.url, address])).values()].map(

@@ -165,7 +165,8 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   const snapshot = new BboltReader(file);
   const bumpRevision = chooseBump(new BboltReader(plainFile), options);
   const sessionTtlMs = takeover && (takeover.maxSessionTtlMs ?? defaultSessionTtlMs);
-  const { sealedCas } = readOrigin(snapshot);
+  const origin = readOrigin(snapshot);
+  const { sealedCas } = origin;
   if (options.recovery !== undefined) await restoreCas(sealedCas, options.recovery);
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
@@ -188,7 +189,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
       clock,
       signal,
     });
-    const record = takeover && recordOf(readOrigin(snapshot), options, takeover, imported);
+    const record = takeover && recordOf(origin, options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
     await lock.release();
     await fsyncCurrentGeneration(join(dir, "store"));

@@ -1,4 +1,5 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
+
 import { randomBytes } from "node:crypto";
 import { type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
@@ -34,6 +35,7 @@ import {
 import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import { StateError } from "../state/errors.ts";
+import { addressOf } from "../transport/call-context.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
@@ -185,7 +187,7 @@ export function openMembership(
       const result = await recordTokenUse(replica, id, {
         number: enrolled?.id === id ? enrolled.number : undefined,
         atMs: clock.wallMs(),
-        address: address.replace(/:\d+$/, ""),
+        address: addressOf(address),
         memberId: memberId.toString(16),
       });
       return typeof result === "string" ? `join token ${id} is ${result}` : undefined;

@@ -53,8 +53,18 @@ export function storedExpiryMsOf(settings: Settings, keyId: string, address: str
   return record?.renewal?.isStored === true ? record.expiresMs : undefined;
 }
 
+/** Selects the records to delete before `record` is added. A full table loses renewals first. */
+function displacedBy(record: CertificateRecord, all: readonly CertificateRecord[]): readonly CertificateRecord[] {
+  const renewals = all.filter(({ renewal }) => renewal);
+  const own = record.renewal === undefined ? [] : renewals.filter(({ user }) => user === record.user);
+  if (own.length >= maxRenewalsPerUser) return own.slice(0, 1);
+  const stale = all.filter(({ expiresMs }) => expiresMs + expiredRetentionMs < record.issuedMs);
+  if (stale.length > 0) return stale;
+  return [...renewals, ...all].slice(0, Math.max(0, all.length + 1 - maxRecords));
+}
+
 /**
- * Stores a record, and deletes some that expired long ago. A full table loses renewals first.
+ * Stores a record, and deletes some that it displaces.
  *
  * @throws ReplicaError, StateError
  */
@@ -63,14 +73,7 @@ export async function recordCertificate(
   record: CertificateRecord,
   principal: Principal,
 ): Promise<void> {
-  const all = listCertificates(replica.machine.settings);
-  const stale = all.filter(({ expiresMs }) => expiresMs + expiredRetentionMs < record.issuedMs);
-  const surplus = [...all.filter(({ renewal }) => renewal), ...all].slice(0, Math.max(0, all.length + 1 - maxRecords));
-  const own = all.filter(({ user, renewal }) => renewal && record.renewal && user === record.user);
-  const pruned = (own.length >= maxRenewalsPerUser ? own.slice(0, 1) : stale.length > 0 ? stale : surplus).slice(
-    0,
-    maxPrunedRecords,
-  );
+  const pruned = displacedBy(record, listCertificates(replica.machine.settings)).slice(0, maxPrunedRecords);
   await Promise.all(
     pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, systemUser)),
   );

@@ -274,8 +274,8 @@ for (const target of targets()) {
     const servers = await target.startCluster(3, { args: ["--bcrypt-cost=4"] });
     t.after(() => Promise.all(servers.map((server) => server.dispose())));
     const [first, ...others] = servers.map(({ endpoint }) => endpoint);
-    const patient = { endpoints: first!, connectTimeout: "30s", requestTimeout: "30s" } as const;
-    await using root = await connect(patient);
+    const withLongTimeouts = { endpoints: first!, connectTimeout: "30s", requestTimeout: "30s" } as const;
+    await using root = await connect(withLongTimeouts);
     for (const name of ["root", "app"]) {
       await root.auth.users.add(name, "secret");
       await root.auth.roles.add(name);
@@ -283,7 +283,7 @@ for (const target of targets()) {
     }
     await root.auth.roles.grantPermission("app", "readwrite", "k");
     await root.auth.enable();
-    await using client = await connect({ ...patient, credentials: { username: "app", password: "secret" } });
+    await using client = await connect({ ...withLongTimeouts, credentials: { username: "app", password: "secret" } });
     await using watch = client.watch("k");
     await watch.ready;
     await waitFor("the members are known", () => fallbacksOf(client).join() === others.sort().join());

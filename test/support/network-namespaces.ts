@@ -1,6 +1,13 @@
 // Machines for tests: network namespaces on one bridge. A namespace lasts as long as its process, so nothing is left
 // behind. Requires root, util-linux and iproute2.
-import { type LaunchOptions, launch, mustRun, type TestProcess } from "./process.ts";
+import { type LaunchOptions, launch, mustRun, run, type TestProcess } from "./process.ts";
+
+/** Whether this process can create network namespaces. */
+export const hasNamespaces = (): Promise<boolean> =>
+  run("unshare", ["--net", "ip", "link", "set", "lo", "up"]).then(
+    ({ status }) => status === 0,
+    () => false,
+  );
 
 export interface Machine {
   readonly address: string;

@@ -9,7 +9,7 @@ import { expiryMsOf, isNotYetValid, PkiDir } from "../../pki/pki-dir.ts";
 import { sealCas } from "../../pki/recovery.ts";
 import { signLeaf } from "../../pki/x509.ts";
 import { generateKeys, keyPem } from "../../transport/tls/x509-library.ts";
-import { shortTime } from "../printers/report.ts";
+import { timeOf } from "../printers/report.ts";
 import { badArguments } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";
 import { connectAsRoot } from "./join-tokens.ts";
@@ -18,8 +18,7 @@ const { methods } = CertificatesDefinition;
 const certificateRecord = method(CertificatesDefinition, methods.certificateRecord, "write");
 const recoverySet = method(CertificatesDefinition, methods.recoverySet, "write");
 
-export const expiryOf = (certificate: X509Certificate): string =>
-  shortTime(new Date(expiryMsOf(certificate)).toISOString());
+export const expiryOf = (certificate: X509Certificate): string => timeOf(expiryMsOf(certificate));
 
 /**
  * Runs `work` as the owner of `dir` if this process is root, as with sudo on the directory of a service user. The member can

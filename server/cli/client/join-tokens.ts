@@ -3,7 +3,7 @@ import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quorate
 import { method } from "../../../sdk/call/methods.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
-import { shortTime, table } from "../printers/report.ts";
+import { table, timeOf } from "../printers/report.ts";
 import { readEndpoints } from "./local-credentials.ts";
 
 const { methods } = JoinTokensDefinition;
@@ -20,8 +20,6 @@ export function connectAsRoot(dir: string, connectTimeoutMs = 10_000): Promise<C
     lazy: true,
   });
 }
-
-const timeOf = (unixMs: bigint): string => shortTime(new Date(Number(unixMs)).toISOString());
 
 export const describeToken = (token: TokenInfo) => ({
   id: token.id,

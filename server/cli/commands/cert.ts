@@ -17,7 +17,7 @@ import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { connectAsRoot, describeToken, type TokenDescription, tokenRevoke, usesTable } from "../client/join-tokens.ts";
 import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
-import { lines, print, shortTime, table } from "../printers/report.ts";
+import { lines, print, table, timeOf } from "../printers/report.ts";
 
 function openDir(path: string | undefined): PkiDir {
   const dir = path === undefined ? undefined : new PkiDir(path);
@@ -100,7 +100,6 @@ const issued: Command = {
   async run(context) {
     context.expectAtMost(0, "cert issued takes no arguments");
     const { certificates } = await callExtension(context, "certificate records", certificateList, {});
-    const timeOf = (unixMs: bigint): string => shortTime(new Date(Number(unixMs)).toISOString());
     const entries = certificates.map(({ issuedMs, expiresMs, renewedBy, isStored, ...rest }) => ({
       ...rest,
       issued: timeOf(issuedMs),

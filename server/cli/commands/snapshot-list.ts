@@ -4,7 +4,7 @@ import { BackupLocationError, formatIdentity, withLocation } from "../../backup/
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import { onStop } from "../client/until-signal.ts";
-import { print, shortTime, table } from "../printers/report.ts";
+import { print, table, timeOf } from "../printers/report.ts";
 
 export const listCommand: Command = {
   name: "snapshot list",
@@ -15,7 +15,7 @@ export const listCommand: Command = {
     const url = context.onlyArgument("snapshot list expects one argument: a directory or s3://bucket/prefix");
     const { scheduled, manual, clusters, choices } = await list(url, (text) => context.warn(text));
     const backups = scheduled.map(({ createdAtMs, revision, clusterId, identity, sizeBytes, url }) => ({
-      created: shortTime(new Date(createdAtMs).toISOString()),
+      created: timeOf(createdAtMs),
       revision,
       clusterId: clusterId.toString(16),
       identity: identity === undefined ? null : formatIdentity(identity),
@@ -35,9 +35,7 @@ export const listCommand: Command = {
       );
     }
     for (const file of manual)
-      context.warn(
-        `Not a scheduled backup: ${file.url}, written ${shortTime(new Date(file.modifiedAtMs).toISOString())}.`,
-      );
+      context.warn(`Not a scheduled backup: ${file.url}, written ${timeOf(file.modifiedAtMs)}.`);
   },
 };
 

@@ -98,7 +98,7 @@ function hasOtherOwners(dir: string, uid: number | undefined): boolean {
 
 /** @throws CommandError if giving `dir` to the service user would take it from others, or leave its files unreadable. */
 function checkOwner(dir: string, uid: number | undefined): void {
-  // The unit changes the owner as root. Whoever owns a parent could redirect that with a link.
+  // The unit changes the owner as root. The owner of a parent directory could redirect that change with a link.
   for (let parent = dirname(dir); parent !== "/"; parent = dirname(parent)) {
     if (!exists(parent) || (lstatSync(parent).uid === 0 && statSync(parent).uid === 0)) continue;
     throw new CommandError(`failed to use ${dir}: its parent ${parent} does not belong to root; choose another path`);

@@ -28,3 +28,6 @@ export const table = (headings: readonly string[], rows: readonly (readonly (str
 
 /** Removes the fraction of a second from an ISO time. */
 export const shortTime = (time: string): string => time.replace(/\.\d+/, "");
+
+/** Formats a Unix time in milliseconds like {@link shortTime}. */
+export const timeOf = (unixMs: number | bigint): string => shortTime(new Date(Number(unixMs)).toISOString());

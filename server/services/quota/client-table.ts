@@ -1,6 +1,6 @@
 // Counts the requests of each client, identified by user and IP address, for `quorate top` and the NOSPACE log entry.
 import type { ByteString } from "../../lib/byte-string.ts";
-import type { ConnectionInfo } from "../../transport/call-context.ts";
+import { addressOf, type ConnectionInfo } from "../../transport/call-context.ts";
 
 export class Counts {
   requests = 0;
@@ -50,7 +50,7 @@ export class ClientTable {
   recordOf(user: ByteString, connection: ConnectionInfo): ClientRecord {
     const cached = this.#byConnection.get(connection);
     if (cached !== undefined && cached.user === user && !cached.isEvicted) return cached;
-    const address = connection.peer.replace(/:\d+$/, "");
+    const address = addressOf(connection.peer);
     const id = `${address} ${user}`;
     let record = this.#records.get(id);
     if (record === undefined) {

@@ -5,18 +5,14 @@ import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import type { Finding } from "../../../server/diagnostics/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
-import { VirtualNetwork } from "../../support/network-namespaces.ts";
+import { hasNamespaces, VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { run, type TestProcess } from "../../support/process.ts";
+import type { TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "./run-program.ts";
 
-const hasNamespaces = await run("unshare", ["--net", "ip", "link", "set", "lo", "up"]).then(
-  ({ status }) => status === 0,
-  () => false,
-);
-const skip = !hasNamespaces && "requires iproute2 and network namespaces";
+const skip = !(await hasNamespaces()) && "requires iproute2 and network namespaces";
 const ready = "ready to serve client requests";
 
 async function createHost(network: VirtualNetwork, dir: string, number: number) {

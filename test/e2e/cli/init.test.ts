@@ -7,17 +7,13 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { isLongRun } from "../../support/iterations.ts";
-import { VirtualNetwork } from "../../support/network-namespaces.ts";
+import { hasNamespaces, VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { run, type TestProcess } from "../../support/process.ts";
+import type { TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "./run-program.ts";
 
-const hasNamespaces = await run("unshare", ["--net", "ip", "link", "set", "lo", "up"]).then(
-  ({ status }) => status === 0,
-  () => false,
-);
-const skip = !hasNamespaces && "requires iproute2 and network namespaces";
+const skip = !(await hasNamespaces()) && "requires iproute2 and network namespaces";
 
 test("three commands in network namespaces give three members with mutual TLS and RBAC", { skip }, async (t) => {
   const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
