@@ -64,7 +64,17 @@ export interface PeerConfig {
    * With `isInit` (`quorate init`), it also creates the CAs and the root user, and enables auth. With `sidecarUser`,
    * it creates that user and keeps a certificate for it in `discovery.pem`. Default: off.
    */
-  readonly pki?: { readonly dir: string; readonly isInit: boolean; readonly sidecarUser?: SidecarUser } | undefined;
+  readonly pki?:
+    | {
+        readonly dir: string;
+        readonly isInit: boolean;
+        /** Contains the CAs that all members share (`--shared-ca-dir`). The first start then enables RBAC. */
+        readonly sharedCaDir?: string;
+        /** Further hosts for the certificate of the client port (`--tls-san`). */
+        readonly extraHosts?: readonly string[];
+        readonly sidecarUser?: SidecarUser;
+      }
+    | undefined;
   /** Requires a peer to connect from a host that its certificate names. Default true. */
   readonly verifyPeerAddresses: boolean;
   /** Maximum number of learners in the cluster. Default 1. */

@@ -258,7 +258,7 @@ async function identify(context: MemberContext, { dir }: MemberDirs) {
   const fetch = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger, tls: dialTls });
   const listenerTls = await openTls(context, "peer", peerTls);
-  const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki?.hasNewCas);
+  const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki);
   const identity = await loadIdentity(disk, dir, config, fetch, join);
   // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
   if (await pki?.afterJoin(identity)) await listenerTls?.reload();
@@ -373,7 +373,7 @@ async function listenForPeers(context: MemberContext, self: Self, core: Core, co
     historyId: machine.historyId,
     authority: pki?.tokenAuthority(),
   });
-  const membership = openMembership(context, core, identity.clusterId, tokenScope);
+  const membership = openMembership(context, core, identity.clusterId, tokenScope, pki);
   if (self.hasCrl) listenerTls?.onChange(() => transport.reconnect());
   const listener = new PeerListener({
     clusterId: identity.clusterId,

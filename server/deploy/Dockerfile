@@ -17,7 +17,7 @@ COPY --from=build /src/package.json /src/LICENSE ./
 COPY --from=build /src/node_modules ./node_modules
 COPY --from=build /src/dist ./dist
 RUN ln -s /opt/quorate/dist/bin/quorate.js /usr/local/bin/quorate \
-    && install -d -o node -g node -m 0700 /var/lib/quorate /var/lib/quorate.pki
+    && install -d -o node -g node -m 0700 /var/lib/quorate /var/lib/quorate.pki /etc/quorate/shared /var/backups/quorate
 
 # These rank below flags, QUORATE_* and ETCD_* variables and a config file. The URLs do not apply once TLS is configured.
 ENV NODE_ENV=production \
@@ -25,7 +25,8 @@ ENV NODE_ENV=production \
     QUORATE_DEFAULT_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
     QUORATE_DEFAULT_ADVERTISE_CLIENT_URLS=http://localhost:2379 \
     QUORATE_DEFAULT_LISTEN_PEER_URLS=http://0.0.0.0:2380
-USER node
+# Numeric, so that Kubernetes can verify runAsNonRoot.
+USER 1000:1000
 VOLUME /var/lib/quorate
 # Holds the CAs of a cluster that was created with `quorate init`.
 VOLUME /var/lib/quorate.pki

@@ -18,6 +18,7 @@ import {
   type JoinToken,
   parseEnrolledName,
   parseJoinToken,
+  sharedTokenOf,
   type TokenAuthority,
   type TokenScope,
 } from "../pki/join-token.ts";
@@ -35,8 +36,10 @@ import {
 import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
 import { recoveryKeyIdOf } from "../pki/recovery.ts";
 import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
+import { copySharedCas } from "../pki/shared-cas.ts";
 import { createSidecarUser } from "../pki/sidecar-user.ts";
 import { unsealedFromMsOf } from "../pki/x509.ts";
+import { ReplicaError } from "../replica/errors.ts";
 import { putSetting } from "../replica/membership/records.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
@@ -64,19 +67,21 @@ export async function openManagedPki(options: MemberContext, memberDir: string):
   if (config.pki === undefined) return undefined;
   const pki = new ManagedPki(options, new PkiDir(config.pki.dir));
   const hasData = env.disk.list(memberDir).includes("identity.json");
-  const lacksCas = config.pki.isInit && !existsSync(caDirOf(config.pki.dir));
+  const { isInit, sharedCaDir } = config.pki;
+  const lacksCas = (isInit || sharedCaDir !== undefined) && !existsSync(caDirOf(config.pki.dir));
   const hasRun = hasDirectoryId(env.disk, memberDir);
   if (!hasData && !hasRun && wouldFoundWithoutInit(options)) throw new StartError(lostDataText(config.dataDir));
   const isUpgrade = lacksCas && hasRun && hasData && (await isPlaintextSingleMember(options, memberDir));
-  await pki.prepare(hasData, lacksCas && (!hasRun || isUpgrade));
+  await pki.prepare(hasData, isInit && lacksCas && (!hasRun || isUpgrade));
   if (isUpgrade) options.logger.child("member/managed-pki").log("warn", upgradeWarning);
   return pki;
 }
 
-/** Whether a member that has served before would now create an empty cluster. Only `init` enables RBAC for one. */
+/** Whether a member that has served before would now create an empty cluster, and not enable RBAC for it. */
 function wouldFoundWithoutInit({ config, env }: MemberContext): boolean {
   const { pki, join, initialCluster } = config;
-  if (pki?.isInit !== false || join !== undefined || initialCluster.length > 1) return false;
+  if (pki?.isInit !== false || pki.sharedCaDir !== undefined) return false;
+  if (join !== undefined || initialCluster.length > 1) return false;
   const rejoinFile = rejoinFileOf(env, config);
   return existsSync(endpointsFileOf(pki.dir)) && (rejoinFile && readRejoinFile(rejoinFile)) === undefined;
 }
@@ -122,6 +127,8 @@ async function readStoredMembers(
   const { env, config, metrics, logger } = options;
   // Rejects a data directory of a newer version before its store is opened.
   const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);
+  // Decides the result already. A pod with shared CAs gets here at every start.
+  if (initialPeers.some(({ peerUrls }) => peerUrls.some((url) => url.startsWith("https:")))) return [...initialPeers];
   const store = await env.openStore(memberDir, metrics, logger.child("storage"));
   const backend = new BufferedBackend(store, env.clock);
   try {
@@ -196,6 +203,7 @@ export class ManagedPki {
         if (hasData && !dir.canSign) throw new Error(retiredText);
         await endRetirement(dir.path);
       }
+      await copySharedCas(dir, config.pki?.sharedCaDir);
       if (createsCas) {
         if (!hasData) await this.#checkNoFormerPeers();
         await dir.createAuthorities(env.clock.wallMs());
@@ -316,9 +324,28 @@ export class ManagedPki {
     await this.#dropReplacedCas(replica);
     this.#repeat(renewalCheckIntervalMs, () => this.#dropReplacedCas(replica));
     await this.#createSidecarUser(replica);
-    return config.pki?.isInit === true
-      ? initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs())
-      : undefined;
+    if (config.pki?.isInit === true) return initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs());
+    if (config.pki?.sharedCaDir !== undefined) await this.#initializeWithOthers(replica);
+    return undefined;
+  }
+
+  /** Retries, because the leader of a new cluster of several members may change. */
+  async #initializeWithOthers(replica: Replica): Promise<void> {
+    const { config, env } = this.#options;
+    for (;;) {
+      try {
+        return void (await initializeCluster(replica, undefined, env.clock.wallMs()));
+      } catch (error) {
+        if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
+        this.#logger.log("warn", "failed to enable RBAC; retrying", { error: error.code });
+        await sleep(env.clock, config.electionTimeoutMs, this.#closed.signal);
+      }
+    }
+  }
+
+  /** The token with which members that have shared CAs join; undefined for other members. */
+  get sharedJoinToken(): string | undefined {
+    return this.#options.config.pki?.sharedCaDir && sharedTokenOf(this.#dir.authority("peer"));
   }
 
   /** Keeps replaced CAs out of later snapshots, because a restore would trust their thief again. */
@@ -451,7 +478,7 @@ export class ManagedPki {
     const clientUrls = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
     return {
       peer: withLoopbackSources(hostsOfUrls([...config.initialAdvertisePeerUrls, ...listed])),
-      server: withLoopbackSources([...hostsOfUrls(clientUrls), "localhost"]),
+      server: withLoopbackSources([...hostsOfUrls(clientUrls), ...(config.pki?.extraHosts ?? []), "localhost"]),
     };
   }
 

@@ -57,17 +57,16 @@ export function rejoinFileOf(
   return path === undefined ? undefined : { disk, path, isDefault: rejoinFile === undefined };
 }
 
-/**
- * See {@link joinIfNeeded}.
- *
- * @param hasNewCas Whether `init` has just created the CAs, for which it has listened for former peers already.
- */
+/** Undefined without managed certificates. */
+type Pki = { readonly hasNewCas: boolean; readonly sharedJoinToken: string | undefined } | undefined;
+
+/** See {@link joinIfNeeded}. */
 export async function joinOverNetwork(
   { env, config, logger, metrics, parts }: MemberContext,
   dir: string,
   tls: DialOptions["tls"],
   listenerTls: TlsContext | undefined,
-  hasNewCas = false,
+  pki: Pki,
 ): Promise<JoinedCluster | undefined> {
   const { clock, disk } = env;
   await checkOwnPeerUrls(config);
@@ -95,8 +94,9 @@ export async function joinOverNetwork(
   const stillStarting: NewMemberResponse = { kind: "wait", reason: "it is starting" };
   const listenForHellos: FormerClusterOptions["listen"] = (onHello) =>
     listen({ onHello, onNewMember: async () => stillStarting });
+  const token = config.join?.token ?? pki?.sharedJoinToken;
   return joinIfNeeded({
-    config,
+    config: { ...config, ...(config.join && { join: { ...config.join, token } }) },
     disk,
     dir,
     clock,
@@ -106,8 +106,9 @@ export async function joinOverNetwork(
     send: (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs: timeouts.requestMs }),
     fetchMembers: async (urls) =>
       (await fetchCluster(urls, { tls, clock, logger, timeoutMs: timeouts.dialMs }))?.members,
+    // Before `init` creates the CAs, it listens for former peers itself.
     findFormerCluster: async () =>
-      hasNewCas
+      pki?.hasNewCas
         ? undefined
         : findFormerCluster({ config, disk, dir, clock, logger: joinLogger, signal, listen: listenForHellos }),
     // This also finds a port that is in use before the cluster has added the member.
@@ -165,6 +166,7 @@ export function openMembership(
   core: MemberCore,
   clusterId: bigint,
   tokenScope: () => TokenScope,
+  pki: Pki,
 ): Membership {
   const { env, config, parts, onFailed } = context;
   const { clock } = env;
@@ -177,7 +179,7 @@ export function openMembership(
     rejoinFile: rejoinFileOf(env, config),
     hasTls: config.clientTls !== undefined || config.peerTls !== undefined,
     verifyToken: (token) => {
-      const result = verifyJoinToken(replica.machine.settings, token, tokenScope());
+      const result = verifyJoinToken(replica.machine.settings, token, tokenScope(), pki?.sharedJoinToken);
       return result.ok ? undefined : result.reason;
     },
     onTokenUsed: async ({ token = "", commonName, address = "", memberId }) => {

@@ -37,7 +37,8 @@ export async function rotateAuthorities(
   if (step === "finish" && states.some(({ isSigning }) => !isSigning)) {
     throw new Error("the old CAs still sign; run the step `sign` on every member first");
   }
-  const leaves = leafNames.filter((leaf) => leaf !== "discovery" || dir.leaf(leaf) !== undefined);
+  // A directory of shared CAs has no leaves, and a member issues a missing one with the current CA.
+  const leaves = leafNames.filter((leaf) => dir.leaf(leaf) !== undefined);
   if (step === "finish" && !leaves.every((leaf) => dir.isSignedByCurrentCa(leaf))) {
     throw new Error("the member has not replaced its certificates yet; if it is running, retry in a minute");
   }

@@ -74,6 +74,7 @@ export const defaultTokenTtlMs = 24 * 3600_000;
 export const rotationReason =
   "the CAs are being replaced; complete `quorate cert rotate-ca finish` and restart the members first";
 const settingPrefix = "join-token/";
+const sharedTokenPrefix = "qrs1.";
 
 export function generateJoinToken(caHash?: string): JoinToken {
   return { id: randomBytes(6).toString("hex"), secret: randomBytes(24).toString("base64url"), caHash };
@@ -94,10 +95,14 @@ const digestOf = (secret: string): Buffer => createHash("sha256").update(secret)
  * Binds a token to the peer CA with an HMAC under the CA's key. A plain CA hash would prove nothing: the holder can
  * edit the token's text, and until a rotation ends, a thief of the old CA keys can write token records.
  */
-const sealOf = ({ key }: TokenAuthority, id: string, digest: string): string =>
+const sealOf = ({ key }: Pick<TokenAuthority, "key">, id: string, digest: string): string =>
   createHmac("sha256", String(key.export({ format: "jwk" }).d))
     .update(`join-token/${id}/${digest}`)
     .digest("hex");
+
+/** The token of members with shared CAs. It is not stored or revocable: the CA keys give full access anyway. */
+export const sharedTokenOf = (authority: Pick<TokenAuthority, "key">): string =>
+  sharedTokenPrefix + sealOf(authority, "shared", "");
 
 /** Returns the command that stores a token. It is not applied if the token's ID is in use. */
 export function storeTokenCommand(token: JoinToken, options: TokenOptions): SettingCommand {
@@ -166,13 +171,23 @@ export const listTokens = (settings: Settings): (TokenRecord & { readonly id: st
 /**
  * Checks the token of a member that wants to join. Call it after a read barrier, or a partitioned member
  * would accept a revoked token. The reason can be sent to the caller: without the secret, it reveals nothing.
+ *
+ * @param sharedToken Also accepted; see {@link sharedTokenOf}.
  */
-export function verifyJoinToken(settings: Settings, text: string, scope: TokenScope): TokenVerification {
+export function verifyJoinToken(
+  settings: Settings,
+  text: string,
+  scope: TokenScope,
+  sharedToken?: string,
+): TokenVerification {
   const reject = (reason: string): TokenVerification => ({
     ok: false,
     reason: `${reason}; create a new one with \`quorate token create\``,
   });
   if (scope.authority?.isRotating === true) return { ok: false, reason: rotationReason };
+  if (sharedToken !== undefined && timingSafeEqual(digestOf(text), digestOf(sharedToken))) return { ok: true, id: "" };
+  if (text.startsWith(sharedTokenPrefix))
+    return { ok: false, reason: "the leader must run with --shared-ca-dir too, and with the same CAs" };
   const token = parseJoinToken(text);
   if (token === undefined) return reject("the join token is malformed");
   const record = storedToken(settings, token.id)?.record;

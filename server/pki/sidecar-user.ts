@@ -21,12 +21,16 @@ export interface SidecarUser {
 export async function createSidecarUser(replica: Replica, { name, permission }: SidecarUser): Promise<void> {
   const user = replica.machine.auth.user(name);
   if (user !== undefined && (user.roles.length > 0 || !user.hasNoPassword)) return;
-  const commands: readonly InternalCommand[] = [
+  await proposeAuthCommands(replica, [
     { kind: "role-add", name },
     { kind: "role-grant-permission", name, permission },
     { kind: "user-add", name, passwordHash: "", hasNoPassword: true },
     { kind: "user-grant-role", name, role: name },
-  ];
+  ]);
+}
+
+/** Proposes the commands in order. A user or role that exists already is not an error. */
+export async function proposeAuthCommands(replica: Replica, commands: readonly InternalCommand[]): Promise<void> {
   for (const command of commands) {
     await propose(replica, command, systemUser).catch((error: unknown) => {
       if (!(error instanceof StateError && ["role-exists", "user-exists"].includes(error.code))) throw error;

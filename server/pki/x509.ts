@@ -55,6 +55,13 @@ export async function createAuthority(name: string, nowMs: number): Promise<Auth
 export const extendAuthority = ({ certificate, key }: Authority, nowMs: number): Promise<X509Certificate> =>
   signAuthority(certificate, key, certificate.publicKey, certificate, nowMs);
 
+/** OpenSSL rejects a chain whose key identifiers differ, and tools derive them differently, so a CA's own is kept. */
+async function keyIdOf(ca: X509Certificate | undefined, publicKey: KeyObject): Promise<string> {
+  const x509 = await library();
+  const own = ca && new x509.X509Certificate(ca.raw).getExtension(x509.SubjectKeyIdentifierExtension);
+  return (own ?? (await x509.SubjectKeyIdentifierExtension.create(new x509.PublicKey(spkiOf(publicKey))))).keyId;
+}
+
 async function signAuthority(
   name: string | X509Certificate,
   key: KeyObject,
@@ -64,6 +71,7 @@ async function signAuthority(
 ): Promise<X509Certificate> {
   const x509 = await library();
   const subject = typeof name === "string" ? name : new x509.X509Certificate(name.raw).subjectName;
+  const keyId = await keyIdOf(previous, publicKey);
   const spki = new x509.PublicKey(spkiOf(publicKey));
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: serialNumber(),
@@ -78,7 +86,7 @@ async function signAuthority(
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
-      await x509.SubjectKeyIdentifierExtension.create(spki),
+      new x509.SubjectKeyIdentifierExtension(keyId),
     ],
   });
   return new X509Certificate(Buffer.from(certificate.rawData));
@@ -110,7 +118,7 @@ export async function signLeaf(
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension(isClientOnly ? [clientAuth] : [serverAuth, clientAuth]),
-      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+      new x509.AuthorityKeyIdentifierExtension(await keyIdOf(authority.certificate, authority.certificate.publicKey)),
       ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
     ],
   });

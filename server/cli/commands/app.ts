@@ -78,16 +78,18 @@ const create: Command = {
     flag.list("keys", "Prefixes of the keys that it reads and writes, without the final slash"),
     flag.list("locks", "Locks, elections, semaphores, groups, queues and topics that it uses"),
     flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
-    flag.string("out", "File for the credentials; defaults to <name>.context.json, after the namespace"),
+    flag.string(
+      "out",
+      "File for the credentials, or - for stdout; defaults to <name>.context.json, after the namespace",
+    ),
     flag.duration("ttl", "Lifetime of the certificate and of each renewal", "2160h"),
   ],
   async run(context) {
     const { name, user, role } = identityOf(context, "create");
     const grants = grantsOf(context, name);
     isJsonOutput(context);
-    const path = resolve(
-      context.flags.string("out") || `${encodeURIComponent(user.replaceAll("/", "-"))}.context.json`,
-    );
+    const out = context.flags.string("out") || `${encodeURIComponent(user.replaceAll("/", "-"))}.context.json`;
+    const path = out === "-" ? undefined : resolve(out);
     const client = await context.client();
     const { users, roles } = client.auth;
     const held = (await users.get(user).catch(ignoreCodes("NOT_FOUND")))?.roles;
@@ -107,8 +109,10 @@ const create: Command = {
     const file = await credentialsOf(context, client, { user, path, hasUser: held !== undefined });
     const isKept = file === undefined;
     // The file comes first, so that an interrupted run cannot leave a user whose password is lost.
-    if (file !== undefined) {
-      await writePrivateFile(path, `${JSON.stringify(file, null, 2)}\n`).catch((cause: Error) => {
+    const text = `${JSON.stringify(file, null, 2)}\n`;
+    if (path === undefined) await context.out.write(text);
+    else if (file !== undefined) {
+      await writePrivateFile(path, text).catch((cause: Error) => {
         throw new CommandError(`failed to write ${path}: ${cause.message}`, exitStatus.io, { cause });
       });
     }
@@ -122,10 +126,11 @@ const create: Command = {
       await client.raw.call(rpcMethods.auth.roleRevokePermission, { role, key: keyBytes, rangeEnd: rangeEndBytes });
       context.warn(`Revoked the permission for ${JSON.stringify(key)}, which is not among the flags.`);
     }
-    if (held === undefined) await users.add(user, readContext(path, {}).password);
+    if (held === undefined) await users.add(user, (file ?? readContext(path!, {})).password);
     await users.grantRole(user, role);
     if (!(await client.auth.status()).isEnabled)
       context.warn("Auth is disabled, so the permissions have no effect yet.");
+    if (path === undefined) return;
     const rows = grants.map(({ type, key, isPrefix }) => [type, isPrefix ? `${key}*` : key]);
     await print(context, { user, role, permissions: grants, context: path, isFileKept: isKept }, () =>
       [
@@ -150,14 +155,14 @@ const create: Command = {
 async function credentialsOf(
   context: CommandContext,
   client: Client,
-  { user, path, hasUser }: { readonly user: string; readonly path: string; readonly hasUser: boolean },
+  { user, path, hasUser }: { readonly user: string; readonly path: string | undefined; readonly hasUser: boolean },
 ): Promise<ContextFile | undefined> {
   const { flags, namespace } = context;
   const own = await loadTls(readTls(flags, ""));
   const isTls = own !== undefined || !flags.boolean("insecure-transport");
   const endpoints = withScheme(await context.endpoints(), isTls);
   const common = { version: 1, endpoints, ...(namespace && { namespace }) } as const;
-  const old = existsSync(path) ? readContext(path, {}) : undefined;
+  const old = path !== undefined && existsSync(path) ? readContext(path, {}) : undefined;
   const foreign = new CommandError(
     `failed to use ${path}: it is not the file of ${user} in this cluster; delete it, or set --out`,
   );

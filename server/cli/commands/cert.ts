@@ -8,6 +8,7 @@ import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
+import { sharedSourceOf } from "../../pki/shared-cas.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { asOwnerOf, createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
@@ -130,7 +131,7 @@ const recoveryKey: Command = {
 const createCa: Command = {
   name: "cert create-ca",
   usage: "<dir>",
-  summary: "Creates a new peer CA and client CA in <dir>/ca, for rotate-ca",
+  summary: "Creates a new peer CA and client CA in <dir>/ca, for --shared-ca-dir or rotate-ca",
   run: explained("create the CAs", async (context) => {
     const path = context.onlyArgument("cert create-ca takes one directory");
     if (existsSync(caDirOf(path))) throw new Error(`${caDirOf(path)} exists`);
@@ -183,13 +184,18 @@ const rotateCa: Command = {
       throw badArguments(`cert rotate-ca takes a step (${rotationSteps.join(", ")}) and a directory`);
     }
     const [dir, next] = [ownDir(context), openDir(context.args[1])];
+    const source = sharedSourceOf(dir);
+    if (source !== undefined)
+      throw new Error(`the member copies them from ${source} at each start; set --pki-dir to that directory instead`);
     const isFirstStep = step === "trust" && !dir.authority("peer").key.equals(next.authority("peer").key);
-    const revokedTokens = isFirstStep ? await revokeTokens(context, dir) : [];
+    const isMember = dir.leaf("root") !== undefined;
+    const revokedTokens = isFirstStep && isMember ? await revokeTokens(context, dir) : [];
     // The owner of the member's directory may be unable to read the new CAs.
     const authorities = { peer: next.authority("peer"), client: next.authority("client") };
     await asOwnerOf(dir, () => rotateAuthorities(dir, { authority: (ca) => authorities[ca] }, step, Date.now()));
     const revoked = lines(revokedTokens.map(({ id }) => `Token ${id} revoked`)) + usesTable(revokedTokens);
-    await print(context, { step, next: nextSteps[step], revokedTokens }, () => `${revoked}Done. ${nextSteps[step]}\n`);
+    const advice = `${isMember ? "" : "Restart the members that share these CAs, one at a time. "}${nextSteps[step]}`;
+    await print(context, { step, next: advice, revokedTokens }, () => `${revoked}Done. ${advice}\n`);
   }),
 };
 

@@ -394,6 +394,13 @@ export const flagGroups: readonly FlagGroup[] = [
         "Directory of the managed CAs and certificates. Defaults to <data-dir>.pki with `init` or its join tokens.",
       ),
       used(
+        "shared-ca-dir",
+        "string",
+        "",
+        "Directory from `cert create-ca` that all members share. Enables managed certificates and RBAC without `init` or a token.",
+      ),
+      used("tls-san", "list", "", "Further host names or IP addresses for the managed certificate of the client port."),
+      used(
         "advertise-host",
         "string",
         "",

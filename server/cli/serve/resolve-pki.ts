@@ -1,5 +1,5 @@
-// Managed certificates: `quorate init`, a join token with a CA hash, --pki-dir, or CAs from an earlier start. This mode
-// only changes defaults, so the rest of the configuration is resolved as for any member with mutual TLS.
+// Managed certificates: `quorate init`, a join token with a CA hash, --pki-dir, --shared-ca-dir, or CAs from an earlier
+// start. This mode only changes defaults, so the rest is resolved as for any member with mutual TLS.
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
@@ -10,6 +10,7 @@ import type { MemberConfig } from "../../config.ts";
 import { parseJoinToken } from "../../pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import { hostPort, parseListenUrl } from "../../transport/listen-url.ts";
+import { normalizeAddress } from "../../transport/tls/certificate.ts";
 import { flagsByName } from "./flags-table.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import { isInside } from "./resolve-join.ts";
@@ -40,7 +41,14 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
   const dataDir = table.setting("data-dir")?.text ?? `${table.string("name")}.quorate`;
   const dir = table.string("pki-dir") || `${resolve(dataDir)}.pki`;
   if (!isInit && !isManaged(table, dir)) {
-    const problems = table.string("advertise-host") === "" ? [] : [unusedHost(table)];
+    const problems = Object.entries(unmanagedEquivalents)
+      .filter(([name]) => (table.setting(name)?.text ?? "") !== "")
+      .map(([name, type]) => ({
+        label: table.label(name),
+        found: "a member without managed certificates",
+        expected: "`quorate init`, a join token from such a cluster, or --pki-dir",
+        type,
+      }));
     return { pki: undefined, settings: given, problems };
   }
   const urls = await defaultUrls(table);
@@ -67,13 +75,21 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
     );
   // Drop the TLS flags that this mode sets itself, even if empty. `conflicts` reports those that have a value.
   const settings = [...kept.filter(({ flag }) => !ownPkiFlags.includes(flag.name)), ...added];
-  return { pki: { dir, isInit }, settings, problems: conflicts(table, isInit, dataDir) };
+  const [sharedCaDir, extraHosts] = [table.string("shared-ca-dir"), table.list("tls-san").map(canonicalHost)];
+  return {
+    pki: { dir, isInit, ...(sharedCaDir && { sharedCaDir }), ...(extraHosts.length > 0 && { extraHosts }) },
+    settings,
+    problems: conflicts(table, isInit, dataDir, dir),
+  };
 }
 
 const isSet = (table: SettingsTable, name: string): boolean =>
   flagsByName.get(name)!.type === "boolean" ? table.boolean(name) : table.string(name) !== "";
 
+const canonicalHost = (host: string): string => normalizeAddress(host).toLowerCase();
+
 function isManaged(table: SettingsTable, dir: string): boolean {
+  if (isSet(table, "shared-ca-dir")) return true;
   // A container image's default for --pki-dir only sets the location. It does not enable managed certificates.
   if (table.string("pki-dir") !== "" && table.setting("pki-dir")?.source !== "image default") return true;
   // A member that has the CAs needs neither `init` nor its token again, unless it has since got its own certificates.
@@ -90,14 +106,13 @@ function isManaged(table: SettingsTable, dir: string): boolean {
   }
 }
 
-const unusedHost = (table: SettingsTable): Problem => ({
-  label: table.label("advertise-host"),
-  found: "a member without managed certificates",
-  expected: "`quorate init`, a join token from such a cluster, or --pki-dir",
-  type: "--initial-advertise-peer-urls and --advertise-client-urls",
-});
+/** The flags that need managed certificates, and what to use otherwise. */
+const unmanagedEquivalents = {
+  "advertise-host": "--initial-advertise-peer-urls and --advertise-client-urls",
+  "tls-san": "--cert-file with a certificate that names these hosts",
+};
 
-function conflicts(table: SettingsTable, isInit: boolean, dataDir: string): Problem[] {
+function conflicts(table: SettingsTable, isInit: boolean, dataDir: string, dir: string): Problem[] {
   const remove = (name: string, found: string, expected: string): Problem => {
     const label = table.label(name);
     return { label, found, expected, type: `removing ${label}` };
@@ -113,9 +128,17 @@ function conflicts(table: SettingsTable, isInit: boolean, dataDir: string): Prob
       })),
   );
   const notForInit = ["join", "discovery-endpoints", "discovery-srv"].filter((name) => isInit && isSet(table, name));
-  const dir = table.string("pki-dir");
+  const shared = table.string("shared-ca-dir");
+  const notWithSharedCas = ["token", "token-file"].filter((name) => shared !== "" && isSet(table, name));
   return [
-    ...(dir !== "" && isInside(dataDir, dir) ? [remove("pki-dir", dir, "a path outside the data directory")] : []),
+    ...(isInside(dataDir, dir) ? [remove("pki-dir", dir, "a path outside the data directory")] : []),
+    ...(shared !== "" && isInit ? [remove("shared-ca-dir", "`init`", "`serve`, which enables RBAC itself")] : []),
+    ...(shared !== "" && isInside(dir, shared) ? [remove("shared-ca-dir", shared, "a path outside --pki-dir")] : []),
+    ...notWithSharedCas.map((name) => remove(name, "a join token", "none, because the shared CAs admit the member")),
+    ...table
+      .list("tls-san")
+      .filter((host) => isIP(host) === 0 && !/^[\w-]+(\.[\w-]+)*$/.test(host))
+      .map((host) => remove("tls-san", host, "a host name or an IP address, without a port or wildcard")),
     ...ownPkiFlags
       .filter((name) => isSet(table, name))
       .map((name) =>

@@ -1,4 +1,4 @@
-// The alert rules and the dashboard in server/deploy/monitoring, and the programs that check them.
+// The alert rules and the dashboard in server/deploy/helm/quorate/monitoring, and the programs that check them.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
@@ -17,7 +17,7 @@ interface Dashboard {
   readonly panels: readonly { readonly title: string; readonly targets?: readonly { readonly expr: string }[] }[];
 }
 
-export const rulesPath = join(repositoryRoot, "server/deploy/monitoring/alerts.yml");
+export const rulesPath = join(repositoryRoot, "server/deploy/helm/quorate/monitoring/alerts.yml");
 export const rules: readonly Rule[] = parse(readFileSync(rulesPath, "utf8")).groups.flatMap(
   (group: { rules: Rule[] }) => group.rules,
 );

@@ -1,0 +1,71 @@
+{{- with $from := .Values.restore.from }}
+{{- with $ }}
+{{- $name := include "quorate.name" . }}
+{{- if int (include "quorate.currentReplicas" .) }}
+{{- fail "failed to restore: the release has running members; uninstall it, and delete its volume claims" }}
+{{- end }}
+{{- range untilStep 1 7 1 }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
+{{- fail (printf "failed to restore: the claim data-%s-%d would start the old cluster again; delete it" $name .) }}
+{{- end }}
+{{- end }}
+{{- if and (hasPrefix "/" $from) (not .Values.backup.existingClaim) }}
+{{- fail "failed to restore: restore.from is a path, but no volume is mounted there; set backup.existingClaim" }}
+{{- end }}
+# The StatefulSet later uses this claim for its first pod, and the other pods join that one.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $name }}-0
+  labels: {{- include "quorate.selector" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec: {{- include "quorate.claimSpec" . | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-restore
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{ merge (include "quorate.labels" . | fromYaml) .Values.podLabels | toJson }}
+    spec:
+      {{- include "quorate.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: quorate
+          {{- include "quorate.container" . | nindent 10 }}
+          args:
+            - snapshot
+            - restore
+            - {{ quote $from }}
+            - --data-dir=/var/lib/quorate/data
+            - --name={{ $name }}-0
+            - --initial-advertise-peer-urls=https://{{ $name }}-0.{{ include "quorate.domain" . }}:2380
+            # The new pods listen at the old members' URLs while they wait to join. The old members have no volumes.
+            - --skip-old-cluster-check
+          {{- include "quorate.backupCredentials" . | nindent 10 }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/quorate }
+            - { name: tmp, mountPath: /tmp }
+            {{- if .Values.backup.existingClaim }}
+            - { name: backups, mountPath: /backups, readOnly: true }
+            {{- end }}
+      volumes:
+        - { name: data, persistentVolumeClaim: { claimName: data-{{ $name }}-0 } }
+        - { name: tmp, emptyDir: {} }
+        {{- with .Values.backup.existingClaim }}
+        - { name: backups, persistentVolumeClaim: { claimName: {{ quote . }} } }
+        {{- end }}
+{{- end }}
+{{- else }}
+{{- /* Without this check, the members would silently create an empty cluster. */}}
+{{- with lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" (include "quorate.name" .)) }}
+{{- if not (dig "status" "succeeded" 0 .) }}
+{{- fail (printf "failed to start the members: the restore has not succeeded; see `kubectl logs job/%s`" .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
