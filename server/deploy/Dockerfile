@@ -1,14 +1,11 @@
-# syntax=docker/dockerfile:1
 # Image of one member. From the repository root: docker build -f server/deploy/Dockerfile -t quorate .
 
 FROM node:22-bookworm-slim AS build
 WORKDIR /src
-COPY package.json package-lock.json ./
-RUN npm ci --no-audit --no-fund
 COPY . .
-RUN npm run build && rm -rf dist/test
+RUN --mount=type=cache,target=/root/.npm npm run build && rm -rf dist/test
 # Removes the development dependencies except the AWS SDK, which S3 backups need. The versions stay those of the lockfile.
-RUN npm pkg delete peerDependencies peerDependenciesMeta \
+RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDependenciesMeta \
     && npm install --omit=dev --save-prod --no-audit --no-fund @aws-sdk/client-s3 @aws-sdk/lib-storage
 
 FROM node:22-bookworm-slim

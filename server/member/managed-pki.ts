@@ -44,6 +44,7 @@ import { putSetting } from "../replica/membership/records.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
 import { recoverySetting } from "../state/cluster/settings-table.ts";
+import { StateError } from "../state/errors.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import type { MemberContext } from "./context.ts";
@@ -329,13 +330,14 @@ export class ManagedPki {
     return undefined;
   }
 
-  /** Retries, because the leader of a new cluster of several members may change. */
+  /** Retries if the leader changes, or if another member enables auth between a proposal and its application. */
   async #initializeWithOthers(replica: Replica): Promise<void> {
     const { config, env } = this.#options;
     for (;;) {
       try {
         return void (await initializeCluster(replica, undefined, env.clock.wallMs()));
       } catch (error) {
+        if (error instanceof StateError && error.code === "user-empty") continue;
         if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
         this.#logger.log("warn", "failed to enable RBAC; retrying", { error: error.code });
         await sleep(env.clock, config.electionTimeoutMs, this.#closed.signal);

@@ -19,7 +19,7 @@ export interface SeaweedFs extends AsyncDisposable {
 
 /** Resolves when the bucket accepts writes. Installs SeaweedFS if necessary. */
 export async function startSeaweedFs(): Promise<SeaweedFs> {
-  const binDir = (await mustRun(join(repositoryRoot, "scripts/get-seaweedfs"), [])).stdout.trim();
+  const binDir = (await mustRun(join(repositoryRoot, "scripts/get-program"), ["weed"])).stdout.trim();
   const dir = mkdtempSync(join(tmpdir(), "quorate-s3-"));
   const [accessKeyId, secretAccessKey, bucket] = ["test-key", "test-secret", "backups"];
   const credentials = [{ accessKey: accessKeyId, secretKey: secretAccessKey }];

@@ -1,11 +1,10 @@
-// Validates every flag, variable and key in server/deploy, and checks that the members of each example form one
-// cluster.
+// Validates the settings of the image and the Compose file. chart.stress-test.ts runs the chart.
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { parse, parseAllDocuments } from "yaml";
+import { parse } from "yaml";
 import type { Environment } from "../../../server/cli/client/flag-values.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../server/cli/serve/setting.ts";
@@ -41,16 +40,20 @@ function imageEnvironment(): Environment {
   return Object.fromEntries([...block.matchAll(/(QUORATE_\w+)=(\S+)/g)].map(([, name, value]) => [name, value]));
 }
 
-test("the image starts a single member by default, and the compose file forms a cluster of three", async () => {
+test("the image starts a single member by default, and the compose file forms a secure cluster of three", async () => {
   const image = imageEnvironment();
   assert.equal((await memberOf([], image)).dataDir, "/var/lib/quorate");
   const { services } = parse(textOf("compose.yaml"), { merge: true }) as {
     readonly services: { readonly [name: string]: { readonly environment: Environment } };
   };
   const members = await Promise.all(
-    Object.values(services).map(({ environment }) => memberOf([], { ...image, ...environment })),
+    ["m1", "m2", "m3"].map((name) => memberOf([], { ...image, ...services[name]!.environment })),
   );
   expectOneCluster(members, 3);
+  for (const { pki, listenClientUrls, listenPeerUrls, backup } of members) {
+    assert(pki?.sharedCaDir !== undefined && backup !== undefined);
+    assert.deepEqual([...listenClientUrls, ...listenPeerUrls], ["https://0.0.0.0:2379", "https://0.0.0.0:2380"]);
+  }
 });
 
 test("a config file and ETCD_ variables override the image's defaults", async (t) => {
@@ -81,22 +84,4 @@ test("the image does not serve plaintext on all interfaces for a side that has T
     assert.deepEqual([...member.listenClientUrls, ...member.listenPeerUrls], expected);
     assert.match(warnings.join("\n"), /LISTEN_\w+_URLS=\S+ is ignored, because TLS is configured/);
   }
-});
-
-test("the StatefulSet's pods form one cluster", async () => {
-  const documents = parseAllDocuments(textOf(join("kubernetes", "quorate.yaml"))).map((document) => document.toJS());
-  const { spec } = documents.find(({ kind }) => kind === "StatefulSet");
-  const [{ args }] = spec.template.spec.containers as [{ readonly args: readonly string[] }];
-  assert.equal(args[0], "serve");
-  const members = await Promise.all(
-    Array.from({ length: spec.replicas }, (_, index) =>
-      memberOf(
-        args.slice(1).map((arg) => arg.replaceAll("$(POD_NAME)", `quorate-${index}`)),
-        imageEnvironment(),
-      ),
-    ),
-  );
-  expectOneCluster(members, 3);
-  const services = documents.filter(({ kind }) => kind === "Service").map(({ metadata }) => metadata.name);
-  assert(services.includes(spec.serviceName));
 });

@@ -4,6 +4,9 @@
 {{- if and $backup.location $backup.existingClaim }}
 {{- fail "failed to select the backup location: both backup.location and backup.existingClaim are set; remove one" }}
 {{- end }}
+{{- if and $backup.credentialsSecret (not $backup.location) (not (hasPrefix "s3:" .Values.restore.from)) }}
+{{- fail "failed to configure backups: backup.credentialsSecret has no effect without an S3 location; set backup.location" }}
+{{- end }}
 {{- /* These lists do not depend on the number of replicas, so that scaling restarts no pod. */}}
 {{- $initial := list }}
 {{- $join := list }}

@@ -1,0 +1,129 @@
+// Members that are given the same CAs (--shared-ca-dir).
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { formatProblems } from "../../../server/cli/serve/setting.ts";
+import { PkiDir } from "../../../server/pki/pki-dir.ts";
+import { caDirOf, caFileOf, caKeyFileOf, type caNames } from "../../../server/pki/pki-paths.ts";
+import { extendAuthority } from "../../../server/pki/x509.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { mustRun } from "../../support/process.ts";
+import { asRoot, issueFlags, ManagedCluster, mustRunCli, type Node, presented, untilVoter } from "./managed-cluster.ts";
+
+async function createCas(cluster: ManagedCluster, name = "shared"): Promise<string> {
+  await mustRunCli("cert", "create-ca", join(cluster.dir, name));
+  return join(cluster.dir, name);
+}
+
+/** Three members with the same flags, as in the chart. */
+async function bootstrap(cluster: ManagedCluster, shared: string): Promise<[Node, Node, Node]> {
+  const defined = [await cluster.define(), await cluster.define(), await cluster.define()];
+  const flags = [
+    ...[`--shared-ca-dir=${shared}`, "--rejoin-file=none", "--heartbeat-interval=50", "--election-timeout=500"],
+    `--initial-cluster=${defined.map(({ peerUrl }) => `${new URL(peerUrl).host}=${peerUrl}`)}`,
+    `--join=${defined.map(({ peerUrl }) => peerUrl)}`,
+  ];
+  const nodes = defined.map((node) => Object.assign(node, { flags: [...node.flags, ...flags] }));
+  return (await Promise.all(nodes.map((node) => cluster.start(node)))) as [Node, Node, Node];
+}
+
+test("members enable RBAC once, survive a rotation, and then admit a wiped member", async () => {
+  await using cluster = new ManagedCluster();
+  const [shared, next] = [await createCas(cluster), await createCas(cluster, "next")];
+  const nodes = await bootstrap(cluster, shared);
+  const [a, b] = nodes;
+  const stranger = [`--endpoints=${b.clientUrl}`, ...(await issueFlags(a, "stranger", join(cluster.dir, "stranger")))];
+  assert.match((await runInProcess([...stranger, "put", "a", "1"])).stderr, /permission denied|not found/);
+  await asRoot(a, "put", "a", "1");
+  await asRoot(a, "auth", "disable");
+
+  const own = await runInProcess([`--pki-dir=${a.pki.path}`, "cert", "rotate-ca", "trust", next]);
+  assert.match(own.stderr, /copies them from .*shared at each start/);
+  for (const step of ["trust", "sign", "finish"]) {
+    const { status, stderr } = await runInProcess([`--pki-dir=${shared}`, "cert", "rotate-ca", step, next]);
+    assert.deepEqual([status, stderr], [0, ""]);
+    for (const node of nodes) {
+      await cluster.stop(node);
+      await cluster.start(node);
+    }
+  }
+  assert.deepEqual(a.pki.readCaFiles(), new PkiDir(next).readCaFiles());
+  assert.equal(a.member!.replica.machine.auth.isEnabled, false);
+
+  await cluster.stop(a);
+  for (const dir of [a.dataDir, a.pki.path]) rmSync(dir, { recursive: true });
+  await untilVoter(await cluster.start(a));
+  assert.equal(await asRoot(a, "get", "a"), "a\n1\n");
+  assert.doesNotMatch(cluster.log.join(), /qrs1\./);
+});
+
+test("a cluster from `init` admits no member without a token, even one with its CAs", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const node = await cluster.define(`--shared-ca-dir=${founder.pki.path}`, `--join=${founder.peerUrl}`);
+  await assert.rejects(cluster.start(node), /the leader must run with --shared-ca-dir too/);
+});
+
+test("a member admits no other while it trusts two CAs", async () => {
+  await using cluster = new ManagedCluster();
+  const shared = await createCas(cluster);
+  await mustRunCli(`--pki-dir=${shared}`, "cert", "rotate-ca", "trust", await createCas(cluster, "next"));
+  const first = await cluster.start(await cluster.define(`--shared-ca-dir=${shared}`));
+  const node = await cluster.define(`--shared-ca-dir=${shared}`, `--join=${first.peerUrl}`);
+  await assert.rejects(cluster.start(node), /the CAs are being replaced/);
+});
+
+test("a member keeps CAs of its own, and rejects unsafe shared ones", async () => {
+  await using cluster = new ManagedCluster();
+  const shared = await createCas(cluster);
+  const node = await cluster.define(`--shared-ca-dir=${shared}`);
+  await node.pki.createAuthorities(Date.now());
+  const own = node.pki.readCaFiles();
+  await assert.rejects(cluster.start(node), /it has other CAs than/);
+  assert.deepEqual(node.pki.readCaFiles(), own);
+
+  rmSync(node.pki.path, { recursive: true });
+  for (const fileOf of [caFileOf, caKeyFileOf]) copyFileSync(fileOf(shared, "peer"), fileOf(shared, "client"));
+  await assert.rejects(cluster.start(node), /must differ/);
+  rmSync(caKeyFileOf(shared, "peer"));
+  await assert.rejects(cluster.start(node), /does not contain the CA keys/);
+});
+
+test("CAs from another tool keep their key identifiers, and certificates name the hosts in --tls-san", async () => {
+  await using cluster = new ManagedCluster();
+  const shared = join(cluster.dir, "shared");
+  mkdirSync(caDirOf(shared), { recursive: true });
+  const create = (ca: (typeof caNames)[number], curve: string) =>
+    mustRun("openssl", [
+      ...["req", "-x509", "-newkey", "ec", "-pkeyopt", `ec_paramgen_curve:${curve}`, "-nodes", "-days", "3650"],
+      ...["-subj", `/CN=${ca}`, "-addext", "subjectKeyIdentifier=01:02:03", "-addext", "authorityKeyIdentifier=none"],
+      ...["-keyout", caKeyFileOf(shared, ca), "-out", caFileOf(shared, ca)],
+    ]);
+  await Promise.all([create("peer", "P-256"), create("client", "P-384")]);
+  const node = await cluster.define(`--shared-ca-dir=${shared}`, "--tls-san=Store.example,2001:db8:0::1");
+  await assert.rejects(cluster.start(node), /client-ca-key.pem is not the ECDSA P-256 key of a CA/);
+
+  await create("client", "P-256");
+  const leaf = await presented(await cluster.start(node), "client");
+  assert(leaf.checkHost("store.example") && leaf.checkIP("2001:db8::1"));
+  assert(leaf.checkIssued(new X509Certificate(readFileSync(caFileOf(shared, "client")))));
+  assert(leaf.checkIssued(await extendAuthority(node.pki.authority("client"), Date.now())));
+});
+
+test("flags that cannot take effect are rejected", async () => {
+  for (const [flags, message, isInit] of [
+    [["--shared-ca-dir=/cas"], /`serve`, which enables RBAC itself/, true],
+    [["--shared-ca-dir=/cas", "--pki-dir=/cas"], /a path outside --pki-dir/],
+    [["--shared-ca-dir=/cas", "--join=https://a:2380", "--token=x"], /the shared CAs admit the member/],
+    [["--shared-ca-dir=/cas", "--cert-file=a.pem"], /the cluster manages its certificates/],
+    [["--shared-ca-dir=/cas", "--tls-san=a:2379"], /without a port/],
+    [["--tls-san=a"], /a member without managed certificates/],
+  ] as const) {
+    const resolved = await resolveConfig(flags, {}, isInit);
+    assert(resolved.kind === "problems");
+    assert.match(formatProblems(resolved.problems), message);
+  }
+});
