@@ -4,8 +4,9 @@
 //   (none)           *.test.ts files, except those in test/slow-tests.txt
 //   --slow           the files in test/slow-tests.txt
 //   --stress         *.stress-test.ts: clusters and recipes under faults
+//   --sim            *.sim-test.ts: simulations in virtual time, which pass however slowly they run
 //   --browser        *.browser-test.ts: the console in Chromium
-//   --long           *.test.ts and *.stress-test.ts, or the given suite, with more iterations and random seeds; takes hours
+//   --long           the first four suites, or the given one, with more iterations and random seeds; takes hours
 //   --external       *.external-test.ts: comparisons with the reference data in $QUORATE_EXTERNAL_DATA
 //
 // Options:
@@ -23,7 +24,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const switches = ["slow", "stress", "browser", "long", "external", "coverage", "stalls", "unary"];
+const switches = ["slow", "stress", "sim", "browser", "long", "external", "coverage", "stalls", "unary"];
 const { values: flags, positionals } = parseArgs({
   options: {
     ...Object.fromEntries(switches.map((name) => [name, { type: "boolean" }])),
@@ -36,7 +37,7 @@ const clientSide = ["test/sdk/", "test/recipes/", "test/server/discovery/", "tes
 const words = (flags.etcd !== undefined || flags.unary) && positionals.length === 0 ? clientSide : positionals;
 // More files at once than the two cores of a small CI machine, because tests wait for timers and fsyncs. The more processes
 // the files of a suite start, the fewer of them run at once.
-const isHeavy = flags.stress || flags.long || flags.browser || flags.etcd !== undefined;
+const isHeavy = flags.stress || flags.sim || flags.long || flags.browser || flags.etcd !== undefined;
 const concurrency = isHeavy ? 3 : flags.slow || words.length > 0 ? 4 : 5;
 
 function fail(message) {
@@ -46,11 +47,11 @@ function fail(message) {
 
 /** Returns the source paths of the selected tests, relative to test/. */
 function selectTests() {
-  const suites = ["slow", "browser", "stress", "external"].filter((name) => flags[name]);
+  const suites = ["slow", "browser", "stress", "sim", "external"].filter((name) => flags[name]);
   if (suites.length > 1) fail(`failed to select tests: --${suites.join(" and --")} cannot be combined`);
   const kind = suites.find((name) => name !== "slow");
   const suffixes = kind === undefined ? [".test.ts"] : [`.${kind}-test.ts`];
-  if (flags.long && suites.length === 0) suffixes.push(".stress-test.ts");
+  if (flags.long && suites.length === 0) suffixes.push(".stress-test.ts", ".sim-test.ts");
   const all = readdirSync(join(root, "test"), { recursive: true }).map((file) => file.split(sep).join("/"));
   const files = all.filter((file) => suffixes.some((suffix) => file.endsWith(suffix))).sort();
   if (words.length > 0) {
@@ -86,9 +87,15 @@ function runTests(files, node, series) {
   // Tests use their own CAs. Loading extra ones can triple the startup time of each Node.js process.
   if (!flags.coverage) delete env.NODE_EXTRA_CA_CERTS;
   if (flags.long) env.QUORATE_LONG = "yes";
-  if (flags.stalls) {
-    env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", "stalls.cjs"))}`;
+  const preload = (name) => {
+    env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", name))}`;
+  };
+  if (!flags.coverage) {
+    preload("code-cache.cjs");
+    const options = { env: { ...env, TEST_CODE_CACHE: "save" }, stdio: "ignore" };
+    spawnSync(node, [join(root, "dist", "bin", "quorate.js"), "version"], options);
   }
+  if (flags.stalls) preload("stalls.cjs");
   if (series !== undefined) {
     console.log(`# etcd ${series}`);
     Object.assign(env, { QUORATE_ETCD_DIR: outputOf("scripts/get-etcd", [series]), QUORATE_ETCD_ONLY: "yes" });
@@ -102,7 +109,7 @@ function runTests(files, node, series) {
     ...(flags.unary ? ["--import=./dist/test/support/without-pipeline.js"] : []),
     "--test",
     `--test-concurrency=${concurrency}`,
-    `--test-timeout=${flags.long ? 14_400_000 : 600_000}`,
+    `--test-timeout=${flags.long ? 14_400_000 : flags.sim ? 2_700_000 : 600_000}`,
     "--test-reporter=spec",
     ...files.map((file) => join("dist", "test", file.replace(/ts$/, "js"))),
   ];

@@ -1,22 +1,10 @@
-// Checks that every recipe mutant is killed: by the first seeds of a simulator workload, or by a regular test.
-import assert from "node:assert/strict";
+// Checks that every recipe mutant that names a regular test is killed by it. recipe-mutants.sim-test.ts has the others.
 import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
 import { launchNode } from "../../support/process.ts";
-import { killMutants } from "../sim/mutants.ts";
-import { recipeSimMutants } from "../sim/sim-mutants.ts";
 import { mutateEach } from "./mutate.ts";
 import { recipeMutants } from "./recipes.ts";
-
-test("the simulator kills its recipe mutants", async (t) => {
-  const survivors: string[] = [];
-  await killMutants(recipeSimMutants, { seed: 1, seeds: 200, workers: 2 }, ({ mutant, tried, found }) => {
-    if (found === undefined) survivors.push(mutant.name);
-    else t.diagnostic(`${mutant.name}: seed ${tried}: ${found.split("\n")[0]}`);
-  });
-  assert.deepEqual(survivors, []);
-});
 
 const byTests = recipeMutants.flatMap(({ name, killedBy }) =>
   typeof killedBy === "string" ? [] : [{ name, killedBy }],
@@ -26,7 +14,7 @@ const builds = mutateEach(byTests.map(({ name }) => name));
 const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
-describe("regular tests kill the others", { concurrency: 2 }, () => {
+describe("regular tests kill their recipe mutants", { concurrency: 2 }, () => {
   for (const { name: mutant, killedBy } of byTests) {
     test(`${mutant} is killed`, async () => {
       const [file, name] = killedBy;

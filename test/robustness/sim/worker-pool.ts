@@ -14,7 +14,7 @@ export interface PoolOptions {
   readonly onReport: (report: Report, isWorkerLost: boolean) => void;
 }
 
-/** A run that takes longer than this, even on a busy machine, is considered hung. */
+/** A run is considered hung once it has taken this long, both in real time and in CPU time of the process. */
 const maxRunMs = 180_000;
 
 const noCounts: RunCounts = {
@@ -63,7 +63,7 @@ async function runThread(options: PoolOptions, builds: ReadonlyMap<string, URL>)
 function runTask(worker: Worker, task: Task): Promise<{ readonly report: Report; readonly isWorkerLost: boolean }> {
   return new Promise((resolve) => {
     const settle = (report: Report, isWorkerLost: boolean): void => {
-      clearTimeout(timer);
+      clearInterval(timer);
       worker.off("message", onMessage);
       worker.off("error", onError);
       resolve({ report, isWorkerLost });
@@ -71,7 +71,11 @@ function runTask(worker: Worker, task: Task): Promise<{ readonly report: Report;
     const lose = (failure: string): void => settle({ ...task, failure, counts: noCounts }, true);
     const onMessage = (report: Report): void => settle(report, false);
     const onError = (error: Error): void => lose(`the simulator crashed: ${error.stack ?? error.message}`);
-    const timer = setTimeout(() => lose(`the run timed out after ${maxRunMs / 1000} s`), maxRunMs);
+    // CI runs the simulator at idle priority, where a healthy run may get no CPU time for minutes.
+    const usage = process.cpuUsage();
+    const timer = setInterval(() => {
+      if (process.cpuUsage(usage).user / 1000 > maxRunMs) lose(`the run timed out after ${maxRunMs / 1000} s`);
+    }, maxRunMs);
     worker.on("message", onMessage);
     worker.on("error", onError);
     worker.postMessage(task);

@@ -18,7 +18,8 @@ export async function startLimited(
   const members = await targets()[0]!.startCluster(size, {
     args: ["--bcrypt-cost=4", ...args],
     // A variable rather than a flag, so that builds without the setting start too.
-    env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), ...env },
+    // With the code cache of the tests, a member would use about 8 MiB less than in production.
+    env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), TEST_CODE_CACHE: "off", ...env },
   });
   t.after(() => Promise.all(members.map((member) => member.dispose())));
   return members as [ServerUnderTest];

@@ -1,10 +1,7 @@
-// Runs a few fixed seeds. Use `npm run sim` for more.
+// Runs a few fixed seeds of the cluster scenario. Use `npm run sim` for more.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { iterations } from "../../support/iterations.ts";
-import { recipeProbes } from "./probes.ts";
-import { workloadNames } from "./recipes/workloads.ts";
 import { runSeed } from "./simulation.ts";
 import { TotalCounts } from "./worker-pool.ts";
 
@@ -63,28 +60,4 @@ test("a run is determined by its seed", async () => {
   const [first, second, other] = [await runSeed(7), await runSeed(7), await runSeed(8)];
   assert.deepEqual(first.counts, second.counts);
   assert.notEqual(first.counts.traceHash, other.counts.traceHash);
-});
-
-test("the first seeds of the recipes pass, and reach the probes", async () => {
-  const total = new TotalCounts();
-  for (let seed = 1; seed <= iterations(180, 2000); seed++) {
-    const { failure, counts } = await runSeed(seed, { scenario: "recipes" });
-    assert.equal(failure, undefined, `${failure}; again: npm run sim -- --scenario recipes --seed ${seed} --verbose`);
-    total.add(counts);
-  }
-  // This one takes hundreds of seeds. The mutant `guard-checks-nothing` shows that such writes are made.
-  for (const probe of recipeProbes.filter((probe) => probe !== "late write fenced off"))
-    assert(total.probes.has(probe), `${probe} was never seen`);
-});
-
-test("a run of each workload is determined by its seed, whatever the process ran before", async () => {
-  const seeds = workloadNames.map((_, index) => index + 1);
-  const hashes: number[] = [];
-  for (const seed of [...seeds, ...seeds]) hashes.push((await runSeed(seed, { scenario: "recipes" })).counts.traceHash);
-  const program = `const { runSeed } = await import("${new URL("./simulation.js", import.meta.url)}");
-    for (const seed of [${seeds.toReversed()}]) console.log((await runSeed(seed, { scenario: "recipes" })).counts.traceHash);`;
-  const output = execFileSync(process.execPath, ["--input-type=module", "-e", program], { encoding: "utf8" });
-  const elsewhere = output.trim().split("\n").map(Number).reverse();
-  assert.deepEqual(hashes, [...elsewhere, ...elsewhere]);
-  assert.equal(new Set(hashes).size, seeds.length);
 });
