@@ -20,6 +20,10 @@ type Upload = Pick<BackupInfo, "createdAtMs" | "revision">;
 /** The setting `backup/last`. Release 0.3 writes it too, without an identity. */
 interface LastBackup extends Upload {
   readonly identity?: string;
+  /** The version of the credentials in it, if known. */
+  readonly credentials?: string | undefined;
+  /** Whether it was saved only because the credentials had changed. The next backup replaces it. */
+  readonly isExtra?: boolean;
 }
 
 /** The setting `backup/ledger`. */
@@ -36,7 +40,7 @@ interface Ledger {
 const [lastSetting, ledgerSetting] = ["backup/last", "backup/ledger"];
 const maxUploads = 16;
 
-const isSame = (a: Upload, b: Upload): boolean => a.createdAtMs === b.createdAtMs && a.revision === b.revision;
+export const isSame = (a: Upload, b: Upload): boolean => a.createdAtMs === b.createdAtMs && a.revision === b.revision;
 
 export class BackupLedger {
   readonly #options: BackupLedgerOptions;
@@ -52,10 +56,10 @@ export class BackupLedger {
     return BigInt(`0x${this.#read().identity}`);
   }
 
-  /** The time of the last backup that a leader has verified under the current identity. */
-  get lastMs(): number | undefined {
+  /** The last backup that a leader has verified under the current identity. */
+  get last(): LastBackup | undefined {
     const last = this.#parse<LastBackup>(lastSetting);
-    return last?.identity === this.#read().identity ? last.createdAtMs : undefined;
+    return last?.identity === this.#read().identity ? last : undefined;
   }
 
   /**
@@ -114,9 +118,9 @@ export class BackupLedger {
   }
 
   /** Call when a backup has been verified. Never rejects. */
-  async finish({ createdAtMs, revision }: Upload): Promise<void> {
+  async finish({ createdAtMs, revision }: Upload, details: Pick<LastBackup, "credentials" | "isExtra">): Promise<void> {
     if (!this.#options.hasSettings()) return;
-    await this.#tryWrite(lastSetting, { createdAtMs, revision, identity: this.#read().identity });
+    await this.#tryWrite(lastSetting, { createdAtMs, revision, identity: this.#read().identity, ...details });
   }
 
   async #tryWrite(name: string, value: Ledger | LastBackup): Promise<boolean> {

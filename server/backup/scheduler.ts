@@ -4,7 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
-import type { BackupLedger } from "./ledger.ts";
+import { type BackupLedger, isSame } from "./ledger.ts";
 import {
   type BackupInfo,
   type BackupLocation,
@@ -29,6 +29,8 @@ export interface BackupSchedulerOptions {
   /** Resolves with the current revision once the local state includes all committed writes. */
   readonly catchUp: () => Promise<number>;
   readonly takeSnapshot: (signal: AbortSignal) => Promise<Snapshot & { readonly revision: number }>;
+  /** Changes whenever a user, a role or the encrypted CAs do. */
+  readonly credentialsVersion: () => string;
   readonly ledger: BackupLedger;
 }
 
@@ -36,6 +38,8 @@ export const maxCheckIntervalMs = 12_000;
 const leaderCheckIntervalMs = 100;
 /** How often the leader looks for foreign backups between two of its own. */
 const refreshIntervalMs = 60_000;
+/** After an extra backup, the next one waits for this long plus a multiple of the time that it took. */
+const extraPause = { ms: 60_000, durations: 20 } as const;
 const minRetryMs = 10_000;
 const maxRetryMs = 10 * 60_000;
 /** An attempt may take one interval, but at least this long. */
@@ -51,6 +55,9 @@ export class BackupScheduler {
   readonly #startedMs: number;
   /** The time of the last backup that this member has verified. */
   #verifiedMs: number | undefined;
+  /** The version of the credentials in the last backup that this member has saved. */
+  #savedCredentials: string | undefined;
+  #extraAtMs = Number.NEGATIVE_INFINITY;
   #failures = 0;
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
@@ -71,7 +78,7 @@ export class BackupScheduler {
   get ageMs(): number {
     const { clock, ledger } = this.#options;
     // Ignore future times from a fast clock, which would keep the age at 0 while backups fail.
-    const times = [ledger.lastMs ?? 0, this.#verifiedMs ?? 0].filter(
+    const times = [ledger.last?.createdAtMs ?? 0, this.#verifiedMs ?? 0].filter(
       (ms) => ms <= clock.wallMs() || this.#isCurrent(ms),
     );
     const lastMs = Math.max(0, ...times);
@@ -100,7 +107,21 @@ export class BackupScheduler {
   }
 
   #isDue(): boolean {
-    return !this.#isCurrent(this.#verifiedMs) && !this.#isCurrent(this.#options.ledger.lastMs);
+    return !this.#isPeriodDone() || this.#isExtraDue();
+  }
+
+  #isPeriodDone(): boolean {
+    return this.#isCurrent(this.#verifiedMs) || this.#isCurrent(this.#options.ledger.last?.createdAtMs);
+  }
+
+  /** A backup with outdated credentials would lock clients out after a restore, or admit revoked ones. */
+  #isExtraDue(): boolean {
+    const { ledger, clock, credentialsVersion } = this.#options;
+    const { last } = ledger;
+    if (last?.credentials === undefined || clock.nowMs() < this.#extraAtMs) return false;
+    // Within the same second, the new backup could get the name of the last one.
+    if (Math.floor(clock.wallMs() / 1000) * 1000 === last.createdAtMs) return false;
+    return ![last.credentials, this.#savedCredentials].includes(credentialsVersion());
   }
 
   /**
@@ -205,9 +226,10 @@ export class BackupScheduler {
   }
 
   async #backUp(signal: AbortSignal): Promise<void> {
-    const { location, ledger, clock, logger, metrics, catchUp } = this.#options;
+    const { location, ledger, clock, logger, metrics, catchUp, credentialsVersion } = this.#options;
     const revision = await catchUp();
     if (!this.#isDue()) return;
+    const [isExtra, startedMs] = [this.#isPeriodDone(), clock.nowMs()];
     const own = await this.#listOwn(revision, signal);
     // Delete interrupted uploads first, because they may occupy the space that this one needs.
     await location
@@ -218,15 +240,20 @@ export class BackupScheduler {
         logger.log("warn", "failed to delete incomplete uploads", { error: error.message });
       });
     const existing = own.findLast(
-      ({ identity, createdAtMs }) => identity !== undefined && this.#isCurrent(createdAtMs),
+      ({ identity, createdAtMs }) => !isExtra && identity !== undefined && this.#isCurrent(createdAtMs),
     );
     const isAdopted = existing !== undefined && (await this.#verifyExisting(existing, signal));
+    // Read before the snapshot, so that a concurrent change causes another backup.
+    const [previous, credentials] = [ledger.last, isAdopted ? undefined : credentialsVersion()];
     const backup = isAdopted ? existing : await this.#save(signal);
     this.#verifiedMs = backup.createdAtMs;
-    await ledger.finish(backup);
+    this.#savedCredentials = credentials;
+    if (isExtra) this.#extraAtMs = clock.nowMs() + extraPause.ms + extraPause.durations * (clock.nowMs() - startedMs);
+    await ledger.finish(backup, { credentials, isExtra });
     // Sort by revision, not by time: backups named by a fast clock would otherwise outlast all newer ones.
     const others = own.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
-    await this.#prune(others, signal).catch((error: Error) => {
+    const replaced = others.filter((other) => previous?.isExtra === true && isSame(other, previous));
+    await this.#prune(others, replaced, signal).catch((error: Error) => {
       if (signal.aborted) return;
       metrics.counter("quorate_backup_failures_total").add(1);
       logger.log("error", "failed to prune backups; the next backup will retry", { error: error.message });
@@ -280,10 +307,14 @@ export class BackupScheduler {
     return backup;
   }
 
-  /** Deletes the oldest backups. `others` excludes the one just verified, so a wrong clock cannot get it deleted. */
-  async #prune(others: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
+  /**
+   * Deletes the replaced backups and the oldest ones. `others` excludes the one just verified, so a wrong clock cannot
+   * get it deleted.
+   */
+  async #prune(others: readonly StoredBackup[], replaced: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
     const { location, maxBackups, logger } = this.#options;
-    for (const backup of others.slice(0, Math.max(0, others.length + 1 - maxBackups))) {
+    const kept = others.filter((other) => !replaced.includes(other));
+    for (const backup of [...replaced, ...kept.slice(0, Math.max(0, kept.length + 1 - maxBackups))]) {
       await location.remove(backup, signal);
       logger.log("info", "pruned backup", { audit: "backup.prune", url: backup.url });
     }

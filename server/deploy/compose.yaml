@@ -16,7 +16,8 @@ x-member: &member
     ca: { condition: service_completed_successfully }
   restart: unless-stopped
   stop_grace_period: 15s
-  tmpfs: [/tmp]
+  # The second path would otherwise get an anonymous volume.
+  tmpfs: [/tmp, /var/lib/quorate.pki]
   healthcheck:
     test: [CMD, quorate, endpoint, health, --endpoints=https://localhost:2379]
 
@@ -39,6 +40,7 @@ services:
       dockerfile: server/deploy/Dockerfile
     entrypoint: [sh, -c, "test -d /etc/quorate/shared/ca || quorate cert create-ca /etc/quorate/shared"]
     network_mode: none
+    tmpfs: [/var/lib/quorate, /var/lib/quorate.pki]
     healthcheck: { disable: true }
     volumes: ["ca:/etc/quorate/shared"]
   m1:

@@ -1,10 +1,12 @@
 // Wires up scheduled backups.
+import { createHash } from "node:crypto";
 import { Snapshots } from "../backup/snapshots.ts";
 import type { BackupConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
+import { recoverySetting } from "../state/cluster/settings-table.ts";
 import { requiredFeatureVersions } from "../state/feature-version.ts";
 import type { MemberCore } from "./core.ts";
 import type { MemberDirs } from "./env.ts";
@@ -72,6 +74,10 @@ export async function startScheduledBackups(
       return machine.mvcc.currentRevision;
     },
     takeSnapshot: async (signal) => ({ ...(await snapshots.take(signal)), revision: sealedRevision }),
+    credentialsVersion: () =>
+      createHash("sha256")
+        .update(`${machine.auth.revision} ${machine.auth.isEnabled} ${machine.settings.get(recoverySetting)}`)
+        .digest("base64url"),
     ledger,
   });
   metrics.gauge("quorate_backup_interval_seconds").set(config.intervalMs / 1000);

@@ -45,7 +45,8 @@ export async function sealCas(dir: PkiDir): Promise<{ readonly key: string; read
 
 /** @throws Error, which does not contain the key, if it is malformed or does not open `sealed`. */
 export async function openCas(sealed: string | undefined, key: string): Promise<CaFiles> {
-  const [, id, secret] = /^qrk1\.([0-9a-f]{8})\.([0-9a-f]{64})$/.exec(key.trim()) ?? [];
+  // The text may be the saved output of the command that printed the key.
+  const [, id, secret] = /\bqrk1\.([0-9a-f]{8})\.([0-9a-f]{64})\b/.exec(key) ?? [];
   if (secret === undefined) throw new Error("the recovery key is malformed; expected qrk1.<8 digits>.<64 digits>");
   const parsed = parseSealed(sealed);
   if (parsed === undefined) {

@@ -194,7 +194,8 @@ const rotateCa: Command = {
     const authorities = { peer: next.authority("peer"), client: next.authority("client") };
     await asOwnerOf(dir, () => rotateAuthorities(dir, { authority: (ca) => authorities[ca] }, step, Date.now()));
     const revoked = lines(revokedTokens.map(({ id }) => `Token ${id} revoked`)) + usesTable(revokedTokens);
-    const advice = `${isMember ? "" : "Restart the members that share these CAs, one at a time. "}${nextSteps[step]}`;
+    const needsRestart = !isMember && step !== "finish";
+    const advice = `${needsRestart ? "Restart the members that share these CAs, one at a time. " : ""}${nextSteps[step]}`;
     await print(context, { step, next: advice, revokedTokens }, () => `${revoked}Done. ${advice}\n`);
   }),
 };

@@ -181,6 +181,8 @@ async function printNextSteps(
     const running = await findListening(record.oldPeerUrls, systemClock);
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
   }
+  if (restoredPkiDir === undefined && context.io.environment["QUORATE_SHARED_CA_DIR"])
+    return context.warn("Start the members as usual. They keep the shared CAs.");
   if (result.hasCas && restoredPkiDir === undefined && !new PkiDir(pkiDirBeside(member.dataDir)).canSign) {
     context.warn(
       "The snapshot contains the CAs. To keep them, delete the data directory and restore with --recovery-key.",
@@ -234,7 +236,7 @@ function startInstructions(
       `Start the member with \`init\` if the cluster was created with it. First copy the backup of its CAs to ` +
         `${caDirOf(pkiDirBeside(dataDir))}; otherwise every client needs a new certificate:`,
       command(" init", peerUrls.every(isHttps) ? advertised : {}),
-      "With your own certificates, leave out `init` and add the member's usual TLS, listen and advertise flags.",
+      "With --shared-ca-dir or your own certificates, leave out `init` and add the member's usual TLS, listen and advertise flags.",
     ];
   }
   const [, host, port] = /^http:\/\/(.+):(\d+)$/.exec(peerUrls[0] ?? "") ?? [];

@@ -60,6 +60,8 @@ test("a simulated year saves one backup per period and prunes only the cluster's
   await using cluster = await LocalCluster.start(3, flags);
   await using client = await cluster.connectAsRoot();
   await checkUntil(cluster, "the first backup is saved", () => saved(cluster).length > 0);
+  // Enabling auth may have made an extra backup due.
+  cluster.clock.skipWall(1000);
   await settle(cluster);
   const { clusterId, replica } = cluster.members[0]!;
   const own = { clusterId, identity: replica.machine.historyId, createdAtMs: 0, revision: 1 };
@@ -234,4 +236,36 @@ test("a failed backup is counted and retried, and the last good one is never pru
     readdirSync(dir).map((name) => parseBackupName(name)?.revision),
     [1],
   );
+});
+
+test("changed credentials cause an extra backup, which the next backup replaces", async (t) => {
+  const dir = tempDir(t);
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag]);
+  await using client = await cluster.connectAsRoot();
+  const check = async (skipMs: number): Promise<string[]> => {
+    cluster.clock.skip(skipMs);
+    await settle(cluster);
+    return readdirSync(dir).sort();
+  };
+  await checkUntil(cluster, "the first backup is saved", () => saved(cluster).length > 0);
+  const [first] = await check(1000);
+  const hourMs = 3_600_000;
+  const count = (await check(hourMs)).length;
+  await client.kv.put("a", "1");
+  assert.equal((await check(hourMs)).length, count);
+
+  for (const user of ["first-user", "second-user"]) {
+    await client.auth.users.add(user, undefined);
+    const names = await check(hourMs);
+    assert.deepEqual([names.length, names[0]], [2, first]);
+    assert(readFileSync(join(dir, names[1]!)).includes(user));
+  }
+  const before = readdirSync(dir).sort();
+  await client.auth.users.add("third-user", undefined);
+  assert.deepEqual(await check(1000), before);
+
+  cluster.clock.skipWall(100 * 365 * dayMs);
+  const names = await check(0);
+  assert.deepEqual([names.length, names[0]], [2, first]);
+  assert.notEqual(names[1], before[1]);
 });

@@ -22,7 +22,7 @@ test("a snapshot and the recovery key restore a cluster that existing clients tr
   const app = await issueFlags(node, "root", join(cluster.dir, "app"));
   await asRoot(node, "put", "a", "1");
   const keyFile = join(cluster.dir, "key");
-  writeFileSync(keyFile, `${key}\n`);
+  writeFileSync(keyFile, `${JSON.stringify({ recoveryKey: key }, null, 2)}\n`);
 
   for (const flag of [`--recovery-key=${key}`, `--recovery-key-file=${keyFile}`]) {
     const file = `${node.dataDir}.db`;

@@ -47,6 +47,8 @@ spec:
             - --initial-advertise-peer-urls=https://{{ $name }}-0.{{ include "quorate.domain" . }}:2380
             # The new pods listen at the old members' URLs while they wait to join. The old members have no volumes.
             - --skip-old-cluster-check
+          # Selects the instructions that the command prints.
+          env: [{ name: QUORATE_SHARED_CA_DIR, value: /etc/quorate/shared }]
           {{- include "quorate.backupCredentials" . | nindent 10 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/quorate }
