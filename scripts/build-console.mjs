@@ -9,9 +9,11 @@ const root = join(fileURLToPath(import.meta.url), "..", "..");
 const source = join(root, "server", "console", "app");
 const target = join(root, "dist", "server", "console", "assets");
 
-export async function buildConsole() {
+/** Returns the result of esbuild, and writes nothing. */
+export async function bundleConsole() {
   const { build } = await import("esbuild");
-  const { outputFiles } = await build({
+  return build({
+    absWorkingDir: root,
     entryPoints: [join(source, "main.tsx")],
     outfile: join(target, "app.js"),
     bundle: true,
@@ -22,8 +24,13 @@ export async function buildConsole() {
     jsx: "automatic",
     jsxImportSource: "preact",
     legalComments: "inline",
+    metafile: true,
     logLevel: "warning",
   });
+}
+
+export async function buildConsole() {
+  const { outputFiles } = await bundleConsole();
   mkdirSync(target, { recursive: true });
   const icon = { path: "icon.svg", contents: readFileSync(join(source, "icon.svg")) };
   let page = readFileSync(join(source, "index.html"), "utf8");

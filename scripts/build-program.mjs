@@ -1,7 +1,7 @@
 // Builds dist/bin, the `quorate` program, from the compiled modules. Resolving and loading 500 modules one by one took
 // more than half of the startup time. A module behind `import()` is still evaluated only when a command needs it.
 // The output is CommonJS, because an ES module would import every external package at once.
-import { chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -18,11 +18,11 @@ const bundled = [
 
 const isOwn = (path) => path.startsWith(join(root, "dist", sep));
 
-const programPlugin = {
+const programPlugin = (isExternal) => ({
   name: "programPlugin",
   setup(build) {
     build.onResolve({ filter: /^[^./]/ }, ({ path, importer }) =>
-      isOwn(importer) && !bundled.some((name) => name.test(path)) ? { path, external: true } : undefined,
+      isExternal(path, importer) ? { path, external: true } : undefined,
     );
     // grpc-js loads it only for channelz and ORCA, which the program does not use. It is as large as grpc-js itself.
     build.onResolve({ filter: /^@grpc\/proto-loader$/ }, ({ path }) => ({ path, external: true }));
@@ -42,27 +42,32 @@ const programPlugin = {
       return { contents: readFileSync(path, "utf8").replaceAll("import.meta.url", url) };
     });
   },
-};
+});
 
-/** Returns the license of each package that contains one of `files`. */
-function licenseNotice(files) {
+/** Returns the licenses and notices of each package that contains one of `files`. */
+export function licenseNotice(files) {
   const homes = new Set(files.flatMap((file) => /^(?!lazy:).*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
   const notices = [...homes].sort().map((home) => {
     const { name, version, license } = JSON.parse(readFileSync(join(root, home, "package.json"), "utf8"));
-    const file = readdirSync(join(root, home)).find((entry) => /^license/i.test(entry));
-    const terms = file === undefined ? "" : `\n${readFileSync(join(root, home, file), "utf8")}`;
-    return `This directory contains ${name} ${version} (${license}).\n${terms}`;
+    const terms = readdirSync(join(root, home))
+      .filter((entry) => /^(licen[cs]e|notice|copyrightnotice)/i.test(entry))
+      .map((file) => `\n${readFileSync(join(root, home, file), "utf8")}`);
+    return `This program contains ${name} ${version} (${license}).\n${terms.join("")}`;
   });
   return notices.join("\n");
 }
 
-export async function buildProgram() {
+/**
+ * Bundles a module as a CommonJS script that behaves as if it were in dist/bin.
+ * @param isExternal Whether the script requires a package at run time, given its name and the importing file.
+ * @returns The script, and the files that it contains, relative to the repository.
+ */
+export async function bundle(entry, isExternal) {
   const { build } = await import("esbuild");
-  rmSync(target, { recursive: true, force: true });
-  const { metafile, warnings } = await build({
+  const { metafile, outputFiles, warnings } = await build({
     absWorkingDir: root,
-    entryPoints: { quorate: "./dist/server/cli/main.js" },
-    outdir: target,
+    entryPoints: [`./${entry}`],
+    write: false,
     bundle: true,
     format: "cjs",
     platform: "node",
@@ -72,15 +77,25 @@ export async function buildProgram() {
     banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
     metafile: true,
     logLevel: "warning",
-    plugins: [programPlugin],
+    plugins: [programPlugin(isExternal)],
   });
-  if (warnings.length > 0) throw new Error("failed to bundle the program: esbuild reported warnings");
+  if (warnings.length > 0) throw new Error(`failed to bundle ${entry}: esbuild reported warnings`);
   // esbuild leaves non-ASCII characters in comments and patterns. With any of them, V8 stores the source in two bytes each.
-  const program = join(target, "quorate.js");
   const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  writeFileSync(program, readFileSync(program, "utf8").replace(/[\u0080-\uffff]/g, toEscape));
+  return { script: outputFiles[0].text.replace(/[\u0080-\uffff]/g, toEscape), files: Object.keys(metafile.inputs) };
+}
+
+export async function buildProgram() {
+  const { script, files } = await bundle(
+    "dist/server/cli/main.js",
+    (path, importer) => isOwn(importer) && !bundled.some((name) => name.test(path)),
+  );
+  rmSync(target, { recursive: true, force: true });
+  mkdirSync(target);
+  const program = join(target, "quorate.js");
+  writeFileSync(program, script);
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
-  writeFileSync(join(target, "NOTICE"), licenseNotice(Object.keys(metafile.inputs)));
+  writeFileSync(join(target, "NOTICE"), licenseNotice(files));
   // npm sets the executable bit only when it links the binary, and the build has replaced the file.
   chmodSync(program, 0o755);
 }

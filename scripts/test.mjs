@@ -11,19 +11,20 @@
 // Options:
 //   --etcd 3.5,3.6   tests the client side on each of these etcd releases instead of Quorate; needs Go
 //   --node 22,24     runs on each of these Node.js majors, taken from the npm package `node`
+//   --executable     builds the single executable, and starts it instead of the bundle, with no `node` on PATH
 //   --unary          tests the client side without the SDK's pipeline
 //   --coverage       writes a report to coverage/
 //   --stalls         pauses every process at random, to expose tests that depend on timing
 //
 // Words select the files whose path contains one of them, whether or not they are in test/slow-tests.txt.
 import { execFileSync, spawnSync } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, sep } from "node:path";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { delimiter, dirname, join, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const switches = ["slow", "stress", "browser", "long", "external", "coverage", "stalls", "unary"];
+const switches = ["slow", "stress", "browser", "long", "external", "coverage", "stalls", "unary", "executable"];
 const { values: flags, positionals } = parseArgs({
   options: {
     ...Object.fromEntries(switches.map((name) => [name, { type: "boolean" }])),
@@ -80,12 +81,28 @@ function findNode(major) {
   return node;
 }
 
+/** Returns a directory with links to the programs on PATH except Node.js, which may share its directory with `sh`. */
+function pathWithoutNode() {
+  const links = join(root, "dist", "path-without-node");
+  rmSync(links, { recursive: true, force: true });
+  mkdirSync(links);
+  const seen = new Set(["node", "nodejs"]);
+  for (const dir of process.env.PATH.split(delimiter).filter(existsSync)) {
+    for (const name of readdirSync(dir)) {
+      if (!seen.has(name)) symlinkSync(resolve(dir, name), join(links, name));
+      seen.add(name);
+    }
+  }
+  return links;
+}
+
 /** Returns whether all tests passed. `series` is the etcd release to test instead of Quorate, if any. */
 function runTests(files, node, series) {
   const env = { ...process.env };
   // Tests use their own CAs. Loading extra ones can triple the startup time of each Node.js process.
   if (!flags.coverage) delete env.NODE_EXTRA_CA_CERTS;
   if (flags.long) env.QUORATE_LONG = "yes";
+  if (executable !== undefined) Object.assign(env, { TEST_QUORATE_EXECUTABLE: executable, PATH: pathWithoutNode() });
   if (flags.stalls) {
     env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", "stalls.cjs"))}`;
   }
@@ -114,6 +131,7 @@ if (flags.browser) {
   if (findChromium() === undefined) fail("failed to find Chromium; install it, or set QUORATE_CHROMIUM");
 }
 const files = selectTests().filter((file) => !flags.unary || file !== "sdk/pipeline.test.ts");
+const executable = flags.executable ? outputOf(process.execPath, ["scripts/build-executable.mjs"]) : undefined;
 for (const major of flags.node?.split(",") ?? [undefined]) {
   const node = major === undefined ? process.execPath : findNode(major);
   for (const series of flags.etcd?.split(",") ?? [undefined]) {

@@ -2,8 +2,12 @@
 import { basename, relative } from "node:path";
 import type { Environment } from "./client/flag-values.ts";
 
-/** Returns `quorate` for an installed program, or the equivalent npx or node command otherwise. */
+/** The single executable is its own script; see scripts/executable-main.cjs. */
+export const isSingleExecutable = process.argv[1] === process.execPath;
+
+/** Returns `quorate` for an installed program, or the equivalent path, npx command or node command otherwise. */
 export function programName(): string {
+  if (isSingleExecutable) return basename(process.argv0) === "quorate" ? "quorate" : process.argv0;
   const script = process.argv[1] ?? "quorate";
   if (basename(script) === "quorate") return withNpxPrefix("quorate", process.env);
   // Under `npm start` in a checkout, npx resolves the local package.

@@ -80,18 +80,23 @@ function copy(source: LmdbEnvironment, target: LmdbEnvironment): void {
   }
 }
 
-let source: LmdbEnvironment | undefined;
-let target: LmdbEnvironment | undefined;
-try {
-  source = openLmdbEnvironment(sourceDir);
-  const { inUse } = sizeOf(source);
-  checkFreeSpace(targetDir, inUse + reserveBytesFor(inUse), "the copy");
-  target = openLmdbEnvironment(targetDir);
-  copy(source, target);
-  post({ kind: "done" });
-} catch (cause) {
-  const { code, message } = toStorageError(cause, "failed to copy rows", freeBytes);
-  post({ kind: "failed", code, message });
-} finally {
-  for (const environment of [target, source]) if (environment !== undefined) await closeLmdbEnvironment(environment);
+async function main(): Promise<void> {
+  let source: LmdbEnvironment | undefined;
+  let target: LmdbEnvironment | undefined;
+  try {
+    source = openLmdbEnvironment(sourceDir);
+    const { inUse } = sizeOf(source);
+    checkFreeSpace(targetDir, inUse + reserveBytesFor(inUse), "the copy");
+    target = openLmdbEnvironment(targetDir);
+    copy(source, target);
+    post({ kind: "done" });
+  } catch (cause) {
+    const { code, message } = toStorageError(cause, "failed to copy rows", freeBytes);
+    post({ kind: "failed", code, message });
+  } finally {
+    for (const environment of [target, source]) if (environment !== undefined) await closeLmdbEnvironment(environment);
+  }
 }
+
+// The single executable bundles this file as CommonJS, which has no top-level await.
+void main();

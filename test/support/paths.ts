@@ -15,3 +15,6 @@ const bundledProgram = join(repositoryRoot, "dist", "bin", "quorate.js");
  */
 export const quorateProgram =
   process.env["TEST_QUORATE_MAIN"] ?? (existsSync(bundledProgram) ? bundledProgram : unbundledProgram);
+
+/** Set by `npm test -- --executable`. The launcher in process.ts starts it in place of Node.js with {@link quorateProgram}. */
+export const quorateExecutable = process.env["TEST_QUORATE_EXECUTABLE"];

@@ -3,6 +3,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { createInterface } from "node:readline";
+import { quorateExecutable, quorateProgram } from "./paths.ts";
 import { suspend } from "./suspend.ts";
 
 export interface LaunchOptions {
@@ -64,6 +65,13 @@ class OutputBuffer {
   }
 }
 
+/** Substitutes the single executable, if it is under test, also behind a wrapper such as `ip netns exec`. */
+function withExecutable(command: string[]): string[] {
+  const at = command.findIndex((word, i) => word === process.execPath && command[i + 1] === quorateProgram);
+  if (quorateExecutable === undefined || at < 0) return command;
+  return [...command.slice(0, at), quorateExecutable, ...command.slice(at + 2)];
+}
+
 /** A child process. Disposing of it calls `stop()`. */
 export class TestProcess implements AsyncDisposable {
   readonly child: ChildProcess;
@@ -82,7 +90,8 @@ export class TestProcess implements AsyncDisposable {
     const { cwd, env, shell, detached, input, maxOutputBytes, timeoutMs } = options;
     const stdin = input === undefined ? (options.stdin ?? "ignore") : "pipe";
     const stdio = [stdin, options.stdout ?? "pipe", options.stderr ?? "pipe"] as const;
-    const child = spawn(program, args, {
+    const [file, ...words] = withExecutable([program, ...args]);
+    const child = spawn(file!, words, {
       cwd,
       env,
       shell,

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Machine } from "./network-namespaces.ts";
-import { repositoryRoot } from "./paths.ts";
+import { quorateExecutable, repositoryRoot } from "./paths.ts";
 import { type RunResult, run, type TestProcess } from "./process.ts";
 import { waitFor } from "./wait.ts";
 
@@ -15,6 +15,17 @@ const hierarchies = existsSync("/sys/fs/cgroup/cgroup.procs")
 
 /** The variables of a root shell, in which `quorate` is the program of this checkout. */
 const shellEnvironment = ["PATH=/opt/bin:/usr/bin:/usr/sbin", "HOME=/root"];
+
+/** With the single executable, only the tests' own scripts can use Node.js, as /opt/node. */
+const mounts = [
+  `--bind-ro=${process.execPath}:/opt/node`,
+  ...(quorateExecutable === undefined
+    ? [`--bind-ro=${process.execPath}:/opt/bin/node`, `--bind-ro=${repositoryRoot}:/opt/quorate`]
+    : [
+        `--bind-ro=${quorateExecutable}:/opt/bin/quorate`,
+        ...["/usr/bin/node"].filter(existsSync).map((path) => `--bind-ro=/dev/null:${path}`),
+      ]),
+];
 
 export class SystemdHost implements AsyncDisposable {
   readonly address: string;
@@ -33,7 +44,7 @@ export class SystemdHost implements AsyncDisposable {
       [
         ...["-ec", `${enter} exec systemd-nspawn "$@"`, "sh", "--boot", "--directory=/", "--volatile=yes"],
         ...[`--machine=${name}`, "--register=no", "--keep-unit", "--console=pipe", "--link-journal=no"],
-        ...[`--bind-ro=${process.execPath}:/opt/bin/node`, `--bind-ro=${repositoryRoot}:/opt/quorate`],
+        ...mounts,
         ...["systemd.firstboot=off", "systemd.unit=basic.target"],
       ],
       // systemd-nspawn halts the container on SIGTERM, whereas SIGKILL would orphan it.
@@ -53,7 +64,7 @@ export class SystemdHost implements AsyncDisposable {
         60_000,
         100,
       );
-      await host.must("ln -s /opt/quorate/dist/bin/quorate.js /opt/bin/quorate");
+      if (quorateExecutable === undefined) await host.must("ln -s /opt/quorate/dist/bin/quorate.js /opt/bin/quorate");
       return host;
     } catch (error) {
       await host[Symbol.asyncDispose]();
@@ -83,7 +94,7 @@ export class SystemdHost implements AsyncDisposable {
       "-t",
       this.#initPid(),
       ...namespaces,
-      "env",
+      "/usr/bin/env",
       "-i",
       ...shellEnvironment,
       "sh",

@@ -4,6 +4,7 @@ import { dirname, normalize } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { isSingleExecutable } from "../program-name.ts";
 import { parseEnvironment, variableOf } from "../serve/environment.ts";
 import { parseFlags } from "../serve/parse-flags.ts";
 import { resolveConfig, type ServeConfig } from "../serve/resolve-config.ts";
@@ -63,9 +64,11 @@ export async function planInstall(
       checkPath(text);
   }
   const flags = new Map(kept.map(({ flag, text }) => [flag.name, text]));
-  const program = [process.execPath, realpathSync(process.argv[1]!)];
-  for (const path of program)
-    checkPath(path, "install Node.js and Quorate for all users, as with `sudo npm install --global`");
+  const program = isSingleExecutable ? [process.execPath] : [process.execPath, realpathSync(process.argv[1]!)];
+  const remedy = isSingleExecutable
+    ? "copy it to /usr/local/bin/quorate, and run that"
+    : "install Node.js and Quorate for all users, as with `sudo npm install --global`";
+  for (const path of program) checkPath(path, remedy);
   const dirs = writableDirs(config);
   const owned = [stateDir, defaultPkiDir, ...dirs];
   const location = member.backup?.location.startsWith("s3://") ? undefined : member.backup?.location;

@@ -21,7 +21,7 @@ export const defaultPkiDir = "/var/lib/quorate.pki";
 export const marker = "# Written by `quorate install`, which replaces this file.";
 
 export interface UnitOptions {
-  /** Node.js and the script. Like the directories, they contain nothing that systemd would expand. */
+  /** Node.js and the script, or the single executable. Like the directories, they contain nothing that systemd would expand. */
   readonly program: readonly string[];
   /** Writable directories besides the two defaults. */
   readonly dirs: readonly string[];

@@ -3,4 +3,6 @@ import { processIo } from "../client/io.ts";
 import { runClient } from "../client/run.ts";
 
 process.once("disconnect", () => process.kill(process.pid, "SIGTERM"));
-process.exit(await runClient(process.argv.slice(2), processIo()));
+// As in main.ts: a bundle has no top-level await, and a command that never finishes must fail.
+process.exitCode = 13;
+void runClient(process.argv.slice(2), processIo()).then((status) => process.exit(status));

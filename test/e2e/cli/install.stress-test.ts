@@ -89,7 +89,7 @@ describe("quorate install", { skip }, () => {
     for (const host of hosts) {
       // Not a sidecar, which `systemctl stop` would signal instead of the member.
       const command = await host.must(`ps -o user=,args= -p ${await stateOf(host, "MainPID")}`);
-      assert.match(command, /^quorate .*quorate\.js (init|serve)$/m);
+      assert.match(command, /^quorate .*\/quorate(\.js)? (init|serve)$/m);
       const stored = await host.must("journalctl -o cat; cat /etc/quorate/*.env; ls /run");
       assert.doesNotMatch(stored, /qr[tk]1\.|quorate-token|MEMBER_COMMAND/);
     }
@@ -100,7 +100,9 @@ describe("quorate install", { skip }, () => {
   test("DNS and the console work without further setup", async () => {
     await a.must(`quorate ${timeouts} service add db --address=10.0.0.5:5432`);
     const query = `dns.setServers(["${c.address}"]); dns.promises.resolve4("db.service.quorate").then(console.log)`;
-    await waitFor("DNS has the instance", async () => (await b.run(`node -e '${query}'`)).stdout.includes("10.0.0.5"));
+    await waitFor("DNS has the instance", async () =>
+      (await b.run(`/opt/node -e '${query}'`)).stdout.includes("10.0.0.5"),
+    );
 
     await a.must(`quorate ${timeouts} user add alice:secret --role root`);
     const curl = "curl -sSf --cacert /etc/quorate/pki/ca/client-ca.pem -b jar -c jar -H quorate-console:page";
