@@ -8,8 +8,8 @@ const { getAsset, getAssetKeys, getRawAsset } = require("node:sea");
 const { compileFunction } = require("node:vm");
 const threads = require("node:worker_threads");
 
-/** No real file can be below a device. */
-const root = "/dev/null/quorate";
+/** yargs looks for translations beside this directory, so its parent must be one where only root can create files. */
+const root = "/dev/quorate";
 const embedded = getAssetKeys().map((key) => join(root, key));
 const pathOf = (file) => (file instanceof URL ? file.pathname : file);
 const isEmbedded = (file) => embedded.includes(pathOf(file));
