@@ -122,14 +122,20 @@ function copyTypes(file, done) {
   writeFileSync(join(target, file), copy);
 }
 
-/** Writes the license notice for the bundled protobuf code: Apache-2.0, and the terms in the header of varint.js. */
-function writeNotice() {
-  const dir = join(root, "node_modules", "@bufbuild", "protobuf");
-  const { version } = JSON.parse(readFileSync(join(dir, "package.json"), "utf8"));
-  const source = readFileSync(join(dir, "dist", "esm", "wire", "varint.js"), "utf8");
+const protobufDir = join(root, "node_modules", "@bufbuild", "protobuf");
+
+/** Returns the terms in the header of varint.js, for which @bufbuild/protobuf has no license file. */
+export function varintTerms() {
+  const source = readFileSync(join(protobufDir, "dist", "esm", "wire", "varint.js"), "utf8");
   const terms = (/^(?:\/\/.*\n)+/.exec(source)?.[0] ?? "").replace(/^\/\/ ?/gm, "");
   if (!terms.includes("Redistribution"))
     throw new Error("the terms of @bufbuild/protobuf's varint.js are not where they were");
+  return terms;
+}
+
+/** Writes the license notice for the bundled code. */
+function writeNotice() {
+  const { version } = JSON.parse(readFileSync(join(protobufDir, "package.json"), "utf8"));
   const head = `index.js contains the wire format of @bufbuild/protobuf ${version} (Apache-2.0, as everything here).\nIts part for variable-length integers:\n`;
   const others = bundled.map((name) => {
     const home = join(root, "node_modules", name);
@@ -137,7 +143,7 @@ function writeNotice() {
     const { license } = JSON.parse(readFileSync(join(home, "package.json"), "utf8"));
     return `\nindex.js contains ${name} (${license}).\n${file ? `\n${readFileSync(join(home, file), "utf8")}` : ""}`;
   });
-  writeFileSync(join(target, "NOTICE"), `${head}\n${terms}${others.join("")}`);
+  writeFileSync(join(target, "NOTICE"), `${head}\n${varintTerms()}${others.join("")}`);
 }
 
 export async function buildCommonjs() {

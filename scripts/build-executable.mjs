@@ -17,6 +17,7 @@ import {
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { inject } from "postject";
+import { varintTerms } from "./build-commonjs.mjs";
 import { bundleConsole } from "./build-console.mjs";
 import { bundle, licenseNotice } from "./build-program.mjs";
 
@@ -64,6 +65,7 @@ async function collectAssets(node) {
     `This program contains Node.js ${nodeVersion}.\n\n${read(node, "../../LICENSE")}`,
     `This program contains LMDB.\n\n${native("lmdb/libraries/liblmdb/COPYRIGHT")}\n${native("lmdb/libraries/liblmdb/LICENSE")}`,
     `This program contains LZ4.\n\n${native("lz4/lib/LICENSE")}`,
+    `This program contains varint.js of @bufbuild/protobuf.\n\n${varintTerms()}`,
     licenseNotice(inputs),
   ].join("\n");
   return assets;
