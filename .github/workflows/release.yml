@@ -101,11 +101,11 @@ jobs:
       - name: Helm chart
         run: |
           PATH=$(PATH=$RUNNER_TEMP/bin:$PATH scripts/get-helm):$PATH
-          helm lint server/deploy/helm/quorate
+          helm lint server/deploy/helm/quorate --set image.repository=quorate
           helm package server/deploy/helm/quorate --destination "$RUNNER_TEMP/chart"
           # Helm gives the chart the same file name as the npm package has.
           mv "$RUNNER_TEMP/chart/quorate-$VERSION.tgz" "$RUNNER_TEMP/release/quorate-chart-$VERSION.tgz"
-          helm template "$RUNNER_TEMP/release/quorate-chart-$VERSION.tgz" >/dev/null
+          helm template "$RUNNER_TEMP/release/quorate-chart-$VERSION.tgz" --set image.repository=quorate >/dev/null
       - name: Checksums
         working-directory: ${{ runner.temp }}/release
         run: for file in *; do sha256sum "$file" >"$file.sha256"; done
