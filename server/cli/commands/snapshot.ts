@@ -1,5 +1,5 @@
 // `snapshot save`: streams a snapshot from one member to a file.
-import { type FileHandle, open, rename, rm } from "node:fs/promises";
+import { type FileHandle, open, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isS3Url } from "../../backup/location.ts";
 import { digestBytes, readDigest } from "../../backup/snapshot-file.ts";
@@ -33,6 +33,8 @@ async function run(context: CommandContext): Promise<void> {
     const remedy = "For backups to S3, start the members with --backup-location";
     throw badArguments(`failed to save a snapshot to ${path}: this command writes only local files. ${remedy}`);
   }
+  if (path.endsWith("/") || (await stat(path).catch(() => undefined))?.isDirectory())
+    throw badArguments(`failed to save a snapshot to ${path}: it is a directory; name a file`);
   const endpoints = await context.endpoints();
   if (endpoints.length !== 1) {
     const found = `snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`;
