@@ -21,6 +21,7 @@ test("a snapshot's hash matches the member's, and restore can bump the revision"
   for (const value of ["1", "2"]) await run("put", "k", value, endpoint);
   await run("snapshot", "save", file, endpoint);
   assert.match((await runInProcess(["snapshot", "save", "s3://b/a.db", endpoint])).stderr, /--backup-location/);
+  assert.match((await runInProcess(["snapshot", "save", dir, endpoint])).stderr, /it is a directory/);
   const [{ HashKV }] = JSON.parse(await run("endpoint", "hashkv", "-w", "json", endpoint)) as [
     { readonly HashKV: { readonly hash: number } },
   ];
