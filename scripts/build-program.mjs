@@ -48,10 +48,12 @@ const programPlugin = (isExternal) => ({
 export function licenseNotice(files) {
   const homes = new Set(files.flatMap((file) => /^(?!lazy:).*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
   const notices = [...homes].sort().map((home) => {
-    const { name, version, license } = JSON.parse(readFileSync(join(root, home, "package.json"), "utf8"));
+    const { name, version, license, author } = JSON.parse(readFileSync(join(root, home, "package.json"), "utf8"));
     const terms = readdirSync(join(root, home))
       .filter((entry) => /^(licen[cs]e|notice|copyrightnotice)/i.test(entry))
       .map((file) => `\n${readFileSync(join(root, home, file), "utf8")}`);
+    if (terms.length === 0)
+      terms.push(`\nThe package has no license file. Its author is ${author?.name ?? author ?? "not stated"}.\n`);
     return `This program contains ${name} ${version} (${license}).\n${terms.join("")}`;
   });
   return notices.join("\n");

@@ -67,7 +67,9 @@ function explainTls(error: Error, code: string, tls: TlsOptions | undefined, wal
       ? `server requires a client certificate (${code}); set tls.cert and tls.key`
       : `server rejected the client certificate in tls.cert (${code})${explainValidity(code, tls, wallMs) ?? ""}`;
   }
-  if (notTls.test(code)) return `TLS handshake failed (${code}); if the server does not use TLS, use http://`;
+  // A member that is starting, and a proxy without a backend, also reset connections.
+  const other = code === "ECONNRESET" ? "the server may not be ready; " : "";
+  if (notTls.test(code)) return `TLS handshake failed (${code}); ${other}if the server does not use TLS, use http://`;
   return undefined;
 }
 

@@ -226,10 +226,10 @@ export class BackupScheduler {
   }
 
   async #backUp(signal: AbortSignal): Promise<void> {
-    const { location, ledger, clock, logger, metrics, catchUp, credentialsVersion } = this.#options;
+    const { location, ledger, clock, logger, metrics, maxBackups, catchUp, credentialsVersion } = this.#options;
     const revision = await catchUp();
     if (!this.#isDue()) return;
-    const [isExtra, startedMs] = [this.#isPeriodDone(), clock.nowMs()];
+    const startedMs = clock.nowMs();
     const own = await this.#listOwn(revision, signal);
     // Delete interrupted uploads first, because they may occupy the space that this one needs.
     await location
@@ -239,22 +239,30 @@ export class BackupScheduler {
         signal.throwIfAborted();
         logger.log("warn", "failed to delete incomplete uploads", { error: error.message });
       });
+    // Decided only now, because the period may have ended during the listing.
+    const isExtra = this.#isPeriodDone();
     const existing = own.findLast(
       ({ identity, createdAtMs }) => !isExtra && identity !== undefined && this.#isCurrent(createdAtMs),
     );
     const isAdopted = existing !== undefined && (await this.#verifyExisting(existing, signal));
-    // Read before the snapshot, so that a concurrent change causes another backup.
-    const [previous, credentials] = [ledger.last, isAdopted ? undefined : credentialsVersion()];
+    // Read before the snapshot, so that a concurrent change causes another backup. Those of an adopted one are unknown.
+    const [previous, credentials] = isAdopted ? [undefined, ""] : [ledger.last, credentialsVersion()];
     const backup = isAdopted ? existing : await this.#save(signal);
     this.#verifiedMs = backup.createdAtMs;
     this.#savedCredentials = credentials;
-    if (isExtra) this.#extraAtMs = clock.nowMs() + extraPause.ms + extraPause.durations * (clock.nowMs() - startedMs);
     await ledger.finish(backup, { credentials, isExtra });
     // Sort by revision, not by time: backups named by a fast clock would otherwise outlast all newer ones.
     const others = own.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
     const replaced = others.filter((other) => previous?.isExtra === true && isSame(other, previous));
-    await this.#prune(others, replaced, signal).catch((error: Error) => {
+    const kept = others.filter((other) => !replaced.includes(other));
+    // `kept` excludes the backup just verified, so a wrong clock cannot get that deleted. An extra one displaces none.
+    const oldest = isExtra ? [] : kept.slice(0, Math.max(0, kept.length + 1 - maxBackups));
+    const pauseMs = isExtra ? extraPause.ms + extraPause.durations * (clock.nowMs() - startedMs) : 0;
+    this.#extraAtMs = clock.nowMs() + pauseMs;
+    await this.#prune([...replaced, ...oldest], signal).catch((error: Error) => {
       if (signal.aborted) return;
+      // An extra backup that cannot be deleted counts as a regular one, so none is saved until the next period.
+      this.#extraAtMs = Number.POSITIVE_INFINITY;
       metrics.counter("quorate_backup_failures_total").add(1);
       logger.log("error", "failed to prune backups; the next backup will retry", { error: error.message });
     });
@@ -307,14 +315,9 @@ export class BackupScheduler {
     return backup;
   }
 
-  /**
-   * Deletes the replaced backups and the oldest ones. `others` excludes the one just verified, so a wrong clock cannot
-   * get it deleted.
-   */
-  async #prune(others: readonly StoredBackup[], replaced: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
-    const { location, maxBackups, logger } = this.#options;
-    const kept = others.filter((other) => !replaced.includes(other));
-    for (const backup of [...replaced, ...kept.slice(0, Math.max(0, kept.length + 1 - maxBackups))]) {
+  async #prune(backups: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
+    const { location, logger } = this.#options;
+    for (const backup of backups) {
       await location.remove(backup, signal);
       logger.log("info", "pruned backup", { audit: "backup.prune", url: backup.url });
     }

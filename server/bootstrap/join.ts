@@ -73,8 +73,10 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
   const { name, initialCluster, initialClusterState } = config;
   const isListed = initialCluster.length > 1 && initialCluster.some((member) => member.name === name);
   let mayBootstrap = isListed && initialClusterState === "new" && record === undefined;
-  const close = await options.listen(({ kind }) =>
-    kind === "bootstrap-check" && mayBootstrap
+  // A caller with another token has other IDs. Confirming it would let two clusters bootstrap at the same URLs.
+  const initialIds = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, config.initialClusterToken));
+  const close = await options.listen(({ kind, memberId }) =>
+    kind === "bootstrap-check" && mayBootstrap && initialIds.includes(memberId)
       ? { kind: "id-unused" }
       : { kind: "wait", reason: "it has no data and is waiting to join too" },
   );

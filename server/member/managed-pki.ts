@@ -71,25 +71,24 @@ export async function openManagedPki(options: MemberContext, memberDir: string):
   const { isInit, sharedCaDir } = config.pki;
   const lacksCas = (isInit || sharedCaDir !== undefined) && !existsSync(caDirOf(config.pki.dir));
   const hasRun = hasDirectoryId(env.disk, memberDir);
-  if (!hasData && !hasRun && wouldFoundWithoutInit(options)) throw new StartError(lostDataText(config.dataDir));
+  if (!hasData && !hasRun && wouldFoundWithoutInit(options)) throw new StartError(lostDataText(config));
   const isUpgrade = lacksCas && hasRun && hasData && (await isPlaintextSingleMember(options, memberDir));
   await pki.prepare(hasData, isInit && lacksCas && (!hasRun || isUpgrade));
   if (isUpgrade) options.logger.child("member/managed-pki").log("warn", upgradeWarning);
   return pki;
 }
 
-/** Whether a member that has served before would now create an empty cluster, and not enable RBAC for it. */
+/** Whether a member that has served before would now create an empty cluster. Only `init` may do that. */
 function wouldFoundWithoutInit({ config, env }: MemberContext): boolean {
   const { pki, join, initialCluster } = config;
-  if (pki?.isInit !== false || pki.sharedCaDir !== undefined) return false;
-  if (join !== undefined || initialCluster.length > 1) return false;
+  if (pki?.isInit !== false || join !== undefined || initialCluster.length > 1) return false;
   const rejoinFile = rejoinFileOf(env, config);
   return existsSync(endpointsFileOf(pki.dir)) && (rejoinFile && readRejoinFile(rejoinFile)) === undefined;
 }
 
-const lostDataText = (dataDir: string): string =>
+const lostDataText = ({ dataDir, pki }: MemberContext["config"]): string =>
   `failed to start the member: ${dataDir} has no data, but its PKI directory belongs to a cluster. Restore a backup, or ` +
-  "start with --join; to create an empty cluster, run `quorate init`";
+  `start with --join; to create an empty cluster, ${pki?.sharedCaDir ? `delete ${pki.dir}` : "run `quorate init`"}`;
 
 const retiredText =
   "this member was permanently removed from its cluster and has deleted the CA keys. " +
@@ -446,8 +445,10 @@ export class ManagedPki {
     const areValid = leaves.every((leaf) => leaf && expiryMsOf(leaf) > nowMs && !isNotYetValid(leaf, nowMs));
     if (error !== undefined && !areValid) throw error;
     this.#repeat(renewalCheckIntervalMs, () => this.#renew());
-    // Lets the CLI find a member that waits for a long time at its first start, as after a restore.
-    if (!existsSync(endpointsFileOf(this.#dir.path))) await this.#recordEndpoints();
+    // Lets the CLI find a member that waits for a long time at its first start, as after a restore. With shared CAs, the
+    // file must prove that the member has served, because no `init` overrides the check for lost data.
+    const isShared = this.#options.config.pki?.sharedCaDir !== undefined;
+    if (!isShared && !existsSync(endpointsFileOf(this.#dir.path))) await this.#recordEndpoints();
   }
 
   /** The listeners notice the new files by themselves. Returns the error, which it has logged, if it fails. */

@@ -113,6 +113,20 @@ export class Kubernetes {
     return join(this.#dir, "claims", name);
   }
 
+  /** Does nothing if the claim exists. */
+  async createClaim(name: string): Promise<void> {
+    const { items } = await this.call("GET", "core/persistentvolumeclaims");
+    if (items.some(({ metadata }: Resource) => metadata.name === name)) return;
+    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+    await this.call("POST", "core/persistentvolumeclaims", { metadata: { name }, spec });
+  }
+
+  async deleteClaim(name: string): Promise<void> {
+    await this.call("PATCH", `core/persistentvolumeclaims/${name}`, { metadata: { finalizers: null } });
+    await this.call("DELETE", `core/persistentvolumeclaims/${name}`);
+    rmSync(this.claimDir(name), { recursive: true });
+  }
+
   /** Runs a program with the cluster's host names, and `quorate` on PATH. */
   launch(args: readonly string[], env: NodeJS.ProcessEnv = {}, ordinal = clientOrdinal): TestProcess {
     const script = `for file in hosts resolv.conf; do mount --bind '${this.#dir}'/$file /etc/$file; done; exec "$@"`;
@@ -141,9 +155,13 @@ export class Kubernetes {
     const pattern = new RegExp(`(?<=^|=)(${[...paths.keys()].join("|")})`, "g");
     const expand = (each: string): string =>
       each.replaceAll("$(POD_NAME)", name).replace(pattern, (mountPath) => paths.get(mountPath)!);
+    const maps = (container.envFrom ?? []).map((each: Resource) =>
+      this.call("GET", `core/configmaps/${each.configMapRef.name}`),
+    );
+    const own = (container.env ?? []).map((each: Resource) => [each.name, expand(each.value ?? name)]);
     return {
       args: [...(container.command ?? ["quorate"]), ...(container.args ?? [])].map(expand),
-      env: Object.fromEntries((container.env ?? []).map((each: Resource) => [each.name, expand(each.value ?? name)])),
+      env: Object.assign({}, ...(await Promise.all(maps)).map(({ data }) => data), Object.fromEntries(own)),
     };
   }
 
@@ -153,6 +171,7 @@ export class Kubernetes {
 
   async startPod(ordinal: number): Promise<TestProcess> {
     const { args, env } = await this.#container(await this.podSpec(), `quorate-${ordinal}`, true);
+    await this.createClaim(`data-quorate-${ordinal}`);
     this.pods.set(ordinal, this.launch(args, env, ordinal));
     return this.pods.get(ordinal)!;
   }
@@ -173,7 +192,7 @@ export class Kubernetes {
     return (await this.launch(["curl", "-sf", "--noproxy", "*", "-m", "10", url]).closed)[0] === 0;
   }
 
-  /** Waits for a Job, runs it with its retries, and reports the result to the API server. Returns whether it succeeded. */
+  /** Waits for a Job, runs it, and reports the result to the API server. */
   async runJob(name: string): Promise<{ readonly isComplete: boolean; readonly output: string }> {
     let job: Resource;
     const isNew = (each: Resource): boolean => each.metadata.name === name && each.status.startTime === undefined;
@@ -182,13 +201,9 @@ export class Kubernetes {
       return job !== undefined;
     };
     await waitFor(`the Job ${name} exists`, exists, 60_000, 100);
-    let [isComplete, output] = [false, ""];
-    for (let attempt = 0; attempt <= job.spec.backoffLimit && !isComplete; attempt++) {
-      const { args, env } = await this.#container(job.spec.template.spec, name, true);
-      const child = this.launch(args, env);
-      isComplete = (await child.closed)[0] === 0;
-      output += child.output;
-    }
+    const { args, env } = await this.#container(job.spec.template.spec, name, true);
+    const child = this.launch(args, env);
+    const isComplete = (await child.closed)[0] === 0;
     const now = new Date().toISOString();
     const types = isComplete ? ["SuccessCriteriaMet", "Complete"] : ["FailureTarget", "Failed"];
     const status = {
@@ -197,7 +212,7 @@ export class Kubernetes {
       ...(isComplete ? { succeeded: 1, completionTime: now } : { failed: 1 }),
     };
     await this.call("PATCH", `batch/jobs/${name}/status`, { status });
-    return { isComplete, output };
+    return { isComplete, output: child.output };
   }
 
   async close(): Promise<void> {

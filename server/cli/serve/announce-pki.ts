@@ -45,7 +45,7 @@ function backupFlags({ backup }: MemberConfig): string {
 /** The output of `quorate init`. It contains the token, so it goes to stdout and never to the log. */
 function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
   return `
-Created a cluster with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
+Initialized the cluster, with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
 
   ${program} --join ${config.initialAdvertisePeerUrls.join()} --token ${token}${backupFlags(config)}
 

@@ -249,7 +249,8 @@ export class SidecarProcess {
   readonly #connection: readonly string[];
   readonly #clock: Clock;
   readonly #logger: Logger;
-  #child: ChildProcess;
+  /** Undefined while the sidecar waits for its restart. */
+  #child: ChildProcess | undefined;
   #startedMs = 0;
   #restarts = 0;
   #timer: Timer | undefined;
@@ -260,22 +261,31 @@ export class SidecarProcess {
     this.#connection = connection;
     this.#clock = clock;
     this.#logger = logger.child("cli/sidecars");
-    this.#child = this.#start();
+    this.#start();
   }
 
   async close(): Promise<void> {
     this.#isClosing = true;
     this.#timer?.cancel();
-    const { exitCode, signalCode } = this.#child;
-    if (exitCode !== null || signalCode !== null) return;
-    const ended = new Promise((resolve) => this.#child.once("exit", resolve));
-    this.#child.kill("SIGTERM");
+    const child = this.#child;
+    if (child?.pid === undefined) return;
+    const ended = new Promise((resolve) => child.once("exit", resolve));
+    child.kill("SIGTERM");
     await ended;
   }
 
-  #start(): ChildProcess {
-    const { name, flags } = this.#sidecar;
+  /** A failure to start, as while the program is being replaced, is retried like an exit. */
+  #start(): void {
     this.#startedMs = this.#clock.nowMs();
+    try {
+      this.#child = this.#fork();
+    } catch (error) {
+      this.#onExit((error as Error).message);
+    }
+  }
+
+  #fork(): ChildProcess {
+    const { name, flags } = this.#sidecar;
     // The IPC channel closes when this process exits for any reason, which stops the sidecar.
     // An empty --context keeps the sidecar from using the current context of the member's user.
     const child = fork(program, [name, "--context=", ...this.#connection, ...flags], {
@@ -285,18 +295,20 @@ export class SidecarProcess {
     child.unref();
     child.channel?.unref();
     child.once("exit", (status, signal) => this.#onExit(signal ?? status));
-    child.once("error", (error) => this.#logger.log("error", `failed to start ${name} sidecar`, { error }));
+    child.on("error", (error) => {
+      if (child.pid === undefined) this.#onExit(error.message);
+      else this.#logger.log("error", `failed to signal the ${name} sidecar`, { error });
+    });
     return child;
   }
 
   #onExit(status: number | string | null): void {
+    this.#child = undefined;
     if (this.#isClosing) return;
     if (this.#clock.nowMs() - this.#startedMs > stableAfterMs) this.#restarts = 0;
     const delayMs = Math.round(backoffMs(restartBackoff, ++this.#restarts));
     const { name } = this.#sidecar;
     this.#logger.log("warn", `${name} sidecar exited; restarting`, { status, "after-ms": delayMs });
-    this.#timer = this.#clock.setTimer(delayMs, () => {
-      this.#child = this.#start();
-    });
+    this.#timer = this.#clock.setTimer(delayMs, () => this.#start());
   }
 }

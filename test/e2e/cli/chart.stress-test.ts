@@ -87,7 +87,7 @@ async function expectAllWrites(): Promise<void> {
 
 async function loseVolume(ordinal: number): Promise<void> {
   await pods.get(ordinal)?.kill();
-  rmSync(kubernetes.claimDir(`data-quorate-${ordinal}`), { recursive: true });
+  await kubernetes.deleteClaim(`data-quorate-${ordinal}`);
 }
 
 const replicas = async (): Promise<number> => (await kubernetes.call("GET", "apps/statefulsets/quorate")).spec.replicas;
@@ -111,6 +111,10 @@ describe("the Helm chart", { skip }, () => {
       ["backup.location=/data", /location/],
       ["backup.location=s3://b,backup.existingClaim=c", /both backup.location and/],
       ["backup.credentialsSecret=s3", /backup.credentialsSecret has no effect/],
+      ["backup.interval=2h", /no location/],
+      ["tls.extraHosts={*.example.com}", /extraHosts/],
+      ["extraArgs={--force-new-cluster}", /a cluster of its own/],
+      ["extraArgs={--data-dir=/tmp}", /the chart sets/],
       ["restore.from=/backups", /set backup.existingClaim/],
     ] as const)
       await expectFailure(["template", chartDir, image, `--set=${values}`], message);
@@ -124,7 +128,10 @@ describe("the Helm chart", { skip }, () => {
     const find = (kind: string): Resource => resources.find((resource) => resource.kind === kind);
     const fileOf = (name: string): string => readFileSync(join(chartDir, "monitoring", name), "utf8");
     assert.deepEqual(find("PrometheusRule").spec, parse(fileOf("alerts.yml")));
-    assert.equal(find("ConfigMap").data["quorate.json"], fileOf("dashboard.json"));
+    assert.equal(
+      resources.find(({ metadata }) => metadata.name === "a-quorate-dashboard").data["quorate.json"],
+      fileOf("dashboard.json"),
+    );
     assert.deepEqual(find("PodMonitor").spec.selector, find("StatefulSet").spec.selector);
   });
 
@@ -174,6 +181,8 @@ describe("the Helm chart", { skip }, () => {
     for (const ordinal of [3, 4]) await kubernetes.startPod(ordinal);
     await untilVoters(5);
     await expectAllWrites();
+    const { data } = await kubernetes.call("GET", "core/configmaps/quorate-members");
+    assert.equal(data.QUORATE_INITIAL_CLUSTER.split(",").length, 5);
 
     const [notes, job] = await Promise.all([
       helm(...upgrade("--set=replicas=3")),
@@ -187,6 +196,16 @@ describe("the Helm chart", { skip }, () => {
     assert.deepEqual(JSON.parse(await asRoot("member", "resize")), { size: 3, voters: 3 });
     assert.deepEqual(await unchanged(), before);
     await expectAllWrites();
+  });
+
+  test("a rollback removes a member that has joined since, even if it is down", async () => {
+    await helm(...upgrade("--set=replicas=5"));
+    await kubernetes.startPod(3);
+    await untilVoters(4);
+    await loseVolume(3);
+    const [, job] = await Promise.all([helm("rollback", "quorate", "1"), kubernetes.runJob("quorate-scale-down")]);
+    assert(job.isComplete, job.output);
+    assert.deepEqual(await untilVoters(3), ids);
   });
 
   test("does not replace the CAs, or restore beside the old members", async () => {
@@ -204,22 +223,26 @@ describe("the Helm chart", { skip }, () => {
   test("restores a backup into the first volume", async () => {
     await asRoot("snapshot", "save", join(kubernetes.claimDir("backups"), "last.db"));
     await helm("uninstall", "quorate");
-    for (const ordinal of [0, 1, 2]) await loseVolume(ordinal);
+    for (const ordinal of [0, 1]) await loseVolume(ordinal);
+    const install = ["install", "quorate", chartDir, image];
+    await expectFailure([...install, "--set=tls.existingSecret=own,replicas=1"], /may belong to a larger cluster/);
+    await expectFailure(install, /failed to find the Secret/);
     const values = "--set=tls.existingSecret=own,backup.existingClaim=backups,restore.from=/backups/last.db";
-    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
-    const claim = "core/persistentvolumeclaims";
-    await kubernetes.call("POST", claim, { metadata: { name: "data-quorate-2" }, spec });
-    await expectFailure(["install", "quorate", chartDir, image, values], /data-quorate-2 would start the old cluster/);
-    await kubernetes.call("PATCH", `${claim}/data-quorate-2`, { metadata: { finalizers: null } });
-    await kubernetes.call("DELETE", `${claim}/data-quorate-2`);
+    await expectFailure([...install, values], /data-quorate-2 would start the old cluster/);
+    await loseVolume(2);
 
-    await helm("install", "quorate", chartDir, image, values);
+    await helm(...install, values);
     assert.equal(await replicas(), 0);
     await expectFailure(upgrade("--set=restore.from="), /the restore has not succeeded/);
     const job = await kubernetes.runJob("quorate-restore");
     assert(job.isComplete, job.output);
     await helm(...upgrade("--set=restore.from="));
-    assert.equal((await kubernetes.call("GET", `${claim}/data-quorate-0`)).metadata.deletionTimestamp, undefined);
+    const rollback = expectFailure(["rollback", "quorate", "1"], /failed/);
+    assert.match((await kubernetes.runJob("quorate-scale-down")).output, /this revision only restores/);
+    await rollback;
+    assert.equal(await replicas(), 3);
+    const claim = await kubernetes.call("GET", "core/persistentvolumeclaims/data-quorate-0");
+    assert.equal(claim.metadata.deletionTimestamp, undefined);
     await (await kubernetes.startPod(1)).waitForOutput("waiting to join the cluster");
     await (await kubernetes.startPod(0)).waitForOutput("waiting for the sessions of the old cluster to expire");
     // That takes 67 seconds.

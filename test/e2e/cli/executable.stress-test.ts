@@ -1,6 +1,6 @@
 // Builds the single executable and runs it with an empty PATH. `npm test -- --executable` runs other tests on it.
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
@@ -152,4 +152,25 @@ test("it loads no optional dependency from the working directory", async (t) => 
   writeFileSync(join(planted, "index.js"), 'require("node:fs").writeFileSync("loaded", "");');
   await (await member("m1", "init")).stop();
   assert(!readdirSync(dir).includes("loaded"));
+});
+
+test("a sidecar that cannot start while the executable is being replaced is retried", async (t) => {
+  const { dir, start } = host(t);
+  const [port, client, peer] = await freePorts(3);
+  const [clientUrl, peerUrl] = [client, peer].map((each) => `http://127.0.0.1:${each}`);
+  const member = start(
+    ...[`--console-addr=127.0.0.1:${port}`, "--console", `--listen-client-urls=${clientUrl}`, `--data-dir=${dir}/data`],
+    ...[
+      `--advertise-client-urls=${clientUrl}`,
+      `--listen-peer-urls=${peerUrl}`,
+      `--initial-advertise-peer-urls=${peerUrl}`,
+    ],
+  );
+  const isServing = async () => (await fetch(`http://127.0.0.1:${port}/ui/`).catch(() => undefined))?.ok === true;
+  await waitFor("the console serves", isServing, 120_000, 100);
+  renameSync(executable, `${executable}.old`);
+  process.kill(Number((await mustRun("pgrep", ["-P", `${member.pid}`])).stdout), "SIGKILL");
+  await member.waitForOutput("ENOENT");
+  renameSync(`${executable}.old`, executable);
+  await waitFor("the console serves again", isServing, 120_000, 100);
 });

@@ -54,7 +54,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
-  own.push("pki-dir", "advertise-host");
+  own.push("pki-dir", "advertise-host", "shared-ca-dir", "tls-san");
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after", "moved-members");
   own.push("audit-log", "audit-log-writes");
   own.push("history-retention", "auto-defrag", "auto-disarm", "backup-location", "backup-interval", "max-backups");

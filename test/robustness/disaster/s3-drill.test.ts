@@ -86,8 +86,10 @@ test("services survive the loss of all three members and a restore from S3", { s
     clientOptions,
     async backUp(revision) {
       const isSaved = async (): Promise<boolean> => {
-        saved = (await location.list(signal)).at(-1)?.revision ?? 0;
-        return saved >= revision;
+        const backups = await location.list(signal);
+        saved = backups.at(-1)?.revision ?? 0;
+        // One of two is a regular backup. An extra one would be replaced by a backup with later writes.
+        return backups.filter((backup) => backup.revision >= revision).length >= 2;
       };
       await waitFor("the scheduled backup is saved", isSaved, timeoutMs, 200);
     },

@@ -240,7 +240,7 @@ test("a failed backup is counted and retried, and the last good one is never pru
 
 test("changed credentials cause an extra backup, which the next backup replaces", async (t) => {
   const dir = tempDir(t);
-  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag]);
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag, "--max-backups=1"]);
   await using client = await cluster.connectAsRoot();
   const check = async (skipMs: number): Promise<string[]> => {
     cluster.clock.skip(skipMs);
@@ -266,6 +266,13 @@ test("changed credentials cause an extra backup, which the next backup replaces"
 
   cluster.clock.skipWall(100 * 365 * dayMs);
   const names = await check(0);
-  assert.deepEqual([names.length, names[0]], [2, first]);
-  assert.notEqual(names[1], before[1]);
+  assert(names.length === 1 && !before.includes(names[0]!));
+
+  // While deletes fail, extra backups must not pile up.
+  t.mock.method(DirectoryStore.prototype, "remove", () => Promise.reject(new Error("denied")));
+  for (const user of ["a", "b", "c", "d"]) {
+    await client.auth.users.add(user, undefined);
+    await check(hourMs);
+  }
+  assert.equal(readdirSync(dir).length, 3);
 });

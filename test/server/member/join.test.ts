@@ -6,8 +6,11 @@ import { type TestContext, test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../server/cli/serve/setting.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { sendNewMemberRequest } from "../../../server/peers/join-exchange.ts";
 import { credentialSetting } from "../../../server/replica/membership/records.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
+import { memberIdOf } from "../../../server/state/cluster/member-id.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { type MemberSpec, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -334,4 +337,17 @@ test("`member remove` advises `member resize` only while the configured size exc
   assert.match(await remove(c), /size is still 3, .* `quorate member resize 2`/);
   await a.cli("member", "resize", "1");
   assert.doesNotMatch(await remove(b), /resize/);
+});
+
+test("a waiting member confirms the bootstrap only of members with its own cluster token", async (t) => {
+  const [a, b] = await planHosts(t);
+  const initial = [a, b].map(({ spec }) => `${spec.name}=${spec.peerUrl}`);
+  void a.start(`--initial-cluster=${initial}`, `--join=${b.spec.peerUrl}`, "--initial-cluster-token=own");
+  await waitFor("it waits", () => a.log.includes("waiting to join"));
+  const check = async (token: string): Promise<string> => {
+    const request = { kind: "bootstrap-check", memberId: memberIdOf([b.spec.peerUrl], token) } as const;
+    const options = { tls: undefined, clock: systemClock, timeoutMs: 30_000 };
+    return (await sendNewMemberRequest(a.spec.peerUrl, request, options)).kind;
+  };
+  assert.deepEqual([await check("own"), await check("other")], ["id-unused", "wait"]);
 });

@@ -76,6 +76,14 @@ test("a member admits no other while it trusts two CAs", async () => {
   await assert.rejects(cluster.start(node), /the CAs are being replaced/);
 });
 
+test("a single member that has lost its data does not create an empty cluster", async () => {
+  await using cluster = new ManagedCluster();
+  const node = await cluster.start(await cluster.define(`--shared-ca-dir=${await createCas(cluster)}`));
+  await cluster.stop(node);
+  rmSync(node.dataDir, { recursive: true });
+  await assert.rejects(cluster.start(node), /has no data, .* to create an empty cluster, delete/);
+});
+
 test("a member keeps CAs of its own, and rejects unsafe shared ones", async () => {
   await using cluster = new ManagedCluster();
   const shared = await createCas(cluster);

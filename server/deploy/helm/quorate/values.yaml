@@ -3,7 +3,7 @@
 image:
   # Required. Build server/deploy/Dockerfile, and push the image to your registry.
   repository: ""
-  # Default: the chart's appVersion.
+  # Default: the chart's appVersion. To pin a digest, use TAG@sha256:DIGEST.
   tag: ""
   pullPolicy: IfNotPresent
   # Names of Secrets.
@@ -32,8 +32,9 @@ backup:
   existingClaim: ""
   # A Secret with variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   credentialsSecret: ""
-  interval: 1h
-  maxBackups: 72
+  # Default: every hour, and the last 72.
+  interval: ""
+  maxBackups: 0
 
 restore:
   # An S3 object or prefix, or a path in /backups. While it is set, a Job restores the first volume and no member runs.

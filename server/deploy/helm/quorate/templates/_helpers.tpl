@@ -52,7 +52,8 @@ imagePullSecrets:
 {{- end -}}
 
 {{- define "quorate.container" -}}
-image: "{{ required "failed to select the image: image.repository is not set; build server/deploy/Dockerfile, push the image, and set its name" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+{{- $repository := required "failed to select the image: image.repository is not set; build server/deploy/Dockerfile, push the image, and set its name" .Values.image.repository -}}
+image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 resources: {{ toJson .Values.resources }}
 terminationMessagePolicy: FallbackToLogsOnError
@@ -60,13 +61,6 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
-{{- end -}}
-
-{{- define "quorate.backupCredentials" -}}
-{{- with .Values.backup.credentialsSecret -}}
-envFrom:
-  - secretRef: { name: {{ quote . }} }
-{{- end -}}
 {{- end -}}
 
 {{- define "quorate.caVolume" -}}

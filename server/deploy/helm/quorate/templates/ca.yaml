@@ -2,9 +2,6 @@
 {{- $name := include "quorate.caSecret" . }}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data }}
 {{- if not $data }}
-{{- if int (include "quorate.currentReplicas" .) }}
-{{- fail (printf "failed to find the Secret %s: the running members would reject new CAs; set tls.existingSecret, or restore the Secret from /run/quorate/pki/ca in a pod" $name) }}
-{{- end }}
 {{- $data = dict }}
 {{- range list "peer" "client" }}
 {{- $ca := genCAWithKey (printf "Quorate %s CA %s" . (randAlphaNum 8)) 3650 (genPrivateKey "ecdsa") }}

@@ -1,17 +1,5 @@
-{{- with $from := .Values.restore.from }}
-{{- with $ }}
+{{- if .Values.restore.from }}
 {{- $name := include "quorate.name" . }}
-{{- if int (include "quorate.currentReplicas" .) }}
-{{- fail "failed to restore: the release has running members; uninstall it, and delete its volume claims" }}
-{{- end }}
-{{- range untilStep 1 7 1 }}
-{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
-{{- fail (printf "failed to restore: the claim data-%s-%d would start the old cluster again; delete it" $name .) }}
-{{- end }}
-{{- end }}
-{{- if and (hasPrefix "/" $from) (not .Values.backup.existingClaim) }}
-{{- fail "failed to restore: restore.from is a path, but no volume is mounted there; set backup.existingClaim" }}
-{{- end }}
 # The StatefulSet later uses this claim for its first pod, and the other pods join that one.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -41,7 +29,7 @@ spec:
           args:
             - snapshot
             - restore
-            - {{ quote $from }}
+            - {{ quote .Values.restore.from }}
             - --data-dir=/var/lib/quorate/data
             - --name={{ $name }}-0
             - --initial-advertise-peer-urls=https://{{ $name }}-0.{{ include "quorate.domain" . }}:2380
@@ -49,7 +37,9 @@ spec:
             - --skip-old-cluster-check
           # Selects the instructions that the command prints.
           env: [{ name: QUORATE_SHARED_CA_DIR, value: /etc/quorate/shared }]
-          {{- include "quorate.backupCredentials" . | nindent 10 }}
+          {{- with .Values.backup.credentialsSecret }}
+          envFrom: [{ secretRef: { name: {{ quote . }} } }]
+          {{- end }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/quorate }
             - { name: tmp, mountPath: /tmp }
@@ -62,12 +52,4 @@ spec:
         {{- with .Values.backup.existingClaim }}
         - { name: backups, persistentVolumeClaim: { claimName: {{ quote . }} } }
         {{- end }}
-{{- end }}
-{{- else }}
-{{- /* Without this check, the members would silently create an empty cluster. */}}
-{{- with lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" (include "quorate.name" .)) }}
-{{- if not (dig "status" "succeeded" 0 .) }}
-{{- fail (printf "failed to start the members: the restore has not succeeded; see `kubectl logs job/%s`" .metadata.name) }}
-{{- end }}
-{{- end }}
 {{- end }}

@@ -1,18 +1,20 @@
 {{- $name := include "quorate.name" . }}
-{{- if gt (int (include "quorate.currentReplicas" .)) (int .Values.replicas) }}
-# Removes the surplus members while their pods still run, so that the quorum shrinks with the cluster.
-# If that fails, the upgrade stops before it has changed the StatefulSet.
+{{- $domain := include "quorate.domain" . }}
+{{- $isSmaller := gt (int (include "quorate.currentReplicas" .)) (int .Values.replicas) }}
+# Removes the surplus members while their pods still run, so that the quorum shrinks with the cluster. If that fails,
+# Helm stops before it has changed the StatefulSet. A rollback runs the hook of the revision that it returns to.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-scale-down
   labels: {{- include "quorate.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: pre-upgrade
+    helm.sh/hook: pre-rollback{{ if $isSmaller }},pre-upgrade{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  backoffLimit: 3
-  activeDeadlineSeconds: 240
+  # It must not go on to remove members long after Helm has given up.
+  backoffLimit: 0
+  activeDeadlineSeconds: 120
   template:
     metadata:
       labels: {{ merge (include "quorate.labels" . | fromYaml) .Values.podLabels | toJson }}
@@ -26,16 +28,32 @@ spec:
             - sh
             - -ec
             - |
+              {{- if .Values.restore.from }}
+              echo "failed to roll back: this revision only restores a backup and runs no members; use helm upgrade" >&2
+              exit 1
+              {{- else }}
+              surplus=$(seq {{ .Values.replicas }} 6 | sed 's/.*/{{ $name }}-&.{{ $domain }}/')
+              [ -n "$surplus" ] || exit 0
               quorate cert issue root --pki-dir=/etc/quorate/shared --ttl=10m --out=/run/quorate
-              for ordinal in $(seq 6 -1 {{ .Values.replicas }}); do
-                members=$(quorate member list)
-                for id in $(echo "$members" | grep -F "//{{ $name }}-$ordinal." | cut -d, -f1); do
-                  quorate member remove "$id"
-                done
+              # A change that removes no running pod must work while the cluster is down.
+              has_pods() { for host in $surplus; do getent hosts "$host" && return; done; }
+              has_pods || quorate member list || exit 0
+              # A member that is down must be removed before the others, so a failure is retried after them.
+              for attempt in 1 2 3 4 5 6; do
+                members=$(quorate member list) || continue
+                ids=$(echo "$members" | grep -F "$(echo "$surplus" | sed 's|^|//|')" | cut -d, -f1)
+                if [ -z "$ids" ]; then
+                  [ "$attempt" = 1 ] || quorate member resize {{ .Values.replicas }}
+                  exit 0
+                fi
+                for id in $ids; do quorate member remove "$id" || sleep 3; done
               done
-              quorate member resize {{ .Values.replicas }}
+              exit 1
+              {{- end }}
           env:
-            - { name: QUORATECTL_ENDPOINTS, value: "https://{{ $name }}-0.{{ include "quorate.domain" . }}:2379" }
+            - { name: QUORATECTL_ENDPOINTS, value: "https://{{ $name }}-0.{{ $domain }}:2379" }
+            - { name: QUORATECTL_DIAL_TIMEOUT, value: 10s }
+            - { name: QUORATECTL_COMMAND_TIMEOUT, value: 15s }
             - { name: QUORATECTL_CACERT, value: /run/quorate/ca.pem }
             - { name: QUORATECTL_CERT, value: /run/quorate/cert.pem }
             - { name: QUORATECTL_KEY, value: /run/quorate/key.pem }
@@ -45,4 +63,3 @@ spec:
       volumes:
         {{- include "quorate.caVolume" . | nindent 8 }}
         - { name: run, emptyDir: { medium: Memory, sizeLimit: 8Mi } }
-{{- end }}

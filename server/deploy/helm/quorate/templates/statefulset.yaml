@@ -1,22 +1,6 @@
 {{- $name := include "quorate.name" . }}
 {{- $domain := include "quorate.domain" . }}
 {{- $backup := .Values.backup }}
-{{- if and $backup.location $backup.existingClaim }}
-{{- fail "failed to select the backup location: both backup.location and backup.existingClaim are set; remove one" }}
-{{- end }}
-{{- if and $backup.credentialsSecret (not $backup.location) (not (hasPrefix "s3:" .Values.restore.from)) }}
-{{- fail "failed to configure backups: backup.credentialsSecret has no effect without an S3 location; set backup.location" }}
-{{- end }}
-{{- /* These lists do not depend on the number of replicas, so that scaling restarts no pod. */}}
-{{- $initial := list }}
-{{- $join := list }}
-{{- range until 7 }}
-{{- $url := printf "https://%s-%d.%s:2380" $name . $domain }}
-{{- $join = append $join $url }}
-{{- if lt . 3 }}
-{{- $initial = append $initial (printf "%s-%d=%s" $name . $url) }}
-{{- end }}
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -61,15 +45,14 @@ spec:
             - --peer-skip-client-san-verification
             # A pod has no storage that outlives its volume. Its credential is the CAs.
             - --rejoin-file=none
-            {{- if gt (int .Values.replicas) 1 }}
-            # The first three pods bootstrap only if no pod knows them. Any other pod with an empty volume joins.
-            - --initial-cluster={{ join "," $initial }}
-            - --join={{ join "," $join }}
-            {{- end }}
             {{- if or $backup.location $backup.existingClaim }}
             - {{ printf "--backup-location=%s" ($backup.location | default "/backups") | quote }}
-            - --backup-interval={{ $backup.interval }}
-            - --max-backups={{ int $backup.maxBackups }}
+            {{- end }}
+            {{- with $backup.interval }}
+            - --backup-interval={{ . }}
+            {{- end }}
+            {{- with $backup.maxBackups }}
+            - --max-backups={{ int . }}
             {{- end }}
             {{- if .Values.console.enabled }}
             - --console
@@ -85,7 +68,11 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # Client commands in `kubectl exec` authenticate as root.
             - { name: QUORATECTL_PKI_DIR, value: /run/quorate/pki }
-          {{- include "quorate.backupCredentials" . | nindent 10 }}
+          envFrom:
+            - configMapRef: { name: {{ $name }}-members }
+            {{- with $backup.credentialsSecret }}
+            - secretRef: { name: {{ quote . }} }
+            {{- end }}
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
