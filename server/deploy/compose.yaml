@@ -20,6 +20,8 @@ x-member: &member
   tmpfs: [/tmp, /var/lib/quorate.pki]
   healthcheck:
     test: [CMD, quorate, endpoint, health, --endpoints=https://localhost:2379]
+    # Covers the wait after a restore.
+    start_period: 3m
 
 x-settings: &settings
   QUORATE_SHARED_CA_DIR: /etc/quorate/shared
