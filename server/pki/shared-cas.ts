@@ -2,6 +2,7 @@
 // run the same command, and need neither a founder nor a join token.
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { caHashOf, PkiDir, writePrivateFile } from "./pki-dir.ts";
 import { caDirOf, caKeyFileOf, caNames } from "./pki-paths.ts";
 
@@ -35,6 +36,9 @@ export async function copySharedCas(dir: PkiDir, sourcePath: string | undefined)
   const peerHashes = source.trusted("peer").map(caHashOf);
   if (source.trusted("client").some((certificate) => peerHashes.includes(caHashOf(certificate))))
     throw new Error(`the peer and client CAs in ${sourcePath} must differ, or any client could act as a member`);
+  // A full disk must not keep a member from starting.
+  if (dir.canSign && sharedSourceOf(dir) === sourcePath && isDeepStrictEqual(dir.readCaFiles(), source.readCaFiles()))
+    return;
   await writePrivateFile(markerOf(dir), sourcePath);
   await dir.writeCaFiles(source.readCaFiles());
 }
