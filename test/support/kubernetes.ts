@@ -2,7 +2,7 @@
 // kubelet: it runs each container's command in a network namespace, and replaces only the paths of the volumes.
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -113,6 +113,14 @@ export class Kubernetes {
     return join(this.#dir, "claims", name);
   }
 
+  /** Removes the pods' host names, as for pending pods, until the result is disposed of. */
+  withoutHosts(): Disposable {
+    const path = join(this.#dir, "hosts");
+    const text = readFileSync(path);
+    writeFileSync(path, "");
+    return { [Symbol.dispose]: () => writeFileSync(path, text) };
+  }
+
   /** Does nothing if the claim exists. */
   async createClaim(name: string): Promise<void> {
     const { items } = await this.call("GET", "core/persistentvolumeclaims");
@@ -158,7 +166,12 @@ export class Kubernetes {
     const maps = (container.envFrom ?? []).map((each: Resource) =>
       this.call("GET", `core/configmaps/${each.configMapRef.name}`),
     );
-    const own = (container.env ?? []).map((each: Resource) => [each.name, expand(each.value ?? name)]);
+    const own: [string, string][] = [];
+    for (const { name: variable, value, valueFrom } of container.env ?? []) {
+      const source = valueFrom?.configMapKeyRef;
+      const stored = source && (await this.call("GET", `core/configmaps/${source.name}`)).data[source.key];
+      own.push([variable, stored ?? expand(value ?? name)]);
+    }
     return {
       args: [...(container.command ?? ["quorate"]), ...(container.args ?? [])].map(expand),
       env: Object.assign({}, ...(await Promise.all(maps)).map(({ data }) => data), Object.fromEntries(own)),

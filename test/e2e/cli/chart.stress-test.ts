@@ -184,6 +184,7 @@ describe("the Helm chart", { skip }, () => {
     const { data } = await kubernetes.call("GET", "core/configmaps/quorate-members");
     assert.equal(data.QUORATE_INITIAL_CLUSTER.split(",").length, 5);
 
+    await expectFailure(upgrade("--set=replicas=3,dns.enabled=true"), /change only replicas/);
     const [notes, job] = await Promise.all([
       helm(...upgrade("--set=replicas=3")),
       kubernetes.runJob("quorate-scale-down"),
@@ -220,6 +221,13 @@ describe("the Helm chart", { skip }, () => {
     await expectFailure(upgrade("--set=tls.existingSecret=own,restore.from=/backups"), /has running members/);
   });
 
+  test("does not scale down while the cluster is unreachable", { skip: !isLongRun && "runs with --long" }, async () => {
+    await helm(...upgrade("--set=tls.existingSecret=own"));
+    using _ = kubernetes.withoutHosts();
+    await Promise.all([expectFailure(upgrade("--set=replicas=1"), /failed/), kubernetes.runJob("quorate-scale-down")]);
+    assert.equal(await replicas(), 3);
+  });
+
   test("restores a backup into the first volume", async () => {
     await asRoot("snapshot", "save", join(kubernetes.claimDir("backups"), "last.db"));
     await helm("uninstall", "quorate");
@@ -238,7 +246,7 @@ describe("the Helm chart", { skip }, () => {
     assert(job.isComplete, job.output);
     await helm(...upgrade("--set=restore.from="));
     const rollback = expectFailure(["rollback", "quorate", "1"], /failed/);
-    assert.match((await kubernetes.runJob("quorate-scale-down")).output, /this revision only restores/);
+    assert.match((await kubernetes.runJob("quorate-scale-down")).output, /this revision replaces the cluster/);
     await rollback;
     assert.equal(await replicas(), 3);
     const claim = await kubernetes.call("GET", "core/persistentvolumeclaims/data-quorate-0");

@@ -32,6 +32,15 @@ app.kubernetes.io/component: member
 {{ lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) | dig "spec" "replicas" 0 }}
 {{- end -}}
 
+{{- /* Identifies everything but the number of replicas. */ -}}
+{{- define "quorate.valuesHash" -}}
+{{ list .Chart.Version (omit .Values "replicas") | toJson | sha256sum }}
+{{- end -}}
+
+{{- define "quorate.isForced" -}}
+{{ if contains "-force-new-cluster" (join " " .Values.extraArgs) }}true{{ end }}
+{{- end -}}
+
 {{- /* What the members and the Jobs have in common, first for the pod and then for the container. */ -}}
 {{- define "quorate.pod" -}}
 automountServiceAccountToken: false

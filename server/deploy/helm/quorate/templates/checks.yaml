@@ -21,8 +21,15 @@
   {{- if regexMatch "^--?(name|data-dir|wal-dir|join|initial-[a-z-]+|(shared-ca|pki)-dir|tls-san)(=|$)" . }}
     {{- fail (printf "failed to use %s: the chart sets or depends on this flag; remove it from extraArgs" .) }}
   {{- end }}
-  {{- if and (contains "-force-new-cluster" .) (gt (max $replicas $current) 1) }}
-    {{- fail "failed to use --force-new-cluster: every pod would become a cluster of its own; see \"Losing the quorum\" in docs/operations/kubernetes.md" }}
+{{- end }}
+{{- $isForced := include "quorate.isForced" . }}
+{{- if and $isForced (gt (max $replicas $current) 1) }}
+  {{- fail "failed to use --force-new-cluster: every pod would become a cluster of its own; see \"Losing the quorum\" in docs/operations/kubernetes.md" }}
+{{- end }}
+{{- if and (gt $current $replicas) (not .Values.restore.from) }}
+  {{- $hash := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "quorate/values-hash" "" }}
+  {{- if ne $hash (include "quorate.valuesHash" .) }}
+    {{- fail "failed to scale down: other values or the chart have changed too, and a rollback cannot bring removed members back; change only replicas" }}
   {{- end }}
 {{- end }}
 
@@ -47,8 +54,8 @@
 {{- range $ordinal := until 7 }}
   {{- $claim := printf "data-%s-%d" $name $ordinal }}
   {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-    {{- if and $.Values.restore.from (gt $ordinal 0) }}
-      {{- fail (printf "failed to restore: the claim %s would start the old cluster again; delete it" $claim) }}
+    {{- if and (or $.Values.restore.from $isForced) (gt $ordinal 0) }}
+      {{- fail (printf "failed to replace the cluster: the claim %s would start the old cluster again; delete it" $claim) }}
     {{- else if and (not $current) (ge $ordinal $replicas) }}
       {{- fail (printf "failed to set replicas to %d: the claim %s may belong to a larger cluster; set its earlier size, or delete the claim if its member was removed" $replicas $claim) }}
     {{- else if not $hasCas }}

@@ -28,16 +28,17 @@ spec:
             - sh
             - -ec
             - |
-              {{- if .Values.restore.from }}
-              echo "failed to roll back: this revision only restores a backup and runs no members; use helm upgrade" >&2
+              {{- if or .Values.restore.from (include "quorate.isForced" .) }}
+              echo "failed to roll back: this revision replaces the cluster; roll back to the deployed one, and use helm upgrade" >&2
               exit 1
               {{- else }}
               surplus=$(seq {{ .Values.replicas }} 6 | sed 's/.*/{{ $name }}-&.{{ $domain }}/')
               [ -n "$surplus" ] || exit 0
               quorate cert issue root --pki-dir=/etc/quorate/shared --ttl=10m --out=/run/quorate
-              # A change that removes no running pod must work while the cluster is down.
+              # Only a change that removes no pod may proceed while the cluster is down. A pending pod has no address,
+              # and one from `kubectl scale` is not in the list.
               has_pods() { for host in $surplus; do getent hosts "$host" && return; done; }
-              has_pods || quorate member list || exit 0
+              echo "$CURRENT_MEMBERS" | grep -F "$surplus" || has_pods || quorate member list || exit 0
               # A member that is down must be removed before the others, so a failure is retried after them.
               for attempt in 1 2 3 4 5 6; do
                 members=$(quorate member list) || continue
@@ -51,6 +52,8 @@ spec:
               exit 1
               {{- end }}
           env:
+            - name: CURRENT_MEMBERS
+              valueFrom: { configMapKeyRef: { name: {{ $name }}-members, key: QUORATE_INITIAL_CLUSTER } }
             - { name: QUORATECTL_ENDPOINTS, value: "https://{{ $name }}-0.{{ $domain }}:2379" }
             - { name: QUORATECTL_DIAL_TIMEOUT, value: 10s }
             - { name: QUORATECTL_COMMAND_TIMEOUT, value: 15s }

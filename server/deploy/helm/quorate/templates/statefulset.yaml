@@ -6,6 +6,8 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
+  annotations:
+    quorate/values-hash: {{ include "quorate.valuesHash" . | quote }}
 spec:
   replicas: {{ if .Values.restore.from }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-members
