@@ -1,10 +1,10 @@
 // The replicated part of `quorate init` and of --shared-ca-dir: the root user, auth, and the first join token.
+import { putSetting } from "../replica/membership/records.ts";
 import type { Replica } from "../replica/replica.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
 import { requiredFeatureVersions } from "../state/feature-version.ts";
 import { defaultTokenTtlMs, formatJoinToken, generateJoinToken, type TokenAuthority } from "./join-token.ts";
 import { proposeAuthCommands } from "./sidecar-user.ts";
-import { propose, registerJoinToken } from "./token-store.ts";
+import { registerJoinToken } from "./token-store.ts";
 
 /** Set last, so that an interrupted initialization is resumed, and a finished one does not undo later changes. */
 const doneSetting = "pki/initialized";
@@ -37,6 +37,6 @@ export async function initializeCluster(
     const description = "created by quorate init";
     await registerJoinToken(replica, token, { nowMs, authority, ttlMs: defaultTokenTtlMs, description });
   }
-  await propose(replica, { kind: "setting", name: doneSetting, value: "true" }, systemUser);
+  await putSetting(replica, { name: doneSetting, value: "true" });
   return token && formatJoinToken(token);
 }

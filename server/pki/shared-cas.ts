@@ -23,11 +23,12 @@ export async function copySharedCas(dir: PkiDir, sourcePath: string | undefined)
   if (!source.canSign) {
     throw new Error(`${caDirOf(sourcePath)} does not contain the CA keys; see \`quorate cert create-ca --help\``);
   }
+  const previousSource = sharedSourceOf(dir);
   const authorities = caNames.map((ca) => ({ ca, ...source.authority(ca) }));
   for (const { ca, certificate, key } of authorities) {
     if (!certificate.ca || key.asymmetricKeyDetails?.namedCurve !== "prime256v1")
       throw new Error(`${caKeyFileOf(sourcePath, ca)} is not the ECDSA P-256 key of a CA`);
-    if (dir.canSign && sharedSourceOf(dir) === undefined && !dir.authority(ca).key.equals(key)) {
+    if (dir.canSign && previousSource === undefined && !dir.authority(ca).key.equals(key)) {
       throw new Error(
         `it has other CAs than ${sourcePath}. To keep them, copy them there; to replace them, delete ${caDirOf(dir.path)}`,
       );
@@ -36,9 +37,9 @@ export async function copySharedCas(dir: PkiDir, sourcePath: string | undefined)
   const peerHashes = source.trusted("peer").map(caHashOf);
   if (source.trusted("client").some((certificate) => peerHashes.includes(caHashOf(certificate))))
     throw new Error(`the peer and client CAs in ${sourcePath} must differ, or any client could act as a member`);
+  const files = source.readCaFiles();
   // A full disk must not keep a member from starting.
-  if (dir.canSign && sharedSourceOf(dir) === sourcePath && isDeepStrictEqual(dir.readCaFiles(), source.readCaFiles()))
-    return;
+  if (dir.canSign && previousSource === sourcePath && isDeepStrictEqual(dir.readCaFiles(), files)) return;
   await writePrivateFile(markerOf(dir), sourcePath);
-  await dir.writeCaFiles(source.readCaFiles());
+  await dir.writeCaFiles(files);
 }

@@ -7,9 +7,10 @@ import { request } from "node:https";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { freePorts } from "./free-ports.ts";
+import { getProgram } from "./get-program.ts";
 import { type Machine, VirtualNetwork } from "./network-namespaces.ts";
 import { quorateProgram, repositoryRoot } from "./paths.ts";
-import { launch, launchNode, mustRun, type RunResult, run, type TestProcess } from "./process.ts";
+import { launch, launchNode, type RunResult, run, type TestProcess } from "./process.ts";
 import { waitFor } from "./wait.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the API server validates these objects.
@@ -20,9 +21,6 @@ export const namespace = "infra";
 const token = "test-token";
 /** The ordinal of the machine on which Jobs and clients run. */
 const clientOrdinal = 9;
-
-const findProgram = async (name: string): Promise<string> =>
-  join((await mustRun(join(repositoryRoot, "scripts/get-program"), [name])).stdout.trim(), name);
 
 export class Kubernetes {
   readonly pods = new Map<number, TestProcess>();
@@ -39,7 +37,7 @@ export class Kubernetes {
 
   async start(): Promise<void> {
     const [storePort, peerPort, port] = await freePorts(3);
-    [this.#port, this.#helm] = [port!, await findProgram("helm")];
+    [this.#port, this.#helm] = [port!, await getProgram("helm")];
     const file = (name: string, content: string | Buffer, mode = 0o600): string => {
       writeFileSync(join(this.#dir, name), content, { mode });
       return join(this.#dir, name);
@@ -51,7 +49,7 @@ export class Kubernetes {
       ...[quorateProgram, `--data-dir=${this.#dir}/store`, `--listen-client-urls=${store}`],
       ...[`--advertise-client-urls=${store}`, `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`],
     ]);
-    const api = launch(await findProgram("kube-apiserver"), [
+    const api = launch(await getProgram("kube-apiserver"), [
       ...[`--etcd-servers=${store}`, `--cert-dir=${this.#dir}`, "--bind-address=127.0.0.1", `--secure-port=${port}`],
       ...["--advertise-address=10.77.0.250", "--service-cluster-ip-range=10.78.0.0/24"],
       ...[`--service-account-key-file=${key}`, `--service-account-signing-key-file=${key}`],

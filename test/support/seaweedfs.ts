@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { CreateBucketCommand, PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
 import { freePorts } from "./free-ports.ts";
-import { repositoryRoot } from "./paths.ts";
-import { launch, mustRun } from "./process.ts";
+import { getProgram } from "./get-program.ts";
+import { launch } from "./process.ts";
 import { waitFor } from "./wait.ts";
 
 export interface SeaweedFs extends AsyncDisposable {
@@ -19,7 +19,7 @@ export interface SeaweedFs extends AsyncDisposable {
 
 /** Resolves when the bucket accepts writes. Installs SeaweedFS if necessary. */
 export async function startSeaweedFs(): Promise<SeaweedFs> {
-  const binDir = (await mustRun(join(repositoryRoot, "scripts/get-program"), ["weed"])).stdout.trim();
+  const weed = await getProgram("weed");
   const dir = mkdtempSync(join(tmpdir(), "quorate-s3-"));
   const [accessKeyId, secretAccessKey, bucket] = ["test-key", "test-secret", "backups"];
   const credentials = [{ accessKey: accessKeyId, secretKey: secretAccessKey }];
@@ -28,7 +28,7 @@ export async function startSeaweedFs(): Promise<SeaweedFs> {
   const portFlags = ["s3", "master", "volume", "filer"].flatMap((name) => [`-${name}.port`, `-${name}.port.grpc`]);
   const ports = await freePorts(portFlags.length);
   const server = launch(
-    join(binDir, "weed"),
+    weed,
     [
       ...["server", `-dir=${dir}`, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none"],
       ...["-master.volumeSizeLimitMB=256", "-volume.max=100", "-volume.minFreeSpace=0"],
