@@ -20,6 +20,7 @@ import { fileURLToPath } from "node:url";
 import { inject } from "postject";
 import { varintTerms } from "./build-commonjs.mjs";
 import { bundleConsole } from "./build-console.mjs";
+import { envoyNotice } from "./build-envoy-types.mjs";
 import { bundle, licenseNotice } from "./build-program.mjs";
 
 /** The release of Node.js that the executable contains. `nodeSha256` pins bin/node, which the lockfile does not cover. */
@@ -70,7 +71,7 @@ async function collectAssets(node) {
   // executable-main.cjs provides the first. The second is an optional addon for an encoding that the store does not use.
   const isExternal = (name) => ["node-gyp-build-optional-packages", "msgpackr-extract"].includes(name);
   for (const path of readdirSync(join(root, "dist"), { recursive: true })) {
-    if (/^server\/(console\/assets\/|git-sha\.txt$)/.test(path)) assets[path] = read("dist", path);
+    if (/^server\/(console\/assets\/|git-sha\.txt$|.*\.binpb$)/.test(path)) assets[path] = read("dist", path);
     if (!/^(server\/cli\/main|(server|sdk|recipes)\/.*-worker)\.js$/.test(path)) continue;
     const { script, files } = await bundle(`dist/${path}`, isExternal);
     assets[path] = script;
@@ -83,6 +84,7 @@ async function collectAssets(node) {
     `This program contains LMDB.\n\n${native("lmdb/libraries/liblmdb/COPYRIGHT")}\n${native("lmdb/libraries/liblmdb/LICENSE")}`,
     `This program contains LZ4.\n\n${native("lz4/lib/LICENSE")}`,
     `This program contains varint.js of @bufbuild/protobuf.\n\n${varintTerms()}`,
+    envoyNotice,
     // The addon is compiled with its headers.
     licenseNotice([...inputs, "node_modules/node-addon-api/napi.h"]),
   ].join("\n");

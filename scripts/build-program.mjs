@@ -4,6 +4,7 @@
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
+import { envoyNotice } from "./build-envoy-types.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const target = join(root, "dist", "bin");
@@ -97,7 +98,7 @@ export async function buildProgram() {
   const program = join(target, "quorate.js");
   writeFileSync(program, script);
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
-  writeFileSync(join(target, "NOTICE"), licenseNotice(files));
+  writeFileSync(join(target, "NOTICE"), `${licenseNotice(files)}\n${envoyNotice}`);
   // npm sets the executable bit only when it links the binary, and the build has replaced the file.
   chmodSync(program, 0o755);
 }

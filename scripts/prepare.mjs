@@ -51,7 +51,7 @@ async function build(force) {
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
     ...files,
-    ...["prepare", "build-commonjs", "build-console", "build-program"].map((name) =>
+    ...["prepare", "build-commonjs", "build-console", "build-envoy-types", "build-program"].map((name) =>
       join(root, "scripts", `${name}.mjs`),
     ),
     join(root, "tsconfig.json"),
@@ -73,6 +73,8 @@ async function build(force) {
   await buildCommonjs();
   const { buildConsole } = await import("./build-console.mjs");
   await buildConsole();
+  const { buildEnvoyTypes } = await import("./build-envoy-types.mjs");
+  buildEnvoyTypes();
   const { buildProgram } = await import("./build-program.mjs");
   await buildProgram();
   writeFileSync(stampFile, digest);

@@ -176,6 +176,18 @@ const rules: readonly Rule[] = [
     may: ["sdk/index.ts", "server/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
   },
   {
+    prefix: "server/discovery/xds/",
+    may: [
+      "recipes/registry/resolver/locality.ts",
+      "server/lib/",
+      "package:@bufbuild/protobuf",
+      "package:@grpc/grpc-js",
+      "package:ipaddr.js",
+      "package:nice-grpc",
+      "node:",
+    ],
+  },
+  {
     prefix: "server/discovery/",
     may: [
       "sdk/index.ts",
@@ -216,6 +228,10 @@ const rules: readonly Rule[] = [
   },
   { prefix: "server/diagnostics/attribution.ts", may: ["server/diagnostics/", "sdk/", "proto/gen/"] },
   { prefix: "server/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
+  {
+    prefix: "server/diagnostics/explain/xds.ts",
+    may: ["recipes/", "server/discovery/instance.ts", "server/discovery/xds/selection.ts", "node:"],
+  },
   { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/internal/heap.ts", "sdk/index.ts", "node:"] },
   {

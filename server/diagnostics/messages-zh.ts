@@ -54,6 +54,13 @@ export const messagesZh = {
   "service.persistent": "{address} 是持久实例，正在接收流量。",
   "service.noChecker": "服务 {name} 没有正在运行的健康检查器，其实例将保持最后的状态。",
   "service.more": "另有 {count} 个实例已注册。",
+  "xds.grpc": "{target} 的 gRPC 客户端会得到 {shares}。",
+  "xds.envoy": "Envoy 将主机 {host} 路由到 {shares}。",
+  "xds.noHost": "Envoy 没有到 {name} 的路由，因为该名称不是有效的主机名。",
+  "xds.socket": "xDS 客户端不会得到 {address}，因为它是 Unix 套接字。",
+  "xds.noPort": "xDS 客户端不会得到 {address}，因为它没有端口。",
+  "xds.noWeight": "xDS 客户端不会得到 {address}，因为它的权重为 0。",
+  "xds.hostName": "只有当发现服务器能解析其主机名时，xDS 客户端才会得到 {address}。",
   "service.left": "{address} 已正常注销，修订版本为 {revision}。",
   "service.lost": "{address} 未注销就消失了，修订版本为 {revision}：它可能已崩溃、断网时间超过租约，或被他人删除。",
 

@@ -57,6 +57,13 @@ export const texts = {
   "service.persistent": "{address} is a persistent instance and receives traffic.",
   "service.noChecker": "No health checker is running for service {name}, so its instances keep their last status.",
   "service.more": "{count} more instances are registered.",
+  "xds.grpc": "gRPC clients of {target} get {shares}.",
+  "xds.envoy": "Envoy routes the host {host} to {shares}.",
+  "xds.noHost": "Envoy has no route to {name}, because that name is not a valid host name.",
+  "xds.socket": "xDS clients do not get {address}, because it is a Unix socket.",
+  "xds.noPort": "xDS clients do not get {address}, because it has no port.",
+  "xds.noWeight": "xDS clients do not get {address}, because its weight is 0.",
+  "xds.hostName": "xDS clients get {address} only if the discovery server can resolve its host name.",
   "service.left": "{address} deregistered gracefully at revision {revision}.",
   "service.lost":
     "{address} was removed at revision {revision} without deregistering: its lease expired or its key was deleted.",

@@ -1,4 +1,4 @@
-// Wires one registry view to the DNS and HTTP servers, and runs the health checker.
+// Wires one registry view to the DNS, HTTP and xDS servers, and runs the health checker.
 import { isIP } from "node:net";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -15,6 +15,7 @@ import { DiscoveryHttp, type HttpOptions } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/status-endpoints.ts";
 import { RegistryView } from "./registry-view.ts";
 import type { SelfPreservationOptions } from "./self-preservation.ts";
+import type { XdsOptions } from "./xds/xds-server.ts";
 
 export interface DiscoveryOptions {
   /** The client that reads the registry. It need not be connected yet. */
@@ -26,6 +27,7 @@ export interface DiscoveryOptions {
   readonly datacenter: string;
   readonly dns?: DnsOptions | undefined;
   readonly http?: HttpOptions | undefined;
+  readonly xds?: XdsOptions | undefined;
   /** Default: this server runs no health checks. */
   readonly checker?: CheckerSettings | undefined;
   /** Collects query metrics and serves them at `/metrics`. */
@@ -60,12 +62,21 @@ export class DiscoveryServer {
   readonly dnsPort: number | undefined;
   /** `undefined` if the HTTP API is disabled. */
   readonly httpPort: number | undefined;
+  /** `undefined` if xDS is disabled. */
+  readonly xdsPort: number | undefined;
   readonly #parts: readonly Part[];
 
-  private constructor(view: RegistryView, parts: readonly Part[], dnsPort?: number, httpPort?: number) {
+  private constructor(
+    view: RegistryView,
+    parts: readonly Part[],
+    dnsPort?: number,
+    httpPort?: number,
+    xdsPort?: number,
+  ) {
     this.view = view;
     this.dnsPort = dnsPort;
     this.httpPort = httpPort;
+    this.xdsPort = xdsPort;
     this.#parts = parts;
   }
 
@@ -77,10 +88,11 @@ export class DiscoveryServer {
     try {
       if (checker !== undefined) parts.push(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
       const dns = options.dns === undefined ? undefined : await startDns(view, options, options.dns, parts);
-      if (options.http === undefined) return new DiscoveryServer(view, parts, dns);
+      const xds = options.xds === undefined ? undefined : await startXds(view, options, options.xds, parts);
+      if (options.http === undefined) return new DiscoveryServer(view, parts, dns, undefined, xds);
       const http = await DiscoveryHttp.start({ ...options.http, view, datacenter, metrics, clock, logger });
       parts.push(http);
-      return new DiscoveryServer(view, parts, dns, http.port);
+      return new DiscoveryServer(view, parts, dns, http.port, xds);
     } catch (error) {
       await closeAll(parts, 0);
       throw error;
@@ -122,6 +134,20 @@ async function startDns(
     logger: logger.child("discovery/responder"),
   });
   const server = await DnsServer.start({ ...address, responder, metrics, logger });
+  parts.push(server);
+  return server.port;
+}
+
+/** Starts the xDS server, appends it to `parts`, and returns the port. */
+async function startXds(
+  view: RegistryView,
+  { metrics, clock, logger }: DiscoveryOptions,
+  options: XdsOptions,
+  parts: Part[],
+): Promise<number> {
+  // Imported lazily, because it loads Envoy's protocol definitions.
+  const { XdsServer } = await import("./xds/xds-server.ts");
+  const server = await XdsServer.start({ ...options, view, metrics, clock, logger });
   parts.push(server);
   return server.port;
 }

@@ -1,4 +1,4 @@
-// A service instance as exposed through DNS and HTTP. These fields of its registration metadata have special meaning:
+// A service instance as exposed through DNS, HTTP and xDS. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
 import type { CheckState, ServiceInstance } from "../../recipes/index.ts";
 import { warningWeightAnnotation, warningWeightOf } from "../../recipes/registry/records/check-options.ts";
@@ -75,7 +75,7 @@ const maxPort = 65_535;
  * Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach, and for a process that is
  * draining: clients that ignore health must also stop using it before it exits.
  */
-export function toInstance(source: ServiceInstance): Instance | undefined {
+export function toInstance(source: Omit<ServiceInstance, "ports" | "incarnation">): Instance | undefined {
   const { service, id, address, host, port, zone, weight, metadata, revision } = source;
   const { kind, state, reason, checks, isCheckerMissing, annotations } = source;
   if (address.startsWith("unix:") || host === "") return undefined;
@@ -100,6 +100,16 @@ export function toInstance(source: ServiceInstance): Instance | undefined {
     isCheckerMissing,
     consul: consulIdentityOf(annotations),
   };
+}
+
+/** Converts `shop/billing` to `billing.shop`, because DNS names start with the most specific label. */
+export const dnsNameOf = (service: string): string => service.toLowerCase().split("/").reverse().join(".");
+
+/** Applies Consul's `Weights.Warning`, unless an operator has set the weight to 0. */
+export function withCurrentWeight(instance: Instance): Instance {
+  const weight = instance.consul?.warningWeight;
+  const isWarning = instance.weight > 0 && instance.checks.some(({ status }) => status === "warning");
+  return weight !== undefined && isWarning ? { ...instance, weight } : instance;
 }
 
 export const isPort = (value: unknown): value is number =>

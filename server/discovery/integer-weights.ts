@@ -1,5 +1,8 @@
-// Instance weights can be fractional, whereas SRV records and Consul have 16-bit integers.
-import type { Instance } from "./instance.ts";
+// Instance weights can be fractional, whereas SRV records and Consul have 16-bit integers, and xDS has 32-bit ones.
+
+interface Weighted {
+  readonly weight: number;
+}
 
 const maxWeight = 65_535;
 /** Absorbs floating-point error, as in 1.1 * 100. */
@@ -10,7 +13,7 @@ const tolerance = 1e-9;
  * by `unit` and by the smallest power of ten that makes them whole. If that exceeds 16 bits, the largest weight becomes
  * 65,535. Only a weight of 0 becomes 0.
  */
-export function integerWeights(instances: readonly Instance[], unit: number): (instance: Instance) => number {
+export function integerWeights(instances: readonly Weighted[], unit: number): (instance: Weighted) => number {
   const maxScale = maxWeight / instances.reduce((max, { weight }) => Math.max(max, weight), 0);
   const isNearInteger = (value: number): boolean => Math.abs(value - Math.round(value)) <= tolerance * value;
   let power = 1;

@@ -1,5 +1,5 @@
-// An in-memory view of all services, shared by the DNS and HTTP servers. It keeps serving during an outage and reports
-// its staleness.
+// An in-memory view of all services, shared by the DNS, HTTP and xDS servers. It keeps serving during an outage and
+// reports its staleness.
 import { type Catalog, type CatalogChange, Registry, type ServiceInstance } from "../../recipes/index.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";

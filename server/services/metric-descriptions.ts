@@ -437,5 +437,16 @@ export const discoveryDescriptions: typeof descriptions = {
     labels: ["transport"],
   },
   quorate_discovery_http_blocking_queries: { kind: "gauge", help: "Current number of HTTP blocking queries." },
+  quorate_discovery_xds_streams: { kind: "gauge", help: "Current number of xDS streams." },
+  quorate_discovery_xds_responses_total: {
+    kind: "counter",
+    help: "Total number of xDS responses, by resource type: listener, route, cluster or endpoints.",
+    labels: ["type"],
+  },
+  quorate_discovery_xds_nacks_total: {
+    kind: "counter",
+    help: "Total number of xDS responses that clients rejected, by resource type. The log has the reasons.",
+    labels: ["type"],
+  },
   ...processDescriptions,
 };

@@ -32,7 +32,8 @@ export function byLocality<T extends Located>(
   while (rest.length > 0) {
     const group = nearest(rest, near);
     groups.push(group);
-    rest = rest.filter((instance) => !group.includes(instance));
+    const grouped = new Set(group);
+    rest = rest.filter((instance) => !grouped.has(instance));
   }
   return groups;
 }

@@ -1,4 +1,4 @@
-// `discovery`: serves the service registry over DNS and HTTP (server/discovery).
+// `discovery`: serves the service registry over DNS, HTTP and xDS (server/discovery).
 
 import { isIP } from "node:net";
 import type { CheckerSettings } from "../../discovery/checker-runner.ts";
@@ -7,6 +7,7 @@ import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery
 import type { RegistrationOptions } from "../../discovery/http/consul/agent.ts";
 import type { CallerOptions } from "../../discovery/http/consul/callers.ts";
 import type { HttpOptions } from "../../discovery/http/discovery-http.ts";
+import type { XdsOptions } from "../../discovery/xds/xds-server.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
@@ -19,6 +20,7 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
+import { bootstrapCommand } from "./discovery-bootstrap.ts";
 
 const dnsPort = 53;
 /** Resolvers treat larger TTLs as 0 (RFC 2181, section 8). */
@@ -27,7 +29,7 @@ const maxTtlSeconds = 2 ** 31 - 1;
 export const commands: readonly Command[] = [
   {
     name: "discovery",
-    summary: "Serves the service registry over DNS, the Consul API and Prometheus service discovery",
+    summary: "Serves the service registry over DNS, the Consul API, Prometheus service discovery and xDS",
     details: "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV",
     flags: [
       flag.string("dns-addr", "Address to serve DNS on (UDP and TCP); empty to disable", "127.0.0.1:8600"),
@@ -36,9 +38,10 @@ export const commands: readonly Command[] = [
         "Address to serve the Consul and Prometheus APIs on; empty to disable",
         "127.0.0.1:8500",
       ),
+      flag.string("xds-addr", "Address to serve xDS on, for gRPC clients and Envoy, such as 127.0.0.1:8502"),
       allowedHostsFlag,
       corsFlag,
-      flag.string("cert-file", "Server certificate file for --http-addr; enables HTTPS"),
+      flag.string("cert-file", "Server certificate file for --http-addr and --xds-addr; enables TLS"),
       flag.string("key-file", "Private key file for --cert-file"),
       flag.string("domain", "DNS domain of services, as in web.service.DOMAIN", "quorate"),
       flag.duration("ttl", "TTL of DNS records", "5s"),
@@ -88,6 +91,7 @@ export const commands: readonly Command[] = [
     ],
     run,
   },
+  bootstrapCommand,
 ];
 
 async function run(context: CommandContext): Promise<void> {
@@ -95,9 +99,10 @@ async function run(context: CommandContext): Promise<void> {
   const { flags } = context;
   const dns = readDns(flags);
   const http = readHttp(context);
+  const xds = readXds(context, http);
   const checker = await readChecker(flags);
-  if (dns === undefined && http === undefined && checker === undefined) {
-    throw badArguments("at least one of --dns-addr, --http-addr and --check-allow must be set");
+  if (dns === undefined && http === undefined && xds === undefined && checker === undefined) {
+    throw badArguments("at least one of --dns-addr, --http-addr, --xds-addr and --check-allow must be set");
   }
   const registration = readRegistration(flags);
   const kvPrefixes = flags.list("consul-kv-prefix").map((prefix) => (prefix === "*" ? "" : prefix));
@@ -141,6 +146,7 @@ async function run(context: CommandContext): Promise<void> {
       datacenter: flags.string("datacenter"),
       dns,
       http: http && { ...http, consul, localHost },
+      xds,
       checker: checker && { ...checker, hostAddress: advertised },
       metrics: new PrometheusMetrics({ described: discoveryDescriptions }),
       clock: systemClock,
@@ -151,6 +157,10 @@ async function run(context: CommandContext): Promise<void> {
       const scheme = http.tls === undefined ? "http" : "https";
       const url = `${scheme}://${http.address.host}:${server.httpPort}`;
       await context.out.write(`Consul and Prometheus HTTP API listening on ${url}\n`);
+    }
+    if (xds !== undefined) {
+      const suffix = xds.tls === undefined ? "" : " with TLS";
+      await context.out.write(`xDS server listening on ${xds.address.host}:${server.xdsPort}${suffix}\n`);
     }
     await context.out.flush();
     return {
@@ -215,6 +225,13 @@ function readHttp(context: CommandContext): HttpOptions | undefined {
     tls: readListenerTls(context),
     allowedSites: readAllowedSites(flags, "http-addr"),
   };
+}
+
+function readXds(context: CommandContext, http: HttpOptions | undefined): XdsOptions | undefined {
+  const address = context.flags.string("xds-addr");
+  if (address === "") return undefined;
+  // The certificate may come from a pipe, which can be read only once.
+  return { address: parseHostPort(address, "--xds-addr"), tls: http?.tls ?? readListenerTls(context) };
 }
 
 function readDns(flags: FlagValues): DnsOptions | undefined {

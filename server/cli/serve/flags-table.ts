@@ -555,7 +555,7 @@ export const flagGroups: readonly FlagGroup[] = [
         "registry-namespace",
         "string",
         "",
-        "Namespace that DNS, the Consul API and the checker serve, such as staging/.",
+        "Namespace that DNS, the Consul API, xDS and the checker serve, such as staging/.",
       ),
       used(
         "registry-dns-addr",
@@ -569,6 +569,19 @@ export const flagGroups: readonly FlagGroup[] = [
         "",
         "Address on which to serve the Consul API and Prometheus service discovery, such as 127.0.0.1:8500.",
       ),
+      used(
+        "registry-xds-addr",
+        "string",
+        "",
+        "Address on which to serve the service registry over xDS, for gRPC clients and Envoy, such as 127.0.0.1:8502.",
+      ),
+      used(
+        "registry-cert-file",
+        "string",
+        "",
+        "Server certificate file for --registry-http-addr and --registry-xds-addr. Enables TLS.",
+      ),
+      used("registry-key-file", "string", "", "Private key file for --registry-cert-file."),
       used("registry-domain", "string", "quorate", "DNS domain of registered services."),
       used("registry-max-udp-payload-bytes", "integer", "1232", "Maximum size of a DNS response over UDP."),
       used(

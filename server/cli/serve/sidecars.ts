@@ -40,6 +40,7 @@ const checks = [
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
+  { name: "registry-xds-addr", example: "127.0.0.1:8502", ...address },
   { name: "registry-domain", example: "quorate", ...domain },
   {
     name: "registry-consul-advertise-addr",
@@ -96,7 +97,19 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       type,
     });
   }
-  return [...invalid, ...missing, ...checkConsoleTls(table)];
+  return [...invalid, ...missing, ...checkRegistryTls(table), ...checkConsoleTls(table)];
+}
+
+function checkRegistryTls(table: SettingsTable): Problem[] {
+  const files = ["registry-cert-file", "registry-key-file"].filter((name) => table.string(name) !== "");
+  if (files.length === 0) return [];
+  const label = files.map(table.label).join(", ");
+  if (table.string("registry-http-addr") === "" && table.string("registry-xds-addr") === "") {
+    const expected = "--registry-http-addr or --registry-xds-addr";
+    return [{ label, found: "no listener that uses TLS", expected, type: "adding --registry-xds-addr=0.0.0.0:8502" }];
+  }
+  const type = "--registry-cert-file=FILE --registry-key-file=FILE";
+  return files.length === 2 ? [] : [{ label, found: "only one file", expected: "a certificate and its key", type }];
 }
 
 function checkConsoleTls(table: SettingsTable): Problem[] {
@@ -120,7 +133,7 @@ function checkConsoleTls(table: SettingsTable): Problem[] {
 const hasConsole = (table: SettingsTable): boolean =>
   table.boolean("console") || table.boolean("console-write") || table.setting("console-namespace") !== undefined;
 const hasDiscovery = (table: SettingsTable): boolean =>
-  ["dns-addr", "http-addr", "check-allow"].some((name) => table.string(`registry-${name}`) !== "");
+  ["dns-addr", "http-addr", "xds-addr", "check-allow"].some((name) => table.string(`registry-${name}`) !== "");
 
 /**
  * Returns the user that the discovery sidecar needs, or undefined if there is no such sidecar or the environment gives it
@@ -158,7 +171,8 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   // Unset flags are omitted, so that the sidecar's own environment variables apply.
   const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
-  const forwarded = ["namespace", "max-udp-payload-bytes", "check-allow", ...consul].flatMap((name) => {
+  const listeners = ["xds-addr", "cert-file", "key-file", "max-udp-payload-bytes"];
+  const forwarded = ["namespace", ...listeners, "check-allow", ...consul].flatMap((name) => {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });

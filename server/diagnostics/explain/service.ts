@@ -12,6 +12,7 @@ import {
   readPast,
   secondsSince,
 } from "./explanation.ts";
+import { xdsFindings } from "./xds.ts";
 
 const waitMs = 10_000;
 const maxListedInstances = 20;
@@ -56,6 +57,7 @@ export async function explainService(context: ExplainContext): Promise<Explanati
       ? [finding("note", "service.more", { count }, `quorate service show ${shellQuotePositional(name)}`)]
       : []),
     ...(histories.length === 0 ? remarks : histories.slice(0, maxListed)),
+    ...xdsFindings(name, instances),
   ];
   const parties = [...instances.map(toParticipant), ...gone.map(({ participant }) => participant)];
   return { kind: "service", name, isThere: true, findings, parties };

@@ -8,7 +8,7 @@
 // The datacenter name may appear between `service` and the domain.
 import { isIP, isIPv6 } from "node:net";
 import { fieldsOf } from "../../lib/json-fields.ts";
-import type { Instance } from "../instance.ts";
+import { dnsNameOf, type Instance, withCurrentWeight } from "../instance.ts";
 import { integerWeights } from "../integer-weights.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { addressToHex, canonical, hexToAddress } from "./address-names.ts";
@@ -252,9 +252,6 @@ export class ServiceZone implements Zone {
   }
 }
 
-/** Converts `shop/billing` to `billing.shop`, because DNS names start with the most specific label. */
-export const dnsNameOf = (service: string): string => service.toLowerCase().split("/").reverse().join(".");
-
 const isAddressType = (type: string): boolean => type === "A" || type === "AAAA" || type === "ANY";
 
 /** Excludes instances with weight 0, unless all have weight 0. */
@@ -270,13 +267,6 @@ function addressesOf({ host, consul }: Instance): readonly string[] {
     [consul.taggedAddresses[`lan_ipv${version}`]?.Address ?? host].filter((address) => isIP(address) === version),
   );
   return tagged.length > 0 ? tagged : [host];
-}
-
-/** Applies Consul's `Weights.Warning`, unless an operator has set the weight to 0. */
-function withCurrentWeight(instance: Instance): Instance {
-  const weight = instance.consul?.warningWeight;
-  const isWarning = instance.weight > 0 && instance.checks.some(({ status }) => status === "warning");
-  return weight !== undefined && isWarning ? { ...instance, weight } : instance;
 }
 
 const hasTag = ({ tags }: Instance, tag: string): boolean => tags.some((other) => other.toLowerCase() === tag);

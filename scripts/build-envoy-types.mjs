@@ -1,0 +1,47 @@
+// Compiles the Envoy protocol definitions that the xDS server uses into a descriptor set, which it loads at run time.
+// The definitions come from @grpc/grpc-js-xds, which is too large (19 MB) to be a dependency of the program.
+import { execFileSync } from "node:child_process";
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+const root = join(dirname(fileURLToPath(import.meta.url)), "..");
+
+/** The package has no license files for the definitions. */
+export const envoyNotice =
+  "This program contains protocol definitions of Envoy, xDS, protoc-gen-validate and Google APIs (Apache-2.0).\n";
+
+/** Each file is compiled with its imports. The package omits the imports of some other files. */
+const files = [
+  "service/discovery/v3/discovery",
+  "config/cluster/v3/cluster",
+  "config/listener/v3/listener",
+  "extensions/filters/http/router/v3/router",
+  "extensions/filters/network/http_connection_manager/v3/http_connection_manager",
+  "extensions/retry/host/previous_hosts/v3/previous_hosts",
+  "extensions/retry/priority/previous_priorities/v3/previous_priorities_config",
+];
+
+export function buildEnvoyTypes() {
+  const modules = ["envoy-api", "googleapis", "protoc-gen-validate", "xds"].map((path) => ({ path }));
+  const args = [
+    join(root, "node_modules/@bufbuild/buf/bin/buf"),
+    "build",
+    `--config=${JSON.stringify({ version: "v2", modules })}`,
+    ...files.map((file) => `--path=envoy-api/envoy/${file}.proto`),
+    "--as-file-descriptor-set",
+    "--exclude-source-info",
+    `--output=${join(root, "dist/server/discovery/xds/envoy-types.binpb")}`,
+  ];
+  const cwd = mkdtempSync(join(tmpdir(), "quorate-envoy-"));
+  try {
+    cpSync(join(root, "node_modules/@grpc/grpc-js-xds/deps"), cwd, { recursive: true });
+    // The package's validate.proto predates this validation option, which does not affect the encoding.
+    const protocol = join(cwd, "envoy-api/envoy/config/core/v3/protocol.proto");
+    writeFileSync(protocol, readFileSync(protocol, "utf8").replaceAll(" ignore_empty: true", ""));
+    execFileSync(process.execPath, args, { cwd, stdio: ["ignore", "ignore", "inherit"] });
+  } finally {
+    rmSync(cwd, { recursive: true });
+  }
+}

@@ -1,0 +1,64 @@
+// Which instances xDS clients get, and at which port. `quorate explain service` uses the same rules.
+import { dnsNameOf, type Instance, withCurrentWeight } from "../instance.ts";
+
+/** What a cluster leads to. */
+export interface Target {
+  readonly service: string;
+  /** The named port to use. An instance without it is used at its registered port, unless `isPortRequired`. */
+  readonly portName: string;
+  readonly isPortRequired: boolean;
+}
+
+export interface Backend {
+  readonly host: string;
+  readonly port: number;
+  readonly zone: string | undefined;
+  readonly weight: number;
+}
+
+export type Protocol = "grpc" | "http";
+
+/** @param name `SERVICE` or `SERVICE:PORT_NAME`. */
+export const clusterNameOf = (protocol: Protocol, name: string): string => `${protocol}/${name}`;
+
+/** Returns the name of a service in a gRPC target. A final colon shows that the other colons belong to the name. */
+export const targetNameOf = (service: string): string => (service.includes(":") ? `${service}:` : service);
+
+/** Parses a cluster name. One without a protocol, as in a cluster that a user declares to Envoy, is for HTTP. */
+export function targetOf(clusterName: string): Target {
+  const [, protocol = "http", service = "", portName = ""] = /^(?:(grpc|http)\/)?(.*?)(?::([^:]*))?$/s.exec(
+    clusterName,
+  )!;
+  return { service, portName: portName || protocol, isPortRequired: portName !== "" };
+}
+
+/** Returns the port at which a target reaches an instance, or `undefined` if there is none. */
+export const portOf = ({ port, ports }: Instance, { portName, isPortRequired }: Target): number | undefined =>
+  ports.get(portName) ?? (isPortRequired ? undefined : port);
+
+/** Returns the instances that receive calls. As in the SDK, weight 0 excludes an instance unless all have it. */
+export function backendsOf(listed: readonly Instance[], target: Target): readonly Backend[] {
+  const all = listed.map(withCurrentWeight).flatMap((instance) => {
+    const port = portOf(instance, target);
+    return port === undefined ? [] : [{ host: instance.host, port, zone: instance.zone, weight: instance.weight }];
+  });
+  const weighted = all.filter(({ weight }) => weight > 0);
+  return weighted.length > 0 ? weighted : all;
+}
+
+/** Returns the `Host` by which Envoy routes to a service, or `undefined` if its name cannot be a host name. */
+export const hostOf = (service: string): string | undefined =>
+  /^[\w./-]{1,253}$/.test(service) ? dnsNameOf(service) : undefined;
+
+/**
+ * Returns the service of each host. Envoy rejects all routes if two have the same host, as `shop/billing`, `billing.shop`
+ * and `Shop/billing` do. As in DNS, the first of these wins, so that nobody who may write only the others can replace it.
+ */
+export function servicesByHost(services: readonly string[]): ReadonlyMap<string, string> {
+  const byHost = new Map<string, string>();
+  for (const service of services) {
+    const host = hostOf(service);
+    if (host !== undefined && (!byHost.has(host) || !/[A-Z.]/.test(service))) byHost.set(host, service);
+  }
+  return byHost;
+}

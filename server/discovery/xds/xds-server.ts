@@ -1,0 +1,207 @@
+// The gRPC server for xDS clients.
+import { ServerCredentials } from "@grpc/grpc-js";
+import { type CallContext, createServer, type Server, ServerError, Status } from "nice-grpc";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import type { Metrics } from "../../lib/metrics.ts";
+import type { KeyPair, KeyPairSource } from "../../lib/system-https.ts";
+import type { RegistryView } from "../registry-view.ts";
+import { AdsStream } from "./ads-stream.ts";
+import { formatAddress } from "./bootstrap.ts";
+import { type DiscoveryRequest, decodeRequest, type ResourceType } from "./envoy-types.ts";
+import { type Lookup, systemLookup } from "./host-resolver.ts";
+import { ResourceCache } from "./resource-cache.ts";
+
+export interface XdsOptions {
+  /** Port 0 selects a free port. */
+  readonly address: { readonly host: string; readonly port: number };
+  /** Default: plaintext. */
+  readonly tls?: KeyPairSource | undefined;
+}
+
+export interface XdsServerOptions extends XdsOptions {
+  readonly view: RegistryView;
+  readonly metrics: Metrics;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Default: 10,000. */
+  readonly maxStreams?: number;
+  /** The memory for encoded resources and subscriptions. Default: 512 MiB. */
+  readonly maxCacheBytes?: number;
+  /** Default: the system resolver. */
+  readonly lookup?: Lookup;
+}
+
+const notSent = (): never => {
+  throw new Error("a server does not encode requests or decode responses");
+};
+
+/** Responses are already encoded. The incremental method is missing, so grpc-js answers it with UNIMPLEMENTED. */
+const adsDefinition = {
+  stream: {
+    path: "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources",
+    requestStream: true,
+    responseStream: true,
+    requestDeserialize: decodeRequest,
+    responseSerialize: (bytes: Uint8Array) => bytes,
+    requestSerialize: notSent as (request: DiscoveryRequest) => Uint8Array,
+    responseDeserialize: notSent as (bytes: Uint8Array) => Uint8Array,
+    options: {},
+  },
+} as const;
+
+const channelOptions = {
+  "grpc.enable_channelz": 0,
+  "grpc.max_receive_message_length": 1024 * 1024,
+  "grpc.max_concurrent_streams": 100,
+  // These release the streams of hosts that have failed, and connections without a stream.
+  "grpc.keepalive_time_ms": 60_000,
+  "grpc.keepalive_timeout_ms": 60_000,
+  "grpc.max_connection_idle_ms": 60_000,
+};
+
+/** At most this many distinct reasons of rejected updates are logged in `nackIntervalMs`, each once. */
+const maxLoggedNacks = 100;
+const nackIntervalMs = 3_600_000;
+export const certificateIntervalMs = 5_000;
+
+export class XdsServer {
+  readonly #options: XdsServerOptions;
+  readonly #logger: Logger;
+  readonly #server: Server = createServer(channelOptions);
+  readonly #cache: ResourceCache;
+  readonly #credentials: ReloadingCredentials | undefined;
+  readonly #unsubscribe: () => void;
+  readonly #streams = new Set<AdsStream>();
+  #loggedNacks = { reasons: new Set<string>(), untilMs: 0 };
+  #port = 0;
+
+  private constructor(options: XdsServerOptions) {
+    const { view, tls, clock, lookup = systemLookup } = options;
+    this.#options = options;
+    this.#logger = options.logger.child("discovery/xds");
+    this.#cache = new ResourceCache({ view, lookup, clock, logger: this.#logger });
+    this.#credentials = tls && new ReloadingCredentials(tls, clock);
+    this.#unsubscribe = view.onChange(() => {
+      if (!view.isReady) this.#endStreams(this.#notReady());
+    });
+    this.#server.add(adsDefinition, { stream: (requests, context) => this.#serve(requests, context) });
+    options.metrics.gauge("quorate_discovery_xds_streams").set(0);
+  }
+
+  /** @throws An error with the `code` of the Node.js error, such as `EADDRINUSE`, if listening fails. */
+  static async start(options: XdsServerOptions): Promise<XdsServer> {
+    const xds = new XdsServer(options);
+    try {
+      await xds.#listen();
+      return xds;
+    } catch (cause) {
+      await xds.close(0);
+      // grpc-js reports the cause only in its message.
+      const { message } = cause as Error;
+      const [reason = message, code = "ENOTFOUND"] = /listen (E[A-Z]+).*(?=\]$)/.exec(message) ?? [];
+      throw Object.assign(new Error(reason, { cause }), { code });
+    }
+  }
+
+  get port(): number {
+    return this.#port;
+  }
+
+  /** Ends the streams, whose clients keep their endpoints. Connections that remain after `timeoutMs` are destroyed. */
+  async close(timeoutMs: number): Promise<void> {
+    const closed = this.#server.shutdown();
+    this.#endStreams(new ServerError(Status.UNAVAILABLE, "the discovery server is shutting down"));
+    this.#unsubscribe();
+    this.#cache.close();
+    this.#credentials?.close();
+    let timer: Timer | undefined;
+    await Promise.race([
+      closed,
+      new Promise<void>((resolve) => (timer = this.#options.clock.setTimer(timeoutMs, resolve))),
+    ]);
+    timer?.cancel();
+    this.#server.forceShutdown();
+  }
+
+  async #listen(): Promise<void> {
+    this.#port = await this.#server.listen(formatAddress(this.#options.address), this.#credentials);
+  }
+
+  async *#serve(requests: AsyncIterable<DiscoveryRequest>, { signal, peer }: CallContext): AsyncGenerator<Uint8Array> {
+    const { view, metrics, clock, maxStreams = 10_000, maxCacheBytes = 512 * 1024 * 1024 } = this.#options;
+    // Clients would trust an empty list. After an error, they keep what they have and try again.
+    if (!view.isReady) throw this.#notReady();
+    if (this.#streams.size >= maxStreams) {
+      const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more discovery servers`;
+      throw new ServerError(Status.RESOURCE_EXHAUSTED, message);
+    }
+    const stream = new AdsStream({
+      ...{ cache: this.#cache, maxCacheBytes, clock },
+      onResponse: (type) => metrics.counter("quorate_discovery_xds_responses_total", { type }).add(1),
+      onNack: (type, reason, node) => this.#onNack(type, reason, node, peer),
+    });
+    const gauge = metrics.gauge("quorate_discovery_xds_streams");
+    gauge.set(this.#streams.add(stream).size);
+    signal.addEventListener("abort", () => stream.end());
+    try {
+      if (!signal.aborted) yield* stream.run(requests);
+    } finally {
+      stream.end();
+      this.#streams.delete(stream);
+      gauge.set(this.#streams.size);
+    }
+  }
+
+  #notReady(): ServerError {
+    const cause = this.#options.view.rejection?.message ?? "it has not been loaded from the cluster yet";
+    return new ServerError(Status.UNAVAILABLE, `failed to serve the service registry: ${cause}`);
+  }
+
+  #endStreams(error: ServerError): void {
+    for (const stream of this.#streams) stream.end(error);
+  }
+
+  /** All clients of one kind reject an update for the same reason, so only the first is logged. */
+  #onNack(type: ResourceType, fullReason: string, node: DiscoveryRequest["node"], peer: string): void {
+    const { metrics, clock } = this.#options;
+    metrics.counter("quorate_discovery_xds_nacks_total", { type }).add(1);
+    const nowMs = clock.nowMs();
+    if (nowMs >= this.#loggedNacks.untilMs) this.#loggedNacks = { reasons: new Set(), untilMs: nowMs + nackIntervalMs };
+    const { reasons } = this.#loggedNacks;
+    const reason = fullReason.slice(0, 1000);
+    if (reasons.has(reason) || reasons.size >= maxLoggedNacks) return;
+    reasons.add(reason);
+    const client = { node: node?.id, "user-agent": node?.userAgentName, peer };
+    this.#logger.log("warn", "an xDS client rejected an update and keeps its previous state", {
+      type,
+      reason,
+      ...client,
+    });
+  }
+}
+
+/** Server credentials that follow a renewed certificate. Those of `createSsl` are fixed. */
+class ReloadingCredentials extends ServerCredentials {
+  #timer: Timer | undefined;
+
+  constructor(source: KeyPairSource, clock: Clock) {
+    super({});
+    let current: KeyPair | undefined;
+    const reload = (): void => {
+      const next = source();
+      if (next !== current) this.updateSecureContextOptions(next);
+      current = next;
+      this.#timer = clock.setTimer(certificateIntervalMs, reload);
+    };
+    reload();
+  }
+
+  _equals(other: ServerCredentials): boolean {
+    return other === this;
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+}
