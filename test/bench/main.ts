@@ -1,6 +1,7 @@
 // `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`, which produces the tables of docs/benchmarks.md.
 import { crashUsage, runCrash } from "./crash/crash.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
+import { runXds, xdsUsage } from "./discovery/xds.ts";
 import { fetchUsage, runFetch } from "./fetch/fetch.ts";
 import { fleetUsage, runFleet } from "./fleet/fleet.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
@@ -20,6 +21,7 @@ const benchmarks = new Map([
   ["crash", { run: runCrash, usage: crashUsage }],
   ["idle", { run: runIdle, usage: idleUsage }],
   ["discovery", { run: runDiscovery, usage: discoveryUsage }],
+  ["xds", { run: runXds, usage: xdsUsage }],
   ["fetch", { run: runFetch, usage: fetchUsage }],
   ["growth", { run: runGrowth, usage: growthUsage }],
   ["leases", { run: runLeases, usage: leasesUsage }],

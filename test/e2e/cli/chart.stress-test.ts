@@ -101,6 +101,7 @@ describe("the Helm chart", { skip }, () => {
 
   test("passes the linter, and rejects values that cannot take effect", async () => {
     await helm("lint", "--strict", chartDir, image);
+    assert.match(await helm("template", chartDir, image, "--set=xds.enabled=true"), /--registry-xds-addr=/);
     const { version } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8"));
     const chart = parse(readFileSync(join(chartDir, "Chart.yaml"), "utf8"));
     assert.deepEqual([chart.version, chart.appVersion], [version, version]);

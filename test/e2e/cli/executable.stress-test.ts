@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, 
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
+import { XdsClient } from "../../server/discovery/xds-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch, mustRun, type TestProcess } from "../../support/process.ts";
@@ -64,10 +65,11 @@ test("it has a checksum, its version, help, completion and the licenses", async 
 test("three members with TLS are restored with the recovery key, from S3 and then from a directory", async (t) => {
   await using s3 = await startSeaweedFs();
   const { dir, temp, member, quorate } = host(t, s3.env);
-  const [consolePort] = await freePorts(1);
+  const [consolePort, xdsPort] = await freePorts(2);
   const scheduleTo = (location: string) => [`--backup-location=${location}`, "--backup-interval=1s"];
   const schedule = scheduleTo(s3.url("exe"));
-  const founder = await member("m1", "init", ...schedule, "--console", `--console-addr=127.0.0.1:${consolePort}`);
+  const sidecars = ["--console", `--console-addr=127.0.0.1:${consolePort}`, `--registry-xds-addr=127.0.0.1:${xdsPort}`];
+  const founder = await member("m1", "init", ...schedule, ...sidecars);
   assert(founder.stdout.includes(`${executable} --join`), founder.stdout);
   const joinFlags = /--join \S+ --token \S+/.exec(founder.stdout)![0].split(" ");
   const joiners = await Promise.all(["m2", "m3"].map((name) => member(name, ...joinFlags, ...schedule)));
@@ -85,6 +87,13 @@ test("three members with TLS are restored with the recovery key, from S3 and the
   const libraries = readFileSync(`/proc/${founder.pid}/maps`, "utf8").match(/\S+\.node\b/g);
   assert.equal(new Set(libraries).size, 1);
 
+  const servesXds = async (): Promise<boolean> => {
+    using xds = new XdsClient(`127.0.0.1:${xdsPort}`);
+    xds.request("listener", ["web"]);
+    await waitFor("the stream responds or fails", () => xds.responses.length > 0 || xds.error !== undefined);
+    return xds.responses.length > 0;
+  };
+  await waitFor("xDS is served from the embedded descriptors", servesXds, 60_000, 200);
   const get = (path: string) => fetch(`http://127.0.0.1:${consolePort}${path}`).then((response) => response.text());
   await waitFor("the console listens", () => get("/ui/").then(Boolean, () => false), 60_000, 200);
   assert.match(await get(/\/ui\/app-\w+\.css/.exec(await get("/ui/"))![0]), /^[^<].*display:/s);

@@ -1,3 +1,4 @@
+import { discoveryMutants } from "./discovery.ts";
 import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
@@ -15,6 +16,7 @@ import { watchMutants } from "./watch.ts";
 
 export const allMutants: readonly Mutant[] = [
   ...walMutants,
+  ...discoveryMutants,
   ...membershipMutants,
   ...namespaceMutants,
   ...peersMutants,

@@ -25,6 +25,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
   ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
+  ["discovery/xds-serves-without-access", "server/discovery/xds", "without access to the registry"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
   ...(isLongRun ? pkiMutants : []).map(

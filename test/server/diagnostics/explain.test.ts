@@ -145,9 +145,41 @@ eachServer((world) => {
     await lost.close();
     await leaves!.close();
     const explanation = await explain(client, "service", service);
-    assert.deepEqual(codes(explanation), ["service.instanceSince", "service.left", "service.lost"]);
+    assert.deepEqual(codes(explanation), [
+      "service.instanceSince",
+      "service.left",
+      "service.lost",
+      "xds.grpc",
+      "xds.envoy",
+    ]);
     await stays!.close();
     assert.equal((await explain(client, "service", service)).findings[0]?.code, "service.none");
+  });
+
+  test("explains what xDS clients get, and why an instance is left out", async () => {
+    const client = await world.connect();
+    const service = `${world.prefix()}billing`;
+    const { persistent } = new Registry(client);
+    for (const instance of [
+      { address: "10.0.0.1:80", weight: 3, zone: "eu-1", metadata: { ports: { grpc: 81 } } },
+      { address: "10.0.0.2:80", weight: 0 },
+      { address: "10.0.0.3" },
+      { address: "unix:/run/billing", id: "socket" },
+      { address: "web.test:80" },
+    ])
+      await persistent.add({ service, ...instance });
+    const findings = (await explain(client, "service", service)).findings.filter(({ code }) => code.startsWith("xds."));
+    assert.deepEqual(
+      findings.map(({ code, values }) => `${code} ${values["shares"] ?? values["address"]}`),
+      [
+        "xds.grpc 10.0.0.1:81 (75%, eu-1), web.test:80 (25%)",
+        "xds.envoy 10.0.0.1:80 (75%, eu-1), web.test:80 (25%)",
+        "xds.noWeight 10.0.0.2:80",
+        "xds.noPort 10.0.0.3",
+        "xds.socket unix:/run/billing",
+        "xds.hostName web.test:80",
+      ],
+    );
   });
 
   test("a lease and its key refer to each other and to their recipe", async () => {
@@ -223,8 +255,9 @@ testEachStore("counts the instances beyond the listing limit", async (server) =>
   for (let port = 1; port <= 23; port++) {
     await client.kv.put(`billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
   }
-  const last = (await explain(client, "service", "billing")).findings.at(-1);
-  assert.deepEqual([last?.values, last?.advice], [{ count: 3 }, "quorate service show billing"]);
+  const [more, grpc] = (await explain(client, "service", "billing")).findings.slice(20);
+  assert.deepEqual([more?.values, more?.advice], [{ count: 3 }, "quorate service show billing"]);
+  assert.match(grpc!.text, /127\.0\.0\.1:13 \(4\.35%\), \+18\.$/);
 });
 
 testEachStore("a truncated listing is not reported as a free lock or a vacant election", async ({ endpoint }) => {

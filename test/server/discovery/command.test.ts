@@ -25,3 +25,22 @@ test("`discovery` rejects invalid flags before it starts", async () => {
     assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
   }
 });
+
+test("`discovery bootstrap` prints a file for each client, and rejects flags that cannot take effect", async () => {
+  const bootstrap = (...flags: string[]) => runInProcess(["discovery", "bootstrap", ...flags]);
+  const grpc = JSON.parse((await bootstrap("--for=grpc", "--xds-addr=[::1]:1", "--zone=a,b")).stdout.toString());
+  assert.deepEqual([grpc.xds_servers[0].server_uri, grpc.node.locality.zone], ["[::1]:1", "a,b"]);
+  const envoy = (await bootstrap("--for", "envoy", "--domain", "Example.com.")).stdout.toString();
+  assert.match(envoy, /"route_config_name": "example.com"/);
+  for (const [flags, words] of [
+    [[], /invalid --for: expected grpc or envoy/],
+    [["--for=grpc", "--xds-addr=0.0.0.0:8502"], /expected an address to connect to/],
+    [["--for=grpc", "--domain=example.com"], /require --for envoy/],
+    [["--for=envoy", "--listen-addr=localhost:80"], /expected an IP address/],
+    [["--for=envoy", "--domain=*.example.com"], /invalid --domain/],
+  ] as const) {
+    const { status, stderr } = await bootstrap(...flags);
+    assert.notEqual(status, 0);
+    assert.match(stderr, words);
+  }
+});

@@ -18,13 +18,14 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { localitiesOf, XdsClient } from "../discovery/xds-support.ts";
 import { asRoot, ManagedCluster } from "./managed-cluster.ts";
 
 const launchQuorate = (home: string, ...args: string[]) =>
   launchNode([quorateProgram, ...args], { env: { ...cleanEnvironment(), HOME: home, XDG_CONFIG_HOME: "" } });
 
 async function fingerprintAt(port: number): Promise<string> {
-  const socket = connect({ host: "127.0.0.1", port, rejectUnauthorized: false });
+  const socket = connect({ host: "127.0.0.1", port, rejectUnauthorized: false, ALPNProtocols: ["h2", "http/1.1"] });
   await once(socket, "secureConnect");
   const { fingerprint256 } = socket.getPeerX509Certificate()!;
   socket.destroy();
@@ -33,8 +34,9 @@ async function fingerprintAt(port: number): Promise<string> {
 
 test("discovery works right after init, and lends its identity to no Consul client", async () => {
   await using cluster = new ManagedCluster();
-  const [dnsPort, httpPort] = await freePorts(2);
+  const [dnsPort, httpPort, xdsPort] = await freePorts(3);
   const node = await cluster.define(
+    `--registry-xds-addr=127.0.0.1:${xdsPort}`,
     `--registry-dns-addr=127.0.0.1:${dnsPort}`,
     `--registry-http-addr=127.0.0.1:${httpPort}`,
     ...["--registry-consul-kv-prefix=*", "--registry-consul-register", "--registry-check-allow=none"],
@@ -47,6 +49,8 @@ test("discovery works right after init, and lends its identity to no Consul clie
   resolver.setServers([`127.0.0.1:${dnsPort}`]);
   const resolved = () => resolver.resolve4("db.service.quorate").then(String, String);
   await waitFor("DNS has the instance", async () => (await resolved()) === "10.0.0.5");
+  using xds = new XdsClient(`127.0.0.1:${xdsPort}`);
+  assert.deepEqual((await xds.fetch("endpoints", ["grpc/db"])).flatMap(localitiesOf), ["0 x1 10.0.0.5:5432"]);
 
   const api = `http://127.0.0.1:${httpPort}/v1`;
   assert.equal((await fetch(`${api}/kv/secret`)).status, 403);
@@ -115,10 +119,11 @@ test("a replaced certificate is served without a restart, and an unusable one is
   const [first, second] = [await create(), await create()];
   writeFileSync(certFile, first.certificatePem);
   writeFileSync(keyFile, first.keyPem);
-  const ports = await freePorts(2);
+  const [xdsPort, ...ports] = await freePorts(3);
   const files = [`--cert-file=${certFile}`, `--key-file=${keyFile}`];
   await using web = launchQuorate(dir, "console", `--listen-addr=127.0.0.1:${ports[0]}`, ...files);
-  await using consul = launchQuorate(dir, "discovery", "--dns-addr=", `--http-addr=127.0.0.1:${ports[1]}`, ...files);
+  const listeners = ["--dns-addr=", `--http-addr=127.0.0.1:${ports[1]}`, `--xds-addr=127.0.0.1:${xdsPort}`];
+  await using consul = launchQuorate(dir, "discovery", ...listeners, ...files);
   await Promise.all([web, consul].map((child) => child.waitForOutput("listening on https:")));
   const expectServed = async (pem: string | Buffer): Promise<void> => {
     for (const port of ports) assert.equal(await fingerprintAt(port), new X509Certificate(pem).fingerprint256);
@@ -129,10 +134,14 @@ test("a replaced certificate is served without a restart, and an unusable one is
   await web.waitForOutput("the previous certificate stays in use");
   writeFileSync(keyFile, second.keyPem);
   await expectServed(readFileSync(certFile));
+  const { fingerprint256 } = new X509Certificate(second.certificatePem);
+  await waitFor("xDS has the new certificate", async () => (await fingerprintAt(xdsPort!)) === fingerprint256);
 });
 
-test("the console's TLS flags are rejected if they are incomplete or have no effect", async () => {
+test("the sidecars' TLS flags are rejected if they are incomplete or have no effect", async () => {
   for (const flags of [
+    ["--registry-xds-addr=127.0.0.1:8502", "--registry-cert-file=c.pem"],
+    ["--registry-dns-addr=127.0.0.1:8600", "--registry-cert-file=c.pem", "--registry-key-file=k.pem"],
     ["--console-plaintext"],
     ["--console", "--console-cert-file=c.pem"],
     ["--console", "--console-cert-file=c.pem", "--console-key-file=k.pem", "--console-plaintext"],

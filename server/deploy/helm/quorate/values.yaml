@@ -48,6 +48,10 @@ dns:
   # Serves the service registry over DNS on port 53 of the Service. DNS has no authentication.
   enabled: false
 
+xds:
+  # Serves the service registry over xDS on port 8502 of the Service, without TLS or authentication.
+  enabled: false
+
 monitoring:
   # These two need the Prometheus Operator. The rules cover all releases, so enable them for only one.
   podMonitor: false

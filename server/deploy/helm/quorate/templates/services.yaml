@@ -12,6 +12,9 @@ spec:
     - { name: dns, port: 53, targetPort: dns, protocol: UDP }
     - { name: dns-tcp, port: 53, targetPort: dns-tcp }
     {{- end }}
+    {{- if .Values.xds.enabled }}
+    - { name: xds, port: 8502, targetPort: xds }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

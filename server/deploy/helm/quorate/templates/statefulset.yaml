@@ -62,6 +62,9 @@ spec:
             {{- if .Values.dns.enabled }}
             - --registry-dns-addr=0.0.0.0:8600
             {{- end }}
+            {{- if .Values.xds.enabled }}
+            - --registry-xds-addr=0.0.0.0:8502
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}
@@ -82,6 +85,9 @@ spec:
             {{- if .Values.dns.enabled }}
             - { name: dns, containerPort: 8600, protocol: UDP }
             - { name: dns-tcp, containerPort: 8600 }
+            {{- end }}
+            {{- if .Values.xds.enabled }}
+            - { name: xds, containerPort: 8502 }
             {{- end }}
           # A member responds once it has opened its data, even without a quorum. It has ten minutes for that.
           startupProbe:
