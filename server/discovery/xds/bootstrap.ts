@@ -43,7 +43,8 @@ export const connectionManager = (fields: JsonObject): JsonObject =>
 const nodeOf = (id: string, { zones, hasOutlierDetection }: BootstrapOptions): JsonObject => ({
   id,
   cluster: id,
-  ...(zones.length === 0 ? {} : { locality: { zone: zones.join() } }),
+  // @grpc/grpc-js-xds rejects a bootstrap file without a locality.
+  locality: zones.length === 0 ? {} : { zone: zones.join() },
   ...(hasOutlierDetection ? { metadata: { [outlierDetectionKey]: true } } : {}),
 });
 
