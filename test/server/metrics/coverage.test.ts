@@ -48,6 +48,9 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   etcd_grpc_proxy_watchers_coalescing_total: "server/proxy/grpc-proxy.test.ts",
   quorate_discovery_preserved_instances: "server/discovery/http-prometheus.test.ts",
   quorate_discovery_http_blocking_queries: "server/discovery/http.test.ts",
+  quorate_discovery_xds_streams: "server/discovery/xds.test.ts",
+  quorate_discovery_xds_responses_total: "server/discovery/xds.test.ts",
+  quorate_discovery_xds_nacks_total: "server/discovery/xds.test.ts",
 };
 
 test("every metric has a test that changes it, or is listed as a constant", () => {
