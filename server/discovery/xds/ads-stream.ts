@@ -177,5 +177,6 @@ function preferencesOf({ node }: DiscoveryRequest): Preferences {
   return {
     zones: zones.split(",").filter(Boolean),
     hasOutlierDetection: node?.metadata?.[outlierDetectionKey] === true,
+    ignoresEmptyList: node?.userAgentName === "gRPC Java",
   };
 }

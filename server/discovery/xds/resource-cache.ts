@@ -7,12 +7,14 @@ import type { RegistryView } from "../registry-view.ts";
 import { encodeFields, encodeResource, type ResourceType } from "./envoy-types.ts";
 import { HostResolver, type Lookup } from "./host-resolver.ts";
 import { cluster, grpcListener, loadAssignment, virtualHost } from "./resources.ts";
-import { backendsOf, clusterNameOf, servicesByHost, targetOf } from "./selection.ts";
+import { type Backend, backendsOf, clusterNameOf, servicesByHost, targetOf } from "./selection.ts";
 
 /** The preferences of a client, from its bootstrap file. */
 export interface Preferences {
   readonly zones: readonly string[];
   readonly hasOutlierDetection: boolean;
+  /** Set for grpc-java, which keeps calling its connected endpoints when it receives none. */
+  readonly ignoresEmptyList: boolean;
 }
 
 export interface Resource {
@@ -52,6 +54,9 @@ export const coalesceMs = 50;
 export const lookupIntervalMs = 5_000;
 /** Estimates of the memory that an entry and a subscription need, besides the encoded bytes. */
 const [entryBytes, subscriptionBytes] = [1024, 128];
+
+/** Stands in for an empty list. No server can listen on port 0, so connections to it fail at once. */
+const unreachable: Backend = { host: "127.0.0.1", port: 0, zone: undefined, weight: 1 };
 
 /** The parts of a list are kept beside their concatenation. */
 const sizeOf = ({ bytes, key, parts }: Entry): number =>
@@ -101,7 +106,8 @@ export class ResourceCache {
 
   /** Every name exists, so that calls to an unknown service fail at once instead of waiting for its resources. */
   subscribe(type: ResourceType, name: string, preferences: Preferences, subscriber: Subscriber): Resource {
-    const variant = type === "endpoints" ? preferences.zones : type === "cluster" && preferences.hasOutlierDetection;
+    const { zones, ignoresEmptyList, hasOutlierDetection } = preferences;
+    const variant = type === "endpoints" ? [zones, ignoresEmptyList] : type === "cluster" && hasOutlierDetection;
     const key = JSON.stringify([type, name, variant]);
     const entry = this.#entries.get(key) ?? this.#create(key, type, name, preferences);
     entry.subscribers.add(subscriber);
@@ -224,6 +230,7 @@ export class ResourceCache {
     });
     // After a restart, an empty list would fail the calls of clients that still have a good one.
     if (resolved.length === 0 && entry.hostNames.some((host) => this.#hosts.isPending(host))) return undefined;
+    if (resolved.length === 0 && entry.preferences.ignoresEmptyList) resolved.push(unreachable);
     const assignment = loadAssignment(entry.name, resolved, entry.preferences.zones);
     return encodeResource("endpoints", encodeFields("endpoints", assignment));
   }

@@ -80,6 +80,15 @@ test("any name leads from a listener to endpoints, which follow the registry", a
   assert.equal(ejecting.outlierDetection.enforcingFailurePercentage, 100);
 });
 
+test("grpc-java gets an unreachable endpoint instead of an empty list", async () => {
+  await using world = await start();
+  assert.deepEqual(await endpointsOf(world.connect(), "grpc/web"), []);
+  const java = world.connect({ user_agent_name: "gRPC Java" });
+  assert.deepEqual(await endpointsOf(java, "grpc/web"), ["0 x1 127.0.0.1:0"]);
+  await world.add("web", "10.0.0.1:80");
+  assert.deepEqual(await endpointsOf(java), ["0 x1 10.0.0.1:80"]);
+});
+
 test("weights become localities, and each address appears once", async () => {
   await using world = await start();
   const served = (name: string) => endpointsOf(world.connect(), `grpc/${name}`);
@@ -285,7 +294,9 @@ test("streams, names and memory are limited, and a stream that ends releases the
   await using world = await start({ maxStreams: 2, maxCacheBytes: 20_000 });
   const names = (count: number): string[] => Array.from({ length: count }, (_, index) => `grpc/${index}`);
   const streams = (count: number) =>
-    waitFor(`${count} streams`, async () => (await world.metrics.scrape()).includes(`quorate_discovery_xds_streams ${count}\n`));
+    waitFor(`${count} streams`, async () =>
+      (await world.metrics.scrape()).includes(`quorate_discovery_xds_streams ${count}\n`),
+    );
   const failureOf = async (type: "endpoints" | "route", requested: string[]): Promise<string> => {
     const xds = world.connect();
     xds.request(type, requested);
