@@ -1,4 +1,4 @@
-// `npm run tool -- interop [NAME...]` runs third-party clients against Quorate and prints the results. See README.md.
+// `npm run interop -- [NAME...]` runs third-party clients against Quorate and prints the results. See README.md.
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { http1 } from "../../server/transport/support/clients.ts";
 import { startCluster, type TestOwner } from "../../server/transport/support/member.ts";

@@ -46,3 +46,10 @@ export function pythonWith(name: string): string {
   run(program, ["-m", "pip", "install", "--quiet", "-r", join(sources, name, "requirements.txt")], folder);
   return program;
 }
+
+/** Builds the Go program in a subdirectory and returns its path. */
+export function buildGo(name: string): string {
+  const program = join(cacheFolder(name), "interop");
+  run("go", ["build", "-o", program, "."], join(sources, name));
+  return program;
+}

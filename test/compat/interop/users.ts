@@ -10,8 +10,9 @@ import { tryOutage } from "./outage.ts";
 import { type Outcome, runCases } from "./outcomes.ts";
 import { tryGoPairs, tryJetcdPairs } from "./pairs.ts";
 import { canRunPostgres, findPostgres, tryPatroni } from "./patroni.ts";
-import { cacheFolder, firstMissing, pythonWith, run, sources } from "./prepare.ts";
+import { buildGo, cacheFolder, firstMissing, pythonWith, run, sources } from "./prepare.ts";
 import { tryResolvers } from "./resolvers.ts";
+import { prepareXdsEnvoy, prepareXdsGo, prepareXdsJava, prepareXdsNode, prepareXdsPython } from "./xds/suites.ts";
 
 export interface User {
   /** Also the name of its subdirectory. */
@@ -28,13 +29,6 @@ export type Trial = (members: readonly ServerUnderTest[]) => Promise<readonly Ou
 
 const hostsOf = (members: readonly ServerUnderTest[]): string =>
   members.map(({ endpoint }) => new URL(endpoint).host).join(",");
-
-/** Builds the Go program in a subdirectory and returns its path. */
-function buildGo(name: string): string {
-  const program = join(cacheFolder(name), "interop");
-  run("go", ["build", "-o", program, "."], join(sources, name));
-  return program;
-}
 
 const go: User = {
   name: "go",
@@ -193,6 +187,13 @@ const outage: User = {
   prepare: () => tryOutage,
 };
 
+const xdsClient = (name: string, client: string, programs: readonly string[], prepare: () => Trial): User => ({
+  name,
+  implementation: `${client}, over xDS`,
+  missing: () => firstMissing(...programs),
+  prepare,
+});
+
 export const users: readonly User[] = [
   go,
   recipes,
@@ -207,6 +208,11 @@ export const users: readonly User[] = [
   consulGo,
   haproxy,
   goZero,
+  xdsClient("xds-go", "grpc-go", ["go"], prepareXdsGo),
+  xdsClient("xds-python", "grpcio", ["python3"], prepareXdsPython),
+  xdsClient("xds-java", "grpc-java", ["java", "mvn"], prepareXdsJava),
+  xdsClient("xds-node", "@grpc/grpc-js-xds", [], prepareXdsNode),
+  xdsClient("xds-envoy", "Envoy", ["python3", "curl"], prepareXdsEnvoy),
   outage,
   patroni,
 ];

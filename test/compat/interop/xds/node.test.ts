@@ -1,0 +1,18 @@
+// Runs most xDS cases with @grpc/grpc-js-xds against one member. `npm run interop` also runs the other clients, and etcd.
+import { test } from "node:test";
+import { targets } from "../../../support/server-under-test.ts";
+import { casesWith } from "./cases.ts";
+import { nodeClient } from "./clients.ts";
+import { Fixture } from "./fixture.ts";
+
+/** Left to `npm run interop`, to save time. */
+const omitted = /^(fractional|weight changes|outlier detection|TLS)/;
+
+test("@grpc/grpc-js-xds follows the registry", async (t) => {
+  await using member = await targets()[0]!.start();
+  await using fixture = new Fixture(nodeClient, [member]);
+  await fixture.start();
+  for (const [title, work] of Object.entries(casesWith(2000)).filter(([title]) => !omitted.test(title))) {
+    await t.test(title, async (t) => t.diagnostic(String((await fixture.scoped(work)) ?? "ok")));
+  }
+});
