@@ -4,12 +4,23 @@ import type { InstanceInspection } from "../../../recipes/index.ts";
 import { formatDestination } from "../../../recipes/registry/calls/destination.ts";
 import { splitAddress } from "../../../recipes/registry/records/address.ts";
 import { type Instance, toInstance } from "../../discovery/instance.ts";
-import { type Backend, backendsOf, hostOf, type Protocol, targetNameOf } from "../../discovery/xds/selection.ts";
+import {
+  type Backend,
+  backendsOf,
+  canonicalAddress,
+  hasAmbiguousHost,
+  hostOf,
+  type Protocol,
+  targetNameOf,
+} from "../../discovery/xds/selection.ts";
 import { type Finding, finding } from "../finding.ts";
 import { maxListed } from "./explanation.ts";
 
-const instanceOf = (source: InstanceInspection): Instance | undefined =>
-  toInstance({ ...source, ...splitAddress(source.address) });
+/** Returns `undefined` for an address that has a meaning only on its own host. */
+function instanceOf(source: InstanceInspection): Instance | undefined {
+  const { host, port } = splitAddress(source.address);
+  return isIP(host) !== 0 && canonicalAddress(host) === undefined ? undefined : toInstance({ ...source, host, port });
+}
 
 /** The findings about unhealthy and drained instances already say that those get no traffic. */
 export function xdsFindings(service: string, all: readonly InstanceInspection[]): readonly Finding[] {
@@ -18,14 +29,14 @@ export function xdsFindings(service: string, all: readonly InstanceInspection[])
   const backends = (portName: Protocol, among = instances): readonly Backend[] =>
     backendsOf(among, { service, portName, isPortRequired: false });
   const [grpc, http] = [backends("grpc"), backends("http")];
-  const hasWeights = [...grpc, ...http].some(({ weight }) => weight > 0);
+  const usesWeightZero = [...grpc, ...http].some(({ weight }) => weight === 0);
   const remarks = listed.flatMap((source): Finding[] => {
     const { address } = source;
     const instance = instanceOf(source);
-    if (instance === undefined) return [finding("note", "xds.socket", { address })];
+    if (instance === undefined) return [finding("note", "xds.local", { address })];
     const [own] = [...backends("grpc", [instance]), ...backends("http", [instance])];
     if (own === undefined) return [finding("note", "xds.noPort", { address })];
-    if (own.weight === 0 && hasWeights) return [finding("note", "xds.noWeight", { address })];
+    if (own.weight === 0 && !usesWeightZero) return [finding("note", "xds.noWeight", { address })];
     return isIP(own.host) === 0 ? [finding("note", "xds.hostName", { address })] : [];
   });
   const host = hostOf(service);
@@ -37,7 +48,10 @@ export function xdsFindings(service: string, all: readonly InstanceInspection[])
       : [
           host === undefined
             ? finding("note", "xds.noHost", { name: service })
-            : finding("note", "xds.envoy", { host, shares: sharesOf(http) }),
+            : finding("note", hasAmbiguousHost(service) ? "xds.envoyAmbiguous" : "xds.envoy", {
+                host,
+                shares: sharesOf(http),
+              }),
         ]),
     ...remarks.slice(0, maxListed),
   ];

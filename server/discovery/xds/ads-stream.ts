@@ -10,7 +10,7 @@ import { type Preferences, type Resource, type ResourceCache, type Subscriber, w
 
 export interface AdsStreamOptions {
   readonly cache: ResourceCache;
-  /** No subscription is accepted while the cache uses more memory than this. */
+  /** A stream that needs a subscription or a large response fails while the cache uses more memory than this. */
   readonly maxCacheBytes: number;
   readonly clock: Clock;
   readonly onResponse: (type: ResourceType) => void;
@@ -26,6 +26,8 @@ interface Subscription {
   readonly subscriber: Subscriber;
   /** The nonce of the response that the client has not acknowledged yet. */
   nonce: string | undefined;
+  /** The size of the responses since the last acknowledgement, which the transport may still hold. */
+  unackedBytes: number;
   /** Until a client names a listener or cluster, an empty list of names means all of them. */
   hasNamed: boolean;
   /** True while the names of a request are being added. */
@@ -35,8 +37,10 @@ interface Subscription {
 /** Names of one type that a stream may subscribe to, in addition to one for each service. */
 const maxExtraNames = 1000;
 /** Each route configuration lists all services. */
-const maxRouteNames = 8;
+const maxRouteNames = 4;
 const maxNameLength = 1024;
+/** Smaller responses, such as most updates of endpoints, are sent even at the memory limit. */
+const largeResponseBytes = 64 * 1024;
 /** Encoding new resources yields to other clients after this long. */
 const timeSliceMs = 5;
 
@@ -46,7 +50,7 @@ const typesByUrl = new Map(resourceTypes.map((type) => [typeUrlOf(type), type]))
 const isComplete = (type: ResourceType): boolean => type === "listener" || type === "cluster";
 
 const failure = (status: Status, cause: string): ServerError =>
-  new ServerError(status, `failed to subscribe to xDS resources: ${cause}`);
+  new ServerError(status, `failed to serve xDS resources: ${cause}`);
 
 export class AdsStream {
   readonly #options: AdsStreamOptions;
@@ -64,7 +68,16 @@ export class AdsStream {
         unsent.add(resource);
         this.#wake?.();
       };
-      return { type, resources: new Map(), unsent, subscriber, nonce: undefined, hasNamed: false, isUpdating: false };
+      return {
+        type,
+        resources: new Map(),
+        unsent,
+        subscriber,
+        nonce: undefined,
+        unackedBytes: 0,
+        hasNamed: false,
+        isUpdating: false,
+      };
     });
   }
 
@@ -86,7 +99,10 @@ export class AdsStream {
   end(error?: unknown): void {
     if (this.#end !== undefined) return;
     this.#end = { error };
-    for (const subscription of this.#subscriptions) this.#keepOnly(subscription, new Set());
+    for (const subscription of this.#subscriptions) {
+      this.#keepOnly(subscription, new Set());
+      this.#acknowledge(subscription);
+    }
     this.#wake?.();
   }
 
@@ -99,10 +115,10 @@ export class AdsStream {
       // An error for another type, such as secrets, would also end the updates of the supported ones.
       if (subscription === undefined) continue;
       if (request.responseNonce === subscription.nonce) {
-        subscription.nonce = undefined;
+        this.#acknowledge(subscription);
         // The rejected resources count as sent, so they are sent again only when they change.
         if (request.errorDetail !== undefined) {
-          this.#options.onNack(subscription.type, request.errorDetail.message, this.#client.node);
+          this.#options.onNack(subscription.type, truncate(request.errorDetail.message), this.#client.node);
         }
       }
       await this.#subscribe(subscription, request.resourceNames, this.#client.preferences);
@@ -111,7 +127,7 @@ export class AdsStream {
   }
 
   async #subscribe(subscription: Subscription, requested: readonly string[], preferences: Preferences): Promise<void> {
-    const { cache, maxCacheBytes, clock } = this.#options;
+    const { cache, clock } = this.#options;
     const { type, resources, unsent, subscriber } = subscription;
     subscription.hasNamed ||= requested.length > 0;
     const names = new Set(isComplete(type) && !subscription.hasNamed ? [wildcard] : requested);
@@ -126,9 +142,7 @@ export class AdsStream {
     subscription.isUpdating = true;
     let sliceEndMs = clock.nowMs() + timeSliceMs;
     for (const name of added) {
-      if (cache.sizeBytes > maxCacheBytes) {
-        throw failure(Status.RESOURCE_EXHAUSTED, "the server is at its memory limit; run more discovery servers");
-      }
+      this.#checkMemory();
       const resource = cache.subscribe(type, name, preferences, subscriber);
       resources.set(name, resource);
       if (resource.bytes !== undefined) unsent.add(resource);
@@ -140,6 +154,17 @@ export class AdsStream {
     subscription.isUpdating = false;
     // Envoy does not acknowledge a response that arrives while it subscribes to nothing of that type.
     if (added.length === names.size) subscription.nonce = undefined;
+  }
+
+  #acknowledge(subscription: Subscription): void {
+    this.#options.cache.account(-subscription.unackedBytes);
+    subscription.unackedBytes = 0;
+    subscription.nonce = undefined;
+  }
+
+  #checkMemory(): void {
+    if (this.#options.cache.sizeBytes <= this.#options.maxCacheBytes) return;
+    throw failure(Status.RESOURCE_EXHAUSTED, "the server is at its memory limit; run more discovery servers");
   }
 
   #keepOnly({ resources, unsent, subscriber }: Subscription, names: ReadonlySet<string>): void {
@@ -158,6 +183,10 @@ export class AdsStream {
     if (subscription === undefined) return undefined;
     const { type, resources, unsent } = subscription;
     const encoded = [...(isComplete(type) ? resources.values() : unsent)].map(({ bytes }) => bytes!);
+    const sizeBytes = encoded.reduce((sum, { length }) => sum + length, 0);
+    if (sizeBytes > largeResponseBytes) this.#checkMemory();
+    this.#options.cache.account(sizeBytes);
+    subscription.unackedBytes += sizeBytes;
     unsent.clear();
     subscription.nonce = String(++this.#responseCount);
     this.#options.onResponse(type);
@@ -165,9 +194,12 @@ export class AdsStream {
   }
 }
 
+/** Copies the start of a text. A slice would keep all of it in memory. */
+const truncate = (text: string): string => Buffer.from(text.slice(0, maxNameLength)).toString();
+
 /** Keeps only what is logged, because Envoy's node also lists hundreds of extensions. */
 const identityOf = ({ node }: DiscoveryRequest): DiscoveryRequest["node"] =>
-  node && { id: node.id.slice(0, 200), userAgentName: node.userAgentName.slice(0, 200) };
+  node && { id: truncate(node.id), userAgentName: truncate(node.userAgentName) };
 
 function preferencesOf({ node }: DiscoveryRequest): Preferences {
   const zones = node?.locality?.zone ?? "";

@@ -18,7 +18,7 @@ export interface Preferences {
 }
 
 export interface Resource {
-  /** The encoded resource, or all that a wildcard covers. `undefined` until its host names have been looked up. */
+  /** The encoded resource, or all that a wildcard covers. `undefined` while it waits for lookups. */
   readonly bytes: Uint8Array | undefined;
 }
 
@@ -36,6 +36,8 @@ interface Entry extends Resource {
   readonly service: string | undefined;
   /** The host names among its instances. */
   hostNames: readonly string[];
+  /** Set while the first list of endpoints waits for lookups. */
+  lookupWait: Timer | undefined;
   /** For a resource that lists all services, the encoded part of each. */
   parts: ReadonlyMap<string, Uint8Array> | undefined;
 }
@@ -47,11 +49,13 @@ export interface ResourceCacheOptions {
   readonly logger: Logger;
 }
 
-/** The name that stands for all clusters, which Envoy asks for. */
+/** The name that stands for all clusters, which Envoy requests. */
 export const wildcard = "*";
 /** The first change after a quiet period is published at once. Later ones are collected for this long. */
 export const coalesceMs = 50;
 export const lookupIntervalMs = 5_000;
+/** Envoy accepts no new cluster while it waits for the endpoints of another, so the wait for lookups must be short. */
+export const maxLookupWaitMs = 1_000;
 /** Estimates of the memory that an entry and a subscription need, besides the encoded bytes. */
 const [entryBytes, subscriptionBytes] = [1024, 128];
 
@@ -95,9 +99,14 @@ export class ResourceCache {
     this.#lookupTimer = clock.setTimer(lookupIntervalMs, () => this.#refreshHosts());
   }
 
-  /** An estimate of the memory that the resources and subscriptions use. */
+  /** An estimate of the memory that the resources, subscriptions and unacknowledged responses use. */
   get sizeBytes(): number {
     return this.#sizeBytes;
+  }
+
+  /** Adds memory that a stream holds to {@link sizeBytes}, or subtracts it if `bytes` is negative. */
+  account(bytes: number): void {
+    this.#sizeBytes += bytes;
   }
 
   get serviceCount(): number {
@@ -121,6 +130,7 @@ export class ResourceCache {
     this.#sizeBytes -= subscriptionBytes;
     if (entry.subscribers.size > 0) return;
     this.#sizeBytes -= sizeOf(entry);
+    entry.lookupWait?.cancel();
     this.#entries.delete(entry.key);
     this.#lists.delete(entry);
     if (entry.service === undefined) return;
@@ -141,20 +151,20 @@ export class ResourceCache {
     const isList = type === "route" || (type === "cluster" && name === wildcard);
     const entry: Entry = {
       ...{ key, type, name, preferences, service, subscribers: new Set(), hostNames: [] },
-      ...{ bytes: undefined, parts: isList ? new Map() : undefined },
+      ...{ bytes: undefined, lookupWait: undefined, parts: isList ? new Map() : undefined },
     };
     this.#entries.set(key, entry);
     if (isList) this.#lists.add(entry);
     if (service !== undefined) this.#byService.set(service, (this.#byService.get(service) ?? new Set()).add(entry));
     this.#sizeBytes += sizeOf(entry);
     this.#update(entry);
+    if (entry.bytes === undefined)
+      entry.lookupWait = this.#clock.setTimer(maxLookupWaitMs, () => this.#update(entry, false));
     return entry;
   }
 
   #publish(): void {
-    // A view without access to the registry is empty, which must not reach the clients.
-    if (this.#coalesceTimer !== undefined || !this.#view.isReady) return;
-    if (this.#changedServices.size + this.#changedHosts.size === 0) return;
+    if (this.#coalesceTimer !== undefined || this.#changedServices.size + this.#changedHosts.size === 0) return;
     const services = [...this.#changedServices];
     const stale = new Set(services.flatMap((service) => [...(this.#byService.get(service) ?? [])]));
     for (const entry of this.#changedHosts.size > 0 ? this.#entries.values() : []) {
@@ -178,17 +188,19 @@ export class ResourceCache {
     this.#lookupTimer = this.#clock.setTimer(lookupIntervalMs, () => this.#refreshHosts());
   }
 
-  /** Subscribers hear nothing of a change that does not affect the resource, such as one of metadata. */
-  #update(entry: Entry): void {
+  /** Subscribers are not notified of a change that does not affect the resource, such as one of metadata. */
+  #update(entry: Entry, mayWait = entry.bytes === undefined): void {
     const bytes = this.#encode(entry);
-    if (bytes === undefined || (entry.bytes !== undefined && Buffer.compare(bytes, entry.bytes) === 0)) return;
+    // After a restart, clients would replace their complete list with a partial or empty one.
+    if (mayWait && entry.hostNames.some((host) => this.#hosts.isPending(host))) return;
+    if (entry.bytes !== undefined && Buffer.compare(bytes, entry.bytes) === 0) return;
     this.#sizeBytes -= sizeOf(entry);
     entry.bytes = bytes;
     this.#sizeBytes += sizeOf(entry);
     for (const subscriber of entry.subscribers) subscriber(entry);
   }
 
-  #encode(entry: Entry): Uint8Array | undefined {
+  #encode(entry: Entry): Uint8Array {
     const { type, name, preferences } = entry;
     const clusterOf = (clusterName: string): Uint8Array =>
       encodeResource(type, encodeFields(type, cluster(clusterName, preferences.hasOutlierDetection)));
@@ -213,14 +225,14 @@ export class ResourceCache {
   /** Returns a part for each service that Envoy routes to. Only those of new services are encoded. */
   #partsOf(entry: Entry, encode: (service: string, host: string) => Uint8Array): Uint8Array[] {
     const parts = new Map<string, Uint8Array>();
-    for (const [host, service] of servicesByHost([...this.#services])) {
+    for (const [host, service] of servicesByHost(this.#services)) {
       parts.set(service, entry.parts?.get(service) ?? encode(service, host));
     }
     entry.parts = parts;
     return [...parts.values()];
   }
 
-  #encodeEndpoints(entry: Entry): Uint8Array | undefined {
+  #encodeEndpoints(entry: Entry): Uint8Array {
     const target = targetOf(entry.name);
     const backends = backendsOf(this.#view.instances(target.service), target);
     entry.hostNames = backends.map(({ host }) => host).filter((host) => isIP(host) === 0);
@@ -228,8 +240,6 @@ export class ResourceCache {
       const host = this.#hosts.addressOf(backend.host);
       return host === undefined ? [] : [{ ...backend, host }];
     });
-    // After a restart, an empty list would fail the calls of clients that still have a good one.
-    if (resolved.length === 0 && entry.hostNames.some((host) => this.#hosts.isPending(host))) return undefined;
     if (resolved.length === 0 && entry.preferences.ignoresEmptyList) resolved.push(unreachable);
     const assignment = loadAssignment(entry.name, resolved, entry.preferences.zones);
     return encodeResource("endpoints", encodeFields("endpoints", assignment));

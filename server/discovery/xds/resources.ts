@@ -23,7 +23,8 @@ const retryPolicy = {
       typed_config: typed("retry.host.previous_hosts.v3.PreviousHostsPredicate"),
     },
   ],
-  host_selection_retry_max_attempts: 10,
+  // Envoy picks by weight until it finds an untried instance, which may have a small share.
+  host_selection_retry_max_attempts: 1000,
   retry_priority: {
     name: "envoy.retry_priorities.previous_priorities",
     typed_config: typed("retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", { update_frequency: 2 }),
@@ -53,17 +54,21 @@ const outlierDetection = {
 };
 
 const unlimited = 2 ** 31 - 1;
+/** By default, a client has at most 1,024 calls to a service at once, and Envoy three retries. The SDK has no such limit. */
+const circuitBreakers = {
+  thresholds: [
+    { max_connections: unlimited, max_pending_requests: unlimited, max_requests: unlimited, max_retries: unlimited },
+  ],
+};
 
 export function cluster(name: string, hasOutlierDetection: boolean): JsonObject {
-  // By default, gRPC fails calls above 1,024 at once, and Envoy retries only three requests at once.
-  const limits = name.startsWith(clusterNameOf("grpc", "")) ? { max_requests: unlimited } : { max_retries: 1024 };
   return {
     name,
     type: "EDS",
     eds_cluster_config: { eds_config: { ads: {}, resource_api_version: "V3" } },
     connect_timeout: "2s",
     common_lb_config: { locality_weighted_lb_config: {} },
-    circuit_breakers: { thresholds: [limits] },
+    circuit_breakers: circuitBreakers,
     ...(hasOutlierDetection ? { outlier_detection: outlierDetection } : {}),
   };
 }

@@ -1,4 +1,6 @@
 // Which instances xDS clients get, and at which port. `quorate explain service` uses the same rules.
+import { isIP } from "node:net";
+import ipaddr from "ipaddr.js";
 import { dnsNameOf, type Instance, withCurrentWeight } from "../instance.ts";
 
 /** What a cluster leads to. */
@@ -18,22 +20,29 @@ export interface Backend {
 
 export type Protocol = "grpc" | "http";
 
-/** @param name `SERVICE` or `SERVICE:PORT_NAME`. */
+/** @param name `SERVICE` or `SERVICE~PORT_NAME`. grpc-js cannot call a target with a colon before a name. */
 export const clusterNameOf = (protocol: Protocol, name: string): string => `${protocol}/${name}`;
 
-/** Returns the name of a service in a gRPC target. A final colon shows that the other colons belong to the name. */
-export const targetNameOf = (service: string): string => (service.includes(":") ? `${service}:` : service);
+/** Returns the name of a service in a gRPC target. A final tilde shows that the other tildes belong to the name. */
+export const targetNameOf = (service: string): string => (service.includes("~") ? `${service}~` : service);
 
 /** Parses a cluster name. One without a protocol, as in a cluster that a user declares to Envoy, is for HTTP. */
 export function targetOf(clusterName: string): Target {
-  const [, protocol = "http", service = "", portName = ""] = /^(?:(grpc|http)\/)?(.*?)(?::([^:]*))?$/s.exec(
+  const [, protocol = "http", service = "", portName = ""] = /^(?:(grpc|http)\/)?(.*?)(?:~([^~]*))?$/s.exec(
     clusterName,
   )!;
   return { service, portName: portName || protocol, isPortRequired: portName !== "" };
 }
 
+/**
+ * Returns the canonical form of an IP address, because clients reject a list in which two spellings denote the same one.
+ * Returns `undefined` for an address with an IPv6 zone, which has a meaning only on one host.
+ */
+export const canonicalAddress = (address: string): string | undefined =>
+  isIP(address) === 4 ? address : address.includes("%") ? undefined : ipaddr.process(address).toString();
+
 /** Returns the port at which a target reaches an instance, or `undefined` if there is none. */
-export const portOf = ({ port, ports }: Instance, { portName, isPortRequired }: Target): number | undefined =>
+const portOf = ({ port, ports }: Instance, { portName, isPortRequired }: Target): number | undefined =>
   ports.get(portName) ?? (isPortRequired ? undefined : port);
 
 /** Returns the instances that receive calls. As in the SDK, weight 0 excludes an instance unless all have it. */
@@ -50,15 +59,23 @@ export function backendsOf(listed: readonly Instance[], target: Target): readonl
 export const hostOf = (service: string): string | undefined =>
   /^[\w./-]{1,253}$/.test(service) ? dnsNameOf(service) : undefined;
 
+/** Whether other services can take this one's host, as `shop/billing` takes that of `billing.shop` and `Shop/billing`. */
+export const hasAmbiguousHost = (service: string): boolean => /[A-Z.]/.test(service);
+
 /**
- * Returns the service of each host. Envoy rejects all routes if two have the same host, as `shop/billing`, `billing.shop`
- * and `Shop/billing` do. As in DNS, the first of these wins, so that nobody who may write only the others can replace it.
+ * Returns the service of each host. Envoy rejects all routes if two have the same host. Unless the host denotes one of
+ * them exactly, neither gets it, because a user who may write only one could otherwise take the other's requests.
  */
-export function servicesByHost(services: readonly string[]): ReadonlyMap<string, string> {
-  const byHost = new Map<string, string>();
+export function servicesByHost(services: Iterable<string>): readonly (readonly [host: string, service: string])[] {
+  const claims = new Map<string, string[]>();
   for (const service of services) {
     const host = hostOf(service);
-    if (host !== undefined && (!byHost.has(host) || !/[A-Z.]/.test(service))) byHost.set(host, service);
+    if (host === undefined) continue;
+    if (!claims.has(host)) claims.set(host, []);
+    claims.get(host)!.push(service);
   }
-  return byHost;
+  return [...claims].flatMap(([host, names]) => {
+    const service = names.length === 1 ? names[0] : names.find((name) => !hasAmbiguousHost(name));
+    return service === undefined ? [] : [[host, service] as const];
+  });
 }

@@ -2,13 +2,13 @@
 import { ServerCredentials } from "@grpc/grpc-js";
 import { type CallContext, createServer, type Server, ServerError, Status } from "nice-grpc";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
+import type { LogFields, Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { KeyPair, KeyPairSource } from "../../lib/system-https.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { AdsStream } from "./ads-stream.ts";
 import { formatAddress } from "./bootstrap.ts";
-import { type DiscoveryRequest, decodeRequest, type ResourceType } from "./envoy-types.ts";
+import { type DiscoveryRequest, decodeRequest } from "./envoy-types.ts";
 import { type Lookup, systemLookup } from "./host-resolver.ts";
 import { ResourceCache } from "./resource-cache.ts";
 
@@ -26,7 +26,7 @@ export interface XdsServerOptions extends XdsOptions {
   readonly logger: Logger;
   /** Default: 10,000. */
   readonly maxStreams?: number;
-  /** The memory for encoded resources and subscriptions. Default: 512 MiB. */
+  /** The memory for encoded resources, subscriptions and unacknowledged responses. Default: 512 MiB. */
   readonly maxCacheBytes?: number;
   /** Default: the system resolver. */
   readonly lookup?: Lookup;
@@ -36,7 +36,7 @@ const notSent = (): never => {
   throw new Error("a server does not encode requests or decode responses");
 };
 
-/** Responses are already encoded. The incremental method is missing, so grpc-js answers it with UNIMPLEMENTED. */
+/** Responses are already encoded. The incremental method is missing, so grpc-js responds to it with UNIMPLEMENTED. */
 const adsDefinition = {
   stream: {
     path: "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources",
@@ -52,18 +52,19 @@ const adsDefinition = {
 
 const channelOptions = {
   "grpc.enable_channelz": 0,
-  "grpc.max_receive_message_length": 1024 * 1024,
-  "grpc.max_concurrent_streams": 100,
+  // Envoy names all services in each request. This is enough for 15,000 with the longest names.
+  "grpc.max_receive_message_length": 4 * 1024 * 1024,
+  "grpc.max_concurrent_streams": 16,
   // These release the streams of hosts that have failed, and connections without a stream.
   "grpc.keepalive_time_ms": 60_000,
   "grpc.keepalive_timeout_ms": 60_000,
   "grpc.max_connection_idle_ms": 60_000,
 };
 
-/** At most this many distinct reasons of rejected updates are logged in `nackIntervalMs`, each once. */
-const maxLoggedNacks = 100;
-const nackIntervalMs = 3_600_000;
-export const certificateIntervalMs = 5_000;
+/** At most this many distinct reasons of failures are logged in `warningIntervalMs`, each once. */
+const maxWarnings = 100;
+const warningIntervalMs = 3_600_000;
+const certificateIntervalMs = 5_000;
 
 export class XdsServer {
   readonly #options: XdsServerOptions;
@@ -73,7 +74,7 @@ export class XdsServer {
   readonly #credentials: ReloadingCredentials | undefined;
   readonly #unsubscribe: () => void;
   readonly #streams = new Set<AdsStream>();
-  #loggedNacks = { reasons: new Set<string>(), untilMs: 0 };
+  #warnings = { reasons: new Set<string>(), untilMs: 0 };
   #port = 0;
 
   private constructor(options: XdsServerOptions) {
@@ -82,6 +83,7 @@ export class XdsServer {
     this.#logger = options.logger.child("discovery/xds");
     this.#cache = new ResourceCache({ view, lookup, clock, logger: this.#logger });
     this.#credentials = tls && new ReloadingCredentials(tls, clock);
+    // A view without access to the registry is empty, which must not reach the clients.
     this.#unsubscribe = view.onChange(() => {
       if (!view.isReady) this.#endStreams(this.#notReady());
     });
@@ -132,20 +134,30 @@ export class XdsServer {
     const { view, metrics, clock, maxStreams = 10_000, maxCacheBytes = 512 * 1024 * 1024 } = this.#options;
     // Clients would trust an empty list. After an error, they keep what they have and try again.
     if (!view.isReady) throw this.#notReady();
-    if (this.#streams.size >= maxStreams) {
-      const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more discovery servers`;
-      throw new ServerError(Status.RESOURCE_EXHAUSTED, message);
-    }
     const stream = new AdsStream({
       ...{ cache: this.#cache, maxCacheBytes, clock },
       onResponse: (type) => metrics.counter("quorate_discovery_xds_responses_total", { type }).add(1),
-      onNack: (type, reason, node) => this.#onNack(type, reason, node, peer),
+      onNack: (type, reason, node) => {
+        metrics.counter("quorate_discovery_xds_nacks_total", { type }).add(1);
+        const fields = { type, node: node?.id, "user-agent": node?.userAgentName, peer };
+        this.#warnOnce("an xDS client rejected an update and keeps its previous state", reason, fields);
+      },
     });
     const gauge = metrics.gauge("quorate_discovery_xds_streams");
     gauge.set(this.#streams.add(stream).size);
     signal.addEventListener("abort", () => stream.end());
     try {
+      if (this.#streams.size > maxStreams) {
+        const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more discovery servers`;
+        throw new ServerError(Status.RESOURCE_EXHAUSTED, message);
+      }
       if (!signal.aborted) yield* stream.run(requests);
+    } catch (error) {
+      // The client keeps its endpoints, so nobody would otherwise notice that it gets no updates.
+      if (!signal.aborted && (error as ServerError).code !== Status.UNAVAILABLE) {
+        this.#warnOnce("an xDS stream failed", (error as Error).message, { peer });
+      }
+      throw error;
     } finally {
       stream.end();
       this.#streams.delete(stream);
@@ -162,22 +174,14 @@ export class XdsServer {
     for (const stream of this.#streams) stream.end(error);
   }
 
-  /** All clients of one kind reject an update for the same reason, so only the first is logged. */
-  #onNack(type: ResourceType, fullReason: string, node: DiscoveryRequest["node"], peer: string): void {
-    const { metrics, clock } = this.#options;
-    metrics.counter("quorate_discovery_xds_nacks_total", { type }).add(1);
-    const nowMs = clock.nowMs();
-    if (nowMs >= this.#loggedNacks.untilMs) this.#loggedNacks = { reasons: new Set(), untilMs: nowMs + nackIntervalMs };
-    const { reasons } = this.#loggedNacks;
-    const reason = fullReason.slice(0, 1000);
-    if (reasons.has(reason) || reasons.size >= maxLoggedNacks) return;
+  /** All clients of one kind fail for the same reason, and keep retrying, so only the first occurrence is logged. */
+  #warnOnce(message: string, reason: string, fields: LogFields): void {
+    const nowMs = this.#options.clock.nowMs();
+    if (nowMs >= this.#warnings.untilMs) this.#warnings = { reasons: new Set(), untilMs: nowMs + warningIntervalMs };
+    const { reasons } = this.#warnings;
+    if (reasons.has(reason) || reasons.size >= maxWarnings) return;
     reasons.add(reason);
-    const client = { node: node?.id, "user-agent": node?.userAgentName, peer };
-    this.#logger.log("warn", "an xDS client rejected an update and keeps its previous state", {
-      type,
-      reason,
-      ...client,
-    });
+    this.#logger.log("warn", message, { reason, ...fields });
   }
 }
 

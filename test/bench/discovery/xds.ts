@@ -17,8 +17,9 @@ import { numberOf, UsageError } from "../options.ts";
 export const xdsUsage = `Usage: npm run bench -- xds [options]
 
 Measures the time from the start of a put until the last subscriber has the change: for bare watches of a key, and for xDS streams
-through \`quorate discovery\`, which also acknowledge it. The two take turns. Each subscriber has its own connection, and all use
-grpc-js in this process. Runs on Quorate, and on etcd if it is installed.
+through \`quorate discovery\`. They take turns, and medians are shown. Each subscriber has its own connection, and all use grpc-js
+in this process. Unlike watches, xDS streams send an ACK, and here the ACK of one delays the others. So they are measured twice: with
+ACKs after the last stream has the change, and with an ACK at once. Runs on Quorate, and on etcd if it is installed.
   --streams N    default 1000
   --instances N  default 10, of the service
   --runs N       default 40, after 10 to warm up
@@ -34,6 +35,8 @@ class Subscribers implements Disposable {
   readonly #clients: Client[] = [];
   readonly #calls: ClientDuplexStream<Buffer, Buffer>[] = [];
   #missing = 0;
+  #isAckDeferred = false;
+  readonly #deferred: (() => void)[] = [];
   #done = (): void => undefined;
 
   /** Resolves after the first response. `onResponse` returns the request with which to answer one, if any. */
@@ -45,14 +48,17 @@ class Subscribers implements Disposable {
     this.#calls.push(call);
     call.on("data", (bytes: Buffer) => {
       const answer = onResponse(bytes);
-      if (answer !== undefined) call.write(answer);
+      if (answer !== undefined && this.#isAckDeferred) this.#deferred.push(() => call.write(answer));
+      else if (answer !== undefined) call.write(answer);
       if (--this.#missing === 0) this.#done();
     });
     call.write(first);
     return new Promise((resolve, reject) => call.once("data", () => resolve()).on("error", reject));
   }
 
-  async measureMs(change: () => Promise<unknown>): Promise<number> {
+  async measureMs(change: () => Promise<unknown>, isAckDeferred = false): Promise<number> {
+    for (const acknowledge of this.#deferred.splice(0)) acknowledge();
+    this.#isAckDeferred = isAckDeferred;
     await sleep(pauseMs);
     this.#missing = this.#calls.length;
     const startMs = performance.now();
@@ -99,16 +105,19 @@ export async function runXds(args: readonly string[]): Promise<number> {
       await watches.add(storeAddress, "/etcdserverpb.Watch/Watch", create, (bytes) => void WatchResponse.decode(bytes));
       await streams.add(xdsAddress, adsPath, encodeRequest(subscription), ackOf);
     }
-    const [watchMs, xdsMs]: [number[], number[]] = [[], []];
+    const times: [number[], number[], number[]] = [[], [], []];
     for (let run = 1; run <= warmUpRuns + options.runs; run++) {
-      const value = goValue(`10.0.0.2:${run}`);
-      watchMs.push(await watches.measureMs(() => client.kv.put("bare", value)));
-      xdsMs.push(await streams.measureMs(() => client.kv.put("web/0", value)));
+      const put = (key: string, host: string) => () => client.kv.put(key, goValue(`${host}:${run}`));
+      times[0].push(await watches.measureMs(put("bare", "10.0.0.2")));
+      times[1].push(await streams.measureMs(put("web/0", "10.0.0.2"), true));
+      times[2].push(await streams.measureMs(put("web/0", "10.0.0.3")));
     }
-    const [bare, xds] = [watchMs, xdsMs].map((times) => median(times.slice(warmUpRuns))) as [number, number];
-    rows.push([target.name, bare.toFixed(1), xds.toFixed(1), (xds / bare).toFixed(2)]);
+    const [bare, ...xds] = times.map((each) => median(each.slice(warmUpRuns))) as [number, number, number];
+    rows.push([target.name, bare.toFixed(1), ...xds.flatMap((ms) => [ms.toFixed(1), (ms / bare).toFixed(2)])]);
   }
-  const titles = ["watches, median ms", "xDS, median ms", "ratio"].map((title) => ({ title }));
+  const titles = ["watches, ms", "xDS, ACK later, ms", "ratio", "xDS, ACK at once, ms", "ratio"].map((title) => ({
+    title,
+  }));
   process.stdout.write(`${formatTable([{ title: "store", align: "left" }, ...titles], rows)}\n`);
   return 0;
 }

@@ -176,7 +176,7 @@ eachServer((world) => {
         "xds.envoy 10.0.0.1:80 (75%, eu-1), web.test:80 (25%)",
         "xds.noWeight 10.0.0.2:80",
         "xds.noPort 10.0.0.3",
-        "xds.socket unix:/run/billing",
+        "xds.local unix:/run/billing",
         "xds.hostName web.test:80",
       ],
     );

@@ -5,7 +5,7 @@ import { status } from "@grpc/grpc-js";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { RegistryView } from "../../../server/discovery/registry-view.ts";
-import { coalesceMs, lookupIntervalMs } from "../../../server/discovery/xds/resource-cache.ts";
+import { coalesceMs, lookupIntervalMs, maxLookupWaitMs } from "../../../server/discovery/xds/resource-cache.ts";
 import { XdsServer, type XdsServerOptions } from "../../../server/discovery/xds/xds-server.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { type LogFields, type Logger, silentLogger } from "../../../server/lib/logger.ts";
@@ -130,11 +130,11 @@ test("named ports are selected, and instances that cannot take calls are left ou
   const registry = new Registry(world.client);
   const drained = (await registry.inspect("web")).find(({ id }) => id === "10.0.0.5:80")!;
   await world.change("web", () => registry.drain(drained));
-  await world.add("a:b", "10.0.0.6:80");
+  await world.add("a~b", "10.0.0.6:80");
   assert.deepEqual(await served("grpc/web"), ["0 x2 10.0.0.1:81 10.0.0.2:80"]);
   assert.deepEqual(await served("http/web"), ["0 x2 10.0.0.1:82 10.0.0.2:80"]);
-  assert.deepEqual(await served("grpc/web:admin"), ["0 x1 10.0.0.1:83"]);
-  assert.deepEqual(await served("grpc/a:b:"), ["0 x1 10.0.0.6:80"]);
+  assert.deepEqual(await served("grpc/web~admin"), ["0 x1 10.0.0.1:83"]);
+  assert.deepEqual(await served("grpc/a~b~"), ["0 x1 10.0.0.6:80"]);
 });
 
 test("Envoy gets a cluster and a route for each service, and no host twice", async () => {
@@ -143,6 +143,7 @@ test("Envoy gets a cluster and a route for each service, and no host twice", asy
   assert.deepEqual(await xds.fetch("cluster"), []);
   assert.deepEqual(await xds.fetch("listener"), []);
   const services = ["Shop/billing", "billing.shop", "shop/billing", "user.rpc", "web", "web.example.com", "a b", "*"];
+  services.push("shop/Cart", "cart.shop");
   for (const service of services) await world.add(service, "10.0.0.1:80");
   const [{ virtualHosts }] = await xds.fetch("route", ["example.com"]);
   assert.deepEqual(
@@ -263,6 +264,46 @@ test("host names are resolved, and a pending or failed lookup empties no list", 
   assert.equal(lookups, 3);
 });
 
+test("a slow lookup delays the first list only briefly, and its repetition delays no new name", async () => {
+  let slow = createDeferred<readonly string[]>();
+  await using world = await start({ lookup: async (host) => (host.startsWith("slow") ? slow.promise : ["10.0.0.2"]) });
+  for (const address of ["10.0.0.1:80", "slow1.test:80", "slow2.test:80"]) await world.add("web", address);
+  const xds = world.connect();
+  xds.request("endpoints", ["grpc/web"]);
+  await xds.expectSilence();
+  await world.clock.advance(maxLookupWaitMs);
+  assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
+  slow.reject(new Error("timeout"));
+  await world.clock.settle();
+  slow = createDeferred();
+  await world.clock.advance(lookupIntervalMs);
+  await world.add("other", "fast.test:80");
+  assert.deepEqual(await endpointsOf(world.connect(), "grpc/other"), ["0 x1 10.0.0.2:80"]);
+});
+
+test("unacknowledged responses count towards the memory limit", async () => {
+  await using world = await start({ maxCacheBytes: 1_000_000 });
+  for (let index = 0; index < 100; index++) await world.add(`${index}`.padEnd(200, "x"), "10.0.0.1:80");
+  const subscribe = async (): Promise<XdsClient> => {
+    const xds = world.connect();
+    xds.request("route", ["localhost"]);
+    await waitFor("the server reacts", () => xds.error !== undefined || xds.responses.length > 0);
+    return xds;
+  };
+  const stalled: XdsClient[] = [];
+  for (let count = 0; count < 10; count++) stalled.push(await subscribe());
+  assert.deepEqual([stalled[0]!.error, stalled[9]!.error?.code], [undefined, status.RESOURCE_EXHAUSTED]);
+  assert.deepEqual(
+    world.logged.map(({ message }) => message),
+    ["an xDS stream failed"],
+  );
+  for (const xds of stalled.slice(0, 3)) {
+    await xds.next("route");
+    xds.request("route");
+  }
+  await waitFor("the memory is released", async () => (await subscribe()).error === undefined);
+});
+
 test("without access to the registry, streams fail instead of getting an empty list", async () => {
   await using world = await start();
   await world.add("web", "10.0.0.1:80");
@@ -280,6 +321,15 @@ test("without access to the registry, streams fail instead of getting an empty l
     assert.deepEqual(each.responses, []);
     assert.equal(each.error?.code, status.UNAVAILABLE);
   }
+
+  await using root = await connect({
+    endpoints: world.store.endpoint,
+    credentials: { username: "root", password: "root" },
+  });
+  await root.kv.delete({ prefix: "web/" });
+  await root.auth.disable();
+  await waitFor("access returns", () => world.clock.advance(10_000).then(() => world.view.isReady));
+  assert.deepEqual(await world.connect().fetch("cluster"), []);
 });
 
 test("services outside the prefix are not served", async () => {
@@ -303,7 +353,7 @@ test("streams, names and memory are limited, and a stream that ends releases the
     return (await xds.failure()).details;
   };
   assert.match(await failureOf("endpoints", names(1001)), /more than 1000 endpoints names/);
-  assert.match(await failureOf("route", names(9)), /more than 8 route names/);
+  assert.match(await failureOf("route", names(5)), /more than 4 route names/);
   assert.match(await failureOf("endpoints", ["a".repeat(1025)]), /more than 1024 characters/);
   assert.match(await failureOf("endpoints", names(100)), /memory limit/);
   for (const zone of ["a", "b", "c"]) {

@@ -4,7 +4,6 @@ import { fileURLToPath } from "node:url";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { sleep } from "../../../support/wait.ts";
 import { endpointsOf } from "../discovery-process.ts";
-import type { Feature } from "./clients.ts";
 import { type Fixture, freePort } from "./fixture.ts";
 import { Traffic } from "./traffic.ts";
 
@@ -13,17 +12,6 @@ export type Case = (fixture: Fixture) => Promise<unknown>;
 
 /** The outcome of a call that finds no usable instance. */
 const unavailable = ({ protocol }: Fixture): string => (protocol === "grpc" ? "UNAVAILABLE" : "503");
-
-async function reachesIfSupported(
-  { implementation }: Fixture,
-  feature: Feature,
-  traffic: Traffic,
-  name: string,
-): Promise<string | undefined> {
-  const isLacking = implementation.lacks?.includes(feature);
-  await traffic.reaches(isLacking ? "UNAVAILABLE" : name);
-  return isLacking ? `this client lacks ${feature}` : undefined;
-}
 
 const weights: Case = async (fixture) => {
   await fixture.add("weights", "a", { weight: 3 });
@@ -193,8 +181,16 @@ const namedPorts: Case = async (fixture) => {
   await fixture.add("ports", "unused", { metadata: { ports: { [fixture.protocol]: named.port, admin: admin.port } } });
   await fixture.add("ports", "plain");
   await new Traffic(fixture.client, "ports").reaches("named", "plain");
-  if (fixture.protocol === "http") return undefined;
-  return reachesIfSupported(fixture, "port names in targets", new Traffic(fixture.client, "ports:admin"), "admin");
+  if (fixture.protocol === "grpc") await new Traffic(fixture.client, "ports~admin").reaches("admin");
+};
+
+const heavyInstanceFails: Case = async (fixture) => {
+  const traffic = new Traffic(fixture.client, "canary");
+  const heavy = await fixture.add("canary", "heavy", { weight: 50 });
+  await fixture.add("canary", "light");
+  await traffic.send(64);
+  heavy.stopServing();
+  await traffic.reaches("light");
 };
 
 const hostName: Case = async (fixture) => {
@@ -225,7 +221,9 @@ const tls: Case = async (fixture) => {
   const discovery = await fixture.startDiscovery(`--cert-file=${certFile}`, `--key-file=${keyFile}`);
   await fixture.add("tls", "a");
   const traffic = new Traffic(await fixture.startClient([`--xds-cacert=${authority.certFile}`], discovery), "tls");
-  return reachesIfSupported(fixture, "TLS", traffic, "a");
+  const { lacksTls } = fixture.implementation;
+  await traffic.reaches(lacksTls ? "UNAVAILABLE" : "a");
+  return lacksTls ? "this client lacks TLS" : undefined;
 };
 
 /** The cases by title, in the order in which they must run. */
@@ -239,6 +237,7 @@ export const casesWith = (outageMs: number): Readonly<Record<string, Case>> => (
   "weight changes under load": weightChanges,
   "drained and unhealthy instances": health,
   "a name with a slash": names,
+  "an instance with most of the weight fails": heavyInstanceFails,
   "named ports": namedPorts,
   "an instance with a host name": hostName,
   "outlier detection is opt-in": outliers,

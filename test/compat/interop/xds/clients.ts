@@ -23,12 +23,10 @@ export interface XdsClient extends AsyncDisposable {
   call(service: string): Promise<CallResult>;
 }
 
-export type Feature = "TLS" | "port names in targets";
-
 export interface Implementation {
   readonly protocol: Protocol;
-  /** The features that the guide says this client lacks. Their cases expect UNAVAILABLE, so that a fix is noticed. */
-  readonly lacks?: readonly Feature[];
+  /** The TLS case then expects UNAVAILABLE, so that a fix of the client is noticed. */
+  readonly lacksTls?: true;
   /** @param listenPort The port of the proxy's listener, for Envoy. */
   start(bootstrapFile: string, listenPort: number): Promise<XdsClient>;
 }
@@ -67,7 +65,7 @@ export const grpcClient = ({ program, args }: Launch): Implementation => ({
 
 export const nodeClient: Implementation = {
   ...grpcClient({ program: process.execPath, args: [fileURLToPath(new URL("node-client.js", import.meta.url))] }),
-  lacks: ["TLS", "port names in targets"],
+  lacksTls: true,
 };
 
 /** grpc-java ignores the CA file that the bootstrap file names, so this puts it in a trust store, as the guide says. */
