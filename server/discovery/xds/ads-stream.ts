@@ -13,6 +13,8 @@ export interface AdsStreamOptions {
   /** A stream that needs a subscription or a large response fails while the cache uses more memory than this. */
   readonly maxCacheBytes: number;
   readonly clock: Clock;
+  /** Calls `wake` soon, in turn with the other streams. */
+  readonly schedule: (wake: () => void) => void;
   readonly onResponse: (type: ResourceType) => void;
   /** Called once for each response that the client rejects. */
   readonly onNack: (type: ResourceType, reason: string, node: DiscoveryRequest["node"]) => void;
@@ -62,11 +64,12 @@ export class AdsStream {
 
   constructor(options: AdsStreamOptions) {
     this.#options = options;
+    const wake = (): void => this.#wake?.();
     this.#subscriptions = resourceTypes.map((type) => {
       const unsent = new Set<Resource>();
       const subscriber: Subscriber = (resource) => {
         unsent.add(resource);
-        this.#wake?.();
+        options.schedule(wake);
       };
       return {
         type,

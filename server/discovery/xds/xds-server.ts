@@ -64,6 +64,7 @@ const channelOptions = {
 /** At most this many distinct reasons of failures are logged in `warningIntervalMs`, each once. */
 const maxWarnings = 100;
 const warningIntervalMs = 3_600_000;
+const streamsPerTurn = 100;
 const certificateIntervalMs = 5_000;
 
 export class XdsServer {
@@ -74,6 +75,7 @@ export class XdsServer {
   readonly #credentials: ReloadingCredentials | undefined;
   readonly #unsubscribe: () => void;
   readonly #streams = new Set<AdsStream>();
+  readonly #scheduled = new Set<() => void>();
   #warnings = { reasons: new Set<string>(), untilMs: 0 };
   #port = 0;
 
@@ -136,6 +138,7 @@ export class XdsServer {
     if (!view.isReady) throw this.#notReady();
     const stream = new AdsStream({
       ...{ cache: this.#cache, maxCacheBytes, clock },
+      schedule: (wake) => this.#schedule(wake),
       onResponse: (type) => metrics.counter("quorate_discovery_xds_responses_total", { type }).add(1),
       onNack: (type, reason, node) => {
         metrics.counter("quorate_discovery_xds_nacks_total", { type }).add(1);
@@ -162,6 +165,21 @@ export class XdsServer {
       stream.end();
       this.#streams.delete(stream);
       gauge.set(this.#streams.size);
+    }
+  }
+
+  /** Node.js writes HTTP/2 frames only between turns, so in one large turn the first client would wait for the last. */
+  #schedule(wake: () => void): void {
+    if (this.#scheduled.size === 0) this.#options.clock.nextTurn(() => this.#wakeSome());
+    this.#scheduled.add(wake);
+  }
+
+  #wakeSome(): void {
+    let count = 0;
+    for (const wake of this.#scheduled) {
+      if (count++ === streamsPerTurn) return this.#options.clock.nextTurn(() => this.#wakeSome());
+      this.#scheduled.delete(wake);
+      wake();
     }
   }
 

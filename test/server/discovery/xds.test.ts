@@ -20,7 +20,8 @@ import { type Json, localitiesOf, XdsClient } from "./xds-support.ts";
 async function start(settings: Partial<XdsServerOptions> & { readonly prefix?: string } = {}) {
   const store = await startTestServer();
   const client = await connect(store.endpoint);
-  const clock = new VirtualClock();
+  // The tests control the timers, but not the turns in which responses are sent.
+  const clock = Object.assign(new VirtualClock(), { nextTurn: (callback: () => void) => void setImmediate(callback) });
   const logged: (LogFields & { message: string })[] = [];
   const logger: Logger = { log: (_, message, fields) => logged.push({ ...fields, message }), child: () => logger };
   const view = new RegistryView(client, { prefix: "", losses: { share: 1, keepMs: 0 }, clock, logger, ...settings });
