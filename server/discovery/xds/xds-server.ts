@@ -177,10 +177,11 @@ export class XdsServer {
   #wakeSome(): void {
     let count = 0;
     for (const wake of this.#scheduled) {
-      if (count++ === streamsPerTurn) return this.#options.clock.nextTurn(() => this.#wakeSome());
       this.#scheduled.delete(wake);
       wake();
+      if (++count === streamsPerTurn) break;
     }
+    if (this.#scheduled.size > 0) this.#options.clock.nextTurn(() => this.#wakeSome());
   }
 
   #notReady(): ServerError {
