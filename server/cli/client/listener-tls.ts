@@ -1,10 +1,14 @@
-// The certificate of a command that serves HTTPS: --cert-file and --key-file.
+// The certificate of a command that serves TLS: --cert-file and --key-file.
+import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 import type { KeyPair, KeyPairSource } from "../../lib/system-https.ts";
 import { badArguments } from "./command-error.ts";
 import { readInputFile } from "./connect.ts";
 import type { CommandContext } from "./context.ts";
+
+/** The extended key usage of a TLS server (RFC 5280, section 4.2.1.12). */
+const serverAuth = "1.3.6.1.5.5.7.3.1";
 
 /**
  * Returns undefined if neither flag is set. The files are read again when they change, because a sidecar outlives the
@@ -19,6 +23,8 @@ export function readListenerTls(context: Pick<CommandContext, "flags" | "warn">)
     const pair = { cert, key: keyFile === certFile ? cert : readInputFile(keyFile) };
     try {
       createSecureContext(pair);
+      // Otherwise only the clients would report this mistake.
+      if (new X509Certificate(cert).keyUsage?.includes(serverAuth) === false) throw new Error("it is not for servers");
     } catch (error) {
       throw badArguments(`failed to load the certificate ${certFile}: ${(error as Error).message}`);
     }

@@ -50,11 +50,11 @@ const adsDefinition = {
   },
 } as const;
 
+/** A connection has no stream limit: grpcio opens a stream for each target, and the excess ones would wait silently. */
 const channelOptions = {
   "grpc.enable_channelz": 0,
   // Envoy names all services in each request. This is enough for 15,000 with the longest names.
   "grpc.max_receive_message_length": 4 * 1024 * 1024,
-  "grpc.max_concurrent_streams": 16,
   // These release the streams of hosts that have failed, and connections without a stream.
   "grpc.keepalive_time_ms": 60_000,
   "grpc.keepalive_timeout_ms": 60_000,

@@ -1,14 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { TestPki } from "../transport/support/certificates.ts";
 
 test("`discovery` rejects invalid flags before it starts", async () => {
+  using pki = new TestPki();
+  const { certFile, keyFile } = pki.authority("authority").issue({ commonName: "client", usage: "client" });
   const nothing = ["--dns-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0"];
   for (const [flags, words] of [
     [
       ["--cert-file=/nonexistent/a.pem", "--key-file=/nonexistent/a.key"],
       /^Error: failed to read \/nonexistent\/a\.pem: /,
     ],
+    [[`--cert-file=${certFile}`, `--key-file=${keyFile}`], /it is not for servers/],
     [["--domain=a..b"], /^Error: invalid --domain: expected a domain name such as quorate, got "a\.\.b"/],
     [["--max-udp-payload-bytes=100"], /expected 512 to 65507/],
     [["--check-allow=10.0.0.0/8"], /invalid --check-allow/],

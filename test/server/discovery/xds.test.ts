@@ -333,6 +333,12 @@ test("without access to the registry, streams fail instead of getting an empty l
   assert.deepEqual(await world.connect().fetch("cluster"), []);
 });
 
+test("one connection can have a stream for each of many targets", async () => {
+  await using world = await start();
+  // The clients share a connection.
+  await Promise.all(Array.from({ length: 150 }, (_, index) => world.connect().fetch("listener", [`web${index}`])));
+});
+
 test("services outside the prefix are not served", async () => {
   await using world = await start({ prefix: "public/" });
   await world.persistent.add({ service: "private", address: "10.0.0.1:80" });
