@@ -30,7 +30,8 @@ export const commands: readonly Command[] = [
   {
     name: "discovery",
     summary: "Serves the service registry over DNS, the Consul API, Prometheus service discovery and xDS",
-    details: "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV",
+    details:
+      "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV\n\nFor xDS clients, see quorate discovery bootstrap.",
     flags: [
       flag.string("dns-addr", "Address to serve DNS on (UDP and TCP); empty to disable", "127.0.0.1:8600"),
       flag.string(

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { PassThrough, Readable } from "node:stream";
 import { test } from "node:test";
-import type { Command } from "../../../server/cli/client/command.ts";
 import { flag, loadCommands } from "../../../server/cli/client/command-description.ts";
 import { CommandError } from "../../../server/cli/client/command-error.ts";
 import { commandTable } from "../../../server/cli/client/commands-table.ts";
@@ -19,6 +18,7 @@ import { isOpen, parseCompare, parseOperation, splitWords } from "../../../serve
 import { completions } from "../../../server/cli/commands/completion.ts";
 import { createPrinter } from "../../../server/cli/printers/printer.ts";
 import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
+import { serveHelp } from "../../../server/cli/serve/help.ts";
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/lib/go-text.ts";
 import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -250,9 +250,18 @@ test("every command has help that lists its flags, and has completions", async (
   assert.deepEqual(await completions(["get", "k"], commandTable), []);
 });
 
-test("no two commands start with the full name of a third", () => {
-  const names: readonly Command["name"][] = commands.map(({ name }) => name);
-  for (const name of names) assert(!names.some((other) => other.startsWith(`${name} `)), name);
+test("a command with subcommands precedes them and has no arguments, which they could hide", () => {
+  for (const [index, { name, usage }] of commands.entries()) {
+    const first = commands.findIndex((other) => other.name.startsWith(`${name} `));
+    assert(first === -1 || (first > index && usage === undefined), name);
+  }
+});
+
+test("a subcommand has its own flags and its own line in the help", async () => {
+  assert.deepEqual(await completions(["discovery", "--xds"], commandTable), ["--xds-addr"]);
+  assert.deepEqual(await completions(["discovery", "bootstrap", "--fo"], commandTable), ["--for"]);
+  const help = await serveHelp(undefined);
+  assert.match(help, /quorate discovery +Serves .*quorate discovery bootstrap +Prints /s);
 });
 
 test("a mistyped flag is rejected with a suggestion", async () => {
