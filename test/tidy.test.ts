@@ -178,6 +178,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/discovery/xds/",
     may: [
+      "recipes/registry/calls/destination.ts",
       "recipes/registry/resolver/locality.ts",
       "server/lib/",
       "package:@bufbuild/protobuf",

@@ -1,6 +1,7 @@
 // The files that point gRPC clients and Envoy at the xDS server.
 import { isIP } from "node:net";
 import type { JsonObject } from "@bufbuild/protobuf";
+import { formatDestination } from "../../../recipes/registry/calls/destination.ts";
 
 interface Address {
   readonly host: string;
@@ -27,6 +28,9 @@ export interface EnvoyOptions extends BootstrapOptions {
 /** The field of a client's node metadata that asks for outlier detection. */
 export const outlierDetectionKey = "quorate.outlier_detection";
 
+/** Tells a client to request a resource on its aggregated stream. */
+export const adsSource = { ads: {}, resource_api_version: "V3" };
+
 /** Returns a `google.protobuf.Any` with the configuration of an Envoy extension. */
 export const typed = (extension: string, fields: JsonObject = {}): JsonObject => ({
   "@type": `type.googleapis.com/envoy.extensions.${extension}`,
@@ -48,15 +52,13 @@ const nodeOf = (id: string, { zones, hasOutlierDetection }: BootstrapOptions): J
   ...(hasOutlierDetection ? { metadata: { [outlierDetectionKey]: true } } : {}),
 });
 
-export const formatAddress = ({ host, port }: Address): string => `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
-
 /** The format is that of gRFC A27, and of A65 for TLS. */
 export function grpcBootstrap(options: BootstrapOptions): JsonObject {
   const { server, caFile } = options;
   const credentials =
     caFile === undefined ? { type: "insecure" } : { type: "tls", config: { ca_certificate_file: caFile } };
   return {
-    xds_servers: [{ server_uri: formatAddress(server), channel_creds: [credentials], server_features: ["xds_v3"] }],
+    xds_servers: [{ server_uri: formatDestination(server), channel_creds: [credentials], server_features: ["xds_v3"] }],
     node: nodeOf("grpc", options),
   };
 }
@@ -75,10 +77,9 @@ const connectionLimit = {
 
 /** The listener is static, so that users can add TLS and filters to it. The name of its routes is the domain. */
 export function envoyBootstrap(options: EnvoyOptions): JsonObject {
-  const ads = { ads: {}, resource_api_version: "V3" };
   const manager = connectionManager({
     stat_prefix: "services",
-    rds: { route_config_name: options.domain, config_source: ads },
+    rds: { route_config_name: options.domain, config_source: adsSource },
     strip_any_host_port: true,
     use_remote_address: true,
     upgrade_configs: [{ upgrade_type: "websocket" }],
@@ -94,7 +95,7 @@ export function envoyBootstrap(options: EnvoyOptions): JsonObject {
         set_node_on_first_message_only: true,
         grpc_services: [{ envoy_grpc: { cluster_name: "quorate-xds" } }],
       },
-      cds_config: ads,
+      cds_config: adsSource,
     },
     static_resources: {
       listeners: [{ name: "services", address: socketAddress(options.listener), filter_chains: [{ filters }] }],

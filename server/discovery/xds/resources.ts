@@ -3,7 +3,7 @@
 import type { JsonObject } from "@bufbuild/protobuf";
 import { byLocality } from "../../../recipes/registry/resolver/locality.ts";
 import { integerWeights } from "../integer-weights.ts";
-import { connectionManager, typed } from "./bootstrap.ts";
+import { adsSource, connectionManager, typed } from "./bootstrap.ts";
 import { type Backend, clusterNameOf } from "./selection.ts";
 
 /** Returns the listener of the gRPC target `xds:///NAME`. Its route is inline, which saves a round trip. */
@@ -65,7 +65,7 @@ export function cluster(name: string, hasOutlierDetection: boolean): JsonObject 
   return {
     name,
     type: "EDS",
-    eds_cluster_config: { eds_config: { ads: {}, resource_api_version: "V3" } },
+    eds_cluster_config: { eds_config: adsSource },
     connect_timeout: "2s",
     common_lb_config: { locality_weighted_lb_config: {} },
     circuit_breakers: circuitBreakers,

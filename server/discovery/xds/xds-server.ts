@@ -1,13 +1,13 @@
 // The gRPC server for xDS clients.
 import { ServerCredentials } from "@grpc/grpc-js";
 import { type CallContext, createServer, type Server, ServerError, Status } from "nice-grpc";
+import { formatDestination } from "../../../recipes/registry/calls/destination.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { LogFields, Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { KeyPair, KeyPairSource } from "../../lib/system-https.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { AdsStream } from "./ads-stream.ts";
-import { formatAddress } from "./bootstrap.ts";
 import { type DiscoveryRequest, decodeRequest } from "./envoy-types.ts";
 import { type Lookup, systemLookup } from "./host-resolver.ts";
 import { ResourceCache } from "./resource-cache.ts";
@@ -129,7 +129,7 @@ export class XdsServer {
   }
 
   async #listen(): Promise<void> {
-    this.#port = await this.#server.listen(formatAddress(this.#options.address), this.#credentials);
+    this.#port = await this.#server.listen(formatDestination(this.#options.address), this.#credentials);
   }
 
   async *#serve(requests: AsyncIterable<DiscoveryRequest>, { signal, peer }: CallContext): AsyncGenerator<Uint8Array> {
