@@ -183,7 +183,6 @@ const rules: readonly Rule[] = [
       "server/lib/",
       "package:@bufbuild/protobuf",
       "package:@grpc/grpc-js",
-      "package:ipaddr.js",
       "package:nice-grpc",
       "node:",
     ],

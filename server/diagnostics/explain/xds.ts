@@ -39,22 +39,19 @@ export function xdsFindings(service: string, all: readonly InstanceInspection[])
     if (own.weight === 0 && !usesWeightZero) return [finding("note", "xds.noWeight", { address })];
     return isIP(own.host) === 0 ? [finding("note", "xds.hostName", { address })] : [];
   });
-  const host = hostOf(service);
   const target = `xds:///${targetNameOf(service)}`;
   return [
     ...(grpc.length === 0 ? [] : [finding("note", "xds.grpc", { target, shares: sharesOf(grpc) })]),
-    ...(http.length === 0
-      ? []
-      : [
-          host === undefined
-            ? finding("note", "xds.noHost", { name: service })
-            : finding("note", hasAmbiguousHost(service) ? "xds.envoyAmbiguous" : "xds.envoy", {
-                host,
-                shares: sharesOf(http),
-              }),
-        ]),
+    ...(http.length === 0 ? [] : [envoyFinding(service, http)]),
     ...remarks.slice(0, maxListed),
   ];
+}
+
+function envoyFinding(service: string, backends: readonly Backend[]): Finding {
+  const host = hostOf(service);
+  if (host === undefined) return finding("note", "xds.noHost", { name: service });
+  const code = hasAmbiguousHost(service) ? "xds.envoyAmbiguous" : "xds.envoy";
+  return finding("note", code, { host, shares: sharesOf(backends) });
 }
 
 /** Formats the addresses with their shares of the calls, as in `10.0.0.7:80 (75%, eu-1), 10.0.0.8:80 (25%)`. */

@@ -63,7 +63,7 @@ export function grpcBootstrap(options: BootstrapOptions): JsonObject {
   };
 }
 
-const socketAddress = ({ host, port }: Address): JsonObject => ({
+export const socketAddress = ({ host, port }: Address): JsonObject => ({
   socket_address: { address: host, port_value: port },
 });
 

@@ -3,7 +3,7 @@
 import type { JsonObject } from "@bufbuild/protobuf";
 import { byLocality } from "../../../recipes/registry/resolver/locality.ts";
 import { integerWeights } from "../integer-weights.ts";
-import { adsSource, connectionManager, typed } from "./bootstrap.ts";
+import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
 import { type Backend, clusterNameOf } from "./selection.ts";
 
 /** Returns the listener of the gRPC target `xds:///NAME`. Its route is inline, which saves a round trip. */
@@ -119,8 +119,6 @@ function localitiesOf(backends: readonly Backend[], zone: string): JsonObject[] 
   return groups.map((group) => ({
     locality: { zone, sub_zone: `weight ${group.each}` },
     load_balancing_weight: integerWeightOf(group),
-    lb_endpoints: group.members.map(({ host, port }) => ({
-      endpoint: { address: { socket_address: { address: host, port_value: port } } },
-    })),
+    lb_endpoints: group.members.map((member) => ({ endpoint: { address: socketAddress(member) } })),
   }));
 }

@@ -1,6 +1,5 @@
 // Which instances xDS clients get, and at which port. `quorate explain service` uses the same rules.
-import { isIP } from "node:net";
-import ipaddr from "ipaddr.js";
+import { canonical } from "../dns/address-names.ts";
 import { dnsNameOf, type Instance, withCurrentWeight } from "../instance.ts";
 
 /** What a cluster leads to. */
@@ -39,7 +38,7 @@ export function targetOf(clusterName: string): Target {
  * Returns `undefined` for an address with an IPv6 zone, which has a meaning only on one host.
  */
 export const canonicalAddress = (address: string): string | undefined =>
-  isIP(address) === 4 ? address : address.includes("%") ? undefined : ipaddr.process(address).toString();
+  address.includes("%") ? undefined : canonical(address);
 
 /** Returns the port at which a target reaches an instance, or `undefined` if there is none. */
 const portOf = ({ port, ports }: Instance, { portName, isPortRequired }: Target): number | undefined =>
