@@ -32,7 +32,7 @@ export function buildEnvoyTypes() {
     ...files.map((file) => `--path=envoy-api/envoy/${file}.proto`),
     "--as-file-descriptor-set",
     "--exclude-source-info",
-    `--output=${join(root, "dist/server/discovery/xds/envoy-types.binpb")}`,
+    `--output=${join(root, "dist/server/tools/discovery/xds/envoy-types.binpb")}`,
   ];
   const cwd = mkdtempSync(join(tmpdir(), "quorate-envoy-"));
   try {

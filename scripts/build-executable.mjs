@@ -71,7 +71,7 @@ async function collectAssets(node) {
   // executable-main.cjs provides the first. The second is an optional addon for an encoding that the store does not use.
   const isExternal = (name) => ["node-gyp-build-optional-packages", "msgpackr-extract"].includes(name);
   for (const path of readdirSync(join(root, "dist"), { recursive: true })) {
-    if (/^server\/(console\/assets\/|git-sha\.txt$|.*\.binpb$)/.test(path)) assets[path] = read("dist", path);
+    if (/^server\/(tools\/console\/assets\/|git-sha\.txt$|.*\.binpb$)/.test(path)) assets[path] = read("dist", path);
     if (!/^(server\/cli\/main|(server|sdk|recipes)\/.*-worker)\.js$/.test(path)) continue;
     const { script, files } = await bundle(`dist/${path}`, isExternal);
     assets[path] = script;

@@ -67,7 +67,7 @@ async function build(force) {
   rmSync(join(root, "dist"), { recursive: true, force: true });
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   run("compiling", process.execPath, [compiler, "-p", root]);
-  run("type-checking the console", process.execPath, [compiler, "-p", join(root, "server", "console", "app")]);
+  run("type-checking the console", process.execPath, [compiler, "-p", join(root, "server", "tools", "console", "app")]);
   // Imported lazily: the bundler may have only just been installed.
   const { buildCommonjs } = await import("./build-commonjs.mjs");
   await buildCommonjs();

@@ -34,7 +34,7 @@ const { values: flags, positionals } = parseArgs({
   },
   allowPositionals: true,
 });
-const clientSide = ["test/sdk/", "test/recipes/", "test/server/discovery/", "test/server/diagnostics/"];
+const clientSide = ["test/sdk/", "test/recipes/", "test/server/tools/discovery/", "test/server/tools/diagnostics/"];
 const words = (flags.etcd !== undefined || flags.unary) && positionals.length === 0 ? clientSide : positionals;
 // More files at once than the two cores of a small CI machine, because tests wait for timers and fsyncs. The more processes
 // the files of a suite start, the fewer of them run at once.
@@ -134,7 +134,7 @@ function runTests(files, node, series) {
 }
 
 if (flags.browser) {
-  const { findChromium } = await import("../dist/test/server/console/pages/chromium.js");
+  const { findChromium } = await import("../dist/test/server/tools/console/pages/chromium.js");
   if (findChromium() === undefined) fail("failed to find Chromium; install it, or set QUORATE_CHROMIUM");
 }
 const files = selectTests().filter((file) => !flags.unary || file !== "sdk/pipeline.test.ts");

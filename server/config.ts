@@ -1,6 +1,7 @@
 // The configuration of a member. cli/ builds it from flags, environment variables and the configuration file.
+
+import type { ReplicaConfig } from "./core/replica/options.ts";
 import type { SidecarUser } from "./pki/sidecar-user.ts";
-import type { ReplicaConfig } from "./replica/options.ts";
 import type { TokenSettings } from "./services/auth/auth-components.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";

@@ -7,6 +7,10 @@ import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
 import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
+import type { RoleState } from "./core/raft/types.ts";
+import { ReplicaError } from "./core/replica/errors.ts";
+import type { Replica } from "./core/replica/replica.ts";
+import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import {
   dataDirMismatchError,
   type Identity,
@@ -54,9 +58,6 @@ import { PeerTransport } from "./peers/peer-transport.ts";
 import { DataDirMismatchError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
 import { peerTimeouts } from "./peers/timeouts.ts";
-import type { RoleState } from "./raft/types.ts";
-import { ReplicaError } from "./replica/errors.ts";
-import type { Replica } from "./replica/replica.ts";
 import { type AuthComponents, createAuthComponents } from "./services/auth/auth-components.ts";
 import { WaiterCleanup, WaitingCalls } from "./services/concurrency/waiting-calls.ts";
 import { createDebugHandler } from "./services/debug/debug-handler.ts";
@@ -67,7 +68,6 @@ import { createServices, grpcOverheadBytes, pipelinedPaths } from "./services/gr
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
 import { QuotaMonitor } from "./services/quota/quota-monitor.ts";
-import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";

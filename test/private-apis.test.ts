@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { TLSSocket } from "node:tls";
 import * as lmdb from "lmdb";
 import { onSession } from "../sdk/connection/http2-session.ts";
+import { closeLmdbEnvironment, openLmdbEnvironment } from "../server/core/storage/lmdb-environment.ts";
 import { byteStringFrom, writeByteString } from "../server/lib/byte-string.ts";
-import { closeLmdbEnvironment, openLmdbEnvironment } from "../server/storage/lmdb-environment.ts";
 import { mustRun } from "./support/process.ts";
 import { tempDir } from "./support/temp-dir.ts";
 

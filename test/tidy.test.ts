@@ -30,53 +30,67 @@ const rules: readonly Rule[] = [
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
   { prefix: "server/lib/foreign-requests.ts", may: ["node:net"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
-  { prefix: "server/raft/", may: ["server/lib/"] },
-  { prefix: "server/storage/lmdb-", may: ["server/storage/", "server/lib/", "node:", "package:lmdb"] },
-  { prefix: "server/storage/", may: ["server/lib/", "node:"] },
-  { prefix: "server/bbolt/", may: ["server/lib/"] },
+  { prefix: "server/core/raft/", may: ["server/lib/"] },
+  { prefix: "server/core/storage/lmdb-", may: ["server/core/storage/", "server/lib/", "node:", "package:lmdb"] },
+  { prefix: "server/core/storage/", may: ["server/lib/", "node:"] },
+  { prefix: "server/backup/bbolt/", may: ["server/lib/"] },
   {
     prefix: "server/backup/s3-store.ts",
     may: ["server/backup/", "node:", "package:@aws-sdk/client-s3", "package:@aws-sdk/lib-storage"],
   },
-  { prefix: "server/wal/", may: ["server/raft/", "server/lib/", "node:"] },
-  { prefix: "server/state/command-codec.ts", may: ["server/storage/", "server/lib/", "proto/gen/"] },
-  { prefix: "server/state/cluster/member-codec.ts", may: ["proto/gen/"] },
-  { prefix: "server/state/auth/auth-command-codec.ts", may: ["server/lib/", "proto/gen/"] },
-  { prefix: "server/state/auth/user-role-codec.ts", may: ["server/lib/", "proto/gen/"] },
-  { prefix: "server/state/", may: ["server/storage/", "server/lib/", "node:zlib", "node:crypto"] },
+  { prefix: "server/core/wal/", may: ["server/core/raft/", "server/lib/", "node:"] },
+  { prefix: "server/core/state/command-codec.ts", may: ["server/core/storage/", "server/lib/", "proto/gen/"] },
+  { prefix: "server/core/state/cluster/member-codec.ts", may: ["proto/gen/"] },
+  { prefix: "server/core/state/auth/auth-command-codec.ts", may: ["server/lib/", "proto/gen/"] },
+  { prefix: "server/core/state/auth/user-role-codec.ts", may: ["server/lib/", "proto/gen/"] },
+  { prefix: "server/core/state/", may: ["server/core/storage/", "server/lib/", "node:zlib", "node:crypto"] },
   {
     prefix: "server/pki/",
     may: [
       "server/peers/line-reader.ts",
       "package:jose",
-      "server/replica/",
-      "server/state/",
+      "server/core/replica/",
+      "server/core/state/",
       "server/transport/",
       "server/lib/",
       "node:",
     ],
   },
-  { prefix: "server/watch/", may: ["server/state/", "server/lib/"] },
+  { prefix: "server/core/watch/", may: ["server/core/state/", "server/lib/"] },
   {
     prefix: "server/peers/",
     may: [
       "server/config.ts",
-      "server/replica/",
-      "server/raft/",
-      "server/wal/",
-      "server/state/",
+      "server/core/replica/",
+      "server/core/raft/",
+      "server/core/wal/",
+      "server/core/state/",
       "server/transport/",
       "server/lib/",
       "node:",
     ],
   },
   {
-    prefix: "server/replica/",
-    may: ["sdk/internal/heap.ts", "server/raft/", "server/wal/", "server/state/", "server/storage/", "server/lib/"],
+    prefix: "server/core/replica/",
+    may: [
+      "sdk/internal/heap.ts",
+      "server/core/raft/",
+      "server/core/wal/",
+      "server/core/state/",
+      "server/core/storage/",
+      "server/lib/",
+    ],
   },
   {
     prefix: "server/backup/",
-    may: ["server/replica/", "server/state/", "server/storage/", "server/bbolt/", "server/lib/", "node:"],
+    may: [
+      "server/core/replica/",
+      "server/core/state/",
+      "server/core/storage/",
+      "server/backup/bbolt/",
+      "server/lib/",
+      "node:",
+    ],
   },
   {
     prefix: "server/transport/tls/",
@@ -102,9 +116,9 @@ const rules: readonly Rule[] = [
       "server/services/",
       "server/pki/",
       "server/backup/",
-      "server/replica/",
-      "server/watch/",
-      "server/state/",
+      "server/core/replica/",
+      "server/core/watch/",
+      "server/core/state/",
       "server/transport/",
       "server/lib/",
       "proto/gen/",
@@ -128,8 +142,8 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/services/auth/",
     may: [
-      "server/replica/",
-      "server/state/",
+      "server/core/replica/",
+      "server/core/state/",
       "server/transport/",
       "server/lib/",
       "proto/gen/",
@@ -143,9 +157,9 @@ const rules: readonly Rule[] = [
     prefix: "server/services/",
     may: [
       "server/services/",
-      "server/replica/",
-      "server/watch/",
-      "server/state/",
+      "server/core/replica/",
+      "server/core/watch/",
+      "server/core/state/",
       "server/transport/",
       "server/lib/",
       "proto/gen/",
@@ -154,7 +168,7 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/proxy/",
+    prefix: "server/tools/proxy/",
     may: [
       "server/services/metrics.ts",
       "server/services/metric-descriptions.ts",
@@ -172,11 +186,11 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/discovery/dns/",
-    may: ["sdk/index.ts", "server/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
+    prefix: "server/tools/discovery/dns/",
+    may: ["sdk/index.ts", "server/tools/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
   },
   {
-    prefix: "server/discovery/xds/",
+    prefix: "server/tools/discovery/xds/",
     may: [
       "recipes/registry/calls/destination.ts",
       "recipes/registry/resolver/locality.ts",
@@ -188,7 +202,7 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/discovery/",
+    prefix: "server/tools/discovery/",
     may: [
       "sdk/index.ts",
       "recipes/index.ts",
@@ -200,9 +214,9 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/console/app/",
+    prefix: "server/tools/console/app/",
     may: [
-      "server/console/shared/",
+      "server/tools/console/shared/",
       "server/lib/shell-quote.ts",
       "sdk/internal/backoff.ts",
       "package:diff",
@@ -211,13 +225,13 @@ const rules: readonly Rule[] = [
       "package:@preact/signals",
     ],
   },
-  { prefix: "server/console/shared/", may: ["server/diagnostics/history-types.ts"] },
+  { prefix: "server/tools/console/shared/", may: ["server/tools/diagnostics/history-types.ts"] },
   {
-    prefix: "server/console/",
+    prefix: "server/tools/console/",
     may: [
       "sdk/index.ts",
       "recipes/index.ts",
-      "server/diagnostics/",
+      "server/tools/diagnostics/",
       "server/lib/",
       "package:@hono/node-server",
       "package:hono",
@@ -226,13 +240,13 @@ const rules: readonly Rule[] = [
       "node:",
     ],
   },
-  { prefix: "server/diagnostics/attribution.ts", may: ["server/diagnostics/", "sdk/", "proto/gen/"] },
-  { prefix: "server/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
+  { prefix: "server/tools/diagnostics/attribution.ts", may: ["server/tools/diagnostics/", "sdk/", "proto/gen/"] },
+  { prefix: "server/tools/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
   {
-    prefix: "server/diagnostics/explain/xds.ts",
-    may: ["recipes/", "server/discovery/instance.ts", "server/discovery/xds/selection.ts", "node:"],
+    prefix: "server/tools/diagnostics/explain/xds.ts",
+    may: ["recipes/", "server/tools/discovery/instance.ts", "server/tools/discovery/xds/selection.ts", "node:"],
   },
-  { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
+  { prefix: "server/tools/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/internal/heap.ts", "sdk/index.ts", "node:"] },
   {
     prefix: "server/cli/",
@@ -254,10 +268,10 @@ const rules: readonly Rule[] = [
     may: [
       "server/config.ts",
       "server/peers/",
-      "server/wal/",
-      "server/raft/",
-      "server/state/",
-      "server/storage/",
+      "server/core/wal/",
+      "server/core/raft/",
+      "server/core/state/",
+      "server/core/storage/",
       "server/lib/",
       "node:",
     ],
@@ -269,16 +283,16 @@ const rules: readonly Rule[] = [
       "server/pki/",
       "server/config.ts",
       "server/peers/",
-      "server/wal/",
-      "server/raft/",
-      "server/state/",
-      "server/storage/",
+      "server/core/wal/",
+      "server/core/raft/",
+      "server/core/state/",
+      "server/core/storage/",
       "server/lib/",
       "node:",
       "server/datadir/",
-      "server/replica/",
+      "server/core/replica/",
       "server/backup/",
-      "server/bbolt/",
+      "server/backup/bbolt/",
     ],
   },
   {
@@ -287,20 +301,20 @@ const rules: readonly Rule[] = [
       "server/pki/",
       "server/config.ts",
       "server/peers/",
-      "server/wal/",
-      "server/raft/",
-      "server/state/",
-      "server/storage/",
+      "server/core/wal/",
+      "server/core/raft/",
+      "server/core/state/",
+      "server/core/storage/",
       "server/lib/",
       "node:",
       "server/datadir/",
-      "server/replica/",
+      "server/core/replica/",
       "server/backup/",
-      "server/bbolt/",
+      "server/backup/bbolt/",
       "server/bootstrap/",
       "server/services/",
       "server/transport/",
-      "server/watch/",
+      "server/core/watch/",
       "server/version.ts",
       "package:nice-grpc-common",
     ],
@@ -336,13 +350,13 @@ const rules: readonly Rule[] = [
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
   jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/release-secrets.ts"],
-  lmdb: ["server/storage/lmdb-"],
+  lmdb: ["server/core/storage/lmdb-"],
   "prom-client": ["server/services/metrics.ts"],
   yargs: ["server/cli/"],
-  yaml: ["server/cli/", "server/console/", "recipes/config/config-value.ts"],
+  yaml: ["server/cli/", "server/tools/console/", "recipes/config/config-value.ts"],
 };
 
-const pureModules = ["server/raft/", "server/state/", "server/watch/"];
+const pureModules = ["server/core/raft/", "server/core/state/", "server/core/watch/"];
 const impure =
   /\b(async|await|Promise|Date|setTimeout|setInterval|setImmediate|queueMicrotask|performance)\b|Math\.random|process\./;
 
@@ -410,11 +424,13 @@ function importsOf(file: string): string[] {
 }
 
 /**
- * Returns the module of a file, such as `server/raft`, `sdk` or `test`. Files directly in server/ belong to `server`.
+ * Returns the module of a file, such as `server/core/raft`, `sdk` or `test`. Files directly in server/ belong to `server`.
  */
 function moduleOf(file: string): string {
   const parts = dirname(file).split("/");
-  return parts[0] === "server" ? parts.slice(0, 2).join("/") : (parts[0] ?? "");
+  if (parts[0] !== "server") return parts[0] ?? "";
+  const isNested = parts[1] === "core" || parts[1] === "tools" || parts[2] === "bbolt";
+  return parts.slice(0, isNested ? 3 : 2).join("/");
 }
 
 function allows(rule: Rule, file: string, target: string): boolean {
@@ -511,7 +527,7 @@ test("pure modules use no clocks, promises or randomness", () => {
 
 test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
-  const others = ["server/lib/system-timer.ts", "server/console/app/"];
+  const others = ["server/lib/system-timer.ts", "server/tools/console/app/"];
   const files = sources.filter((name) => name.startsWith("server/") && !others.some((other) => name.startsWith(other)));
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
@@ -630,14 +646,14 @@ test("every product file is reachable from an entry point", () => {
   const entries = [
     "server/index.ts",
     "server/testing/index.ts",
-    "server/diagnostics/index.ts",
+    "server/tools/diagnostics/index.ts",
     "server/cli/main.ts",
     "sdk/index.ts",
     "recipes/index.ts",
     "recipes/everything.ts",
     "recipes/nestjs/index.ts",
     "recipes/fastify/index.ts",
-    "server/console/app/main.tsx",
+    "server/tools/console/app/main.tsx",
   ];
   // Examples and tests are entry points.
   const programs = ["recipes/examples/", "test/"];

@@ -1,5 +1,5 @@
 // Tells apart the clusters that have saved backups in one location, without asking any of them.
-import { lineageOf } from "../state/cluster/lineage.ts";
+import { lineageOf } from "../core/state/cluster/lineage.ts";
 import { type BackupLocation, BackupLocationError, formatIdentity, type StoredBackup } from "./location.ts";
 
 /**

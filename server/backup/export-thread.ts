@@ -1,10 +1,10 @@
 // The main-thread client of export-worker.ts. Responses arrive in request order.
 
 import type { Worker } from "node:worker_threads";
+import type { TableDump } from "../core/storage/backend.ts";
 import { CodedError } from "../lib/coded-error.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system-thread.ts";
-import type { TableDump } from "../storage/backend.ts";
 import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
 
 type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;

@@ -1,7 +1,8 @@
 // What a cluster knows about its own backups: its identity, the uploads that it has begun, and the last verified one.
 // See "Cluster identity" in DESIGN.md.
+
+import { historyIdIn, lineageOf } from "../core/state/cluster/lineage.ts";
 import type { Logger } from "../lib/logger.ts";
-import { historyIdIn, lineageOf } from "../state/cluster/lineage.ts";
 import { type BackupInfo, formatIdentity } from "./location.ts";
 
 export interface BackupLedgerOptions {

@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import { basename, dirname } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
-import { BboltReader, CorruptFileError } from "../bbolt/file-reader.ts";
+import { BboltReader, CorruptFileError } from "./bbolt/file-reader.ts";
 import { DirectoryStore } from "./directory-store.ts";
 import type { Chunks, ObjectStore, S3Address, StoredFile, Verify } from "./object-store.ts";
 import { readOrigin, type SnapshotOrigin } from "./snapshot-origin.ts";

@@ -4,7 +4,7 @@
 // every restore can compare is the time, so the revision is read from one line that rises with the wall clock. A cluster
 // that writes more slowly than the line rises stays below it, and each restore therefore lands above all earlier
 // revisions. Bumps do not add up, so the number of restores does not matter.
-import { maxRevision } from "../bbolt/rows.ts";
+import { maxRevision } from "./bbolt/rows.ts";
 
 /** Revisions per second in the clock-based bump. Clusters must average less. Reaches `maxRevision` in 2317. */
 export const maxRevisionsPerSecond = 30_000;

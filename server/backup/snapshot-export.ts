@@ -10,7 +10,19 @@
 // etcd's membership buckets stay empty, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
 
-import type { BucketsWriter, BucketWriter } from "../bbolt/file-writer.ts";
+import { decodeCheckedRow } from "../core/state/checked-row.ts";
+import { lineageOf } from "../core/state/cluster/lineage.ts";
+import { decodeMember } from "../core/state/cluster/member-codec.ts";
+import { readSetting, recoverySetting } from "../core/state/cluster/settings-table.ts";
+import { decodeLeaseRow } from "../core/state/lease/lease-store.ts";
+import { type MetaReader, readAuthPosition, readHistoryId, readPosition } from "../core/state/meta.ts";
+import { checkKeyAndEventRow, eventCrcBytes, eventHeaderBytes, isPutEventRow } from "../core/state/mvcc/record.ts";
+import { revisionLogPrefix } from "../core/state/mvcc/revision-log.ts";
+import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../core/storage/batch-codec.ts";
+import { type TableName, tableNames } from "../core/storage/tables.ts";
+import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
+import { readUint32, readUint48 } from "../lib/wire-get.ts";
+import type { BucketsWriter, BucketWriter } from "./bbolt/file-writer.ts";
 import {
   bucketNames,
   compactionRows,
@@ -20,19 +32,7 @@ import {
   keyOnly,
   putChangeKey,
   putKeyBytes,
-} from "../bbolt/rows.ts";
-import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
-import { readUint32, readUint48 } from "../lib/wire-get.ts";
-import { decodeCheckedRow } from "../state/checked-row.ts";
-import { lineageOf } from "../state/cluster/lineage.ts";
-import { decodeMember } from "../state/cluster/member-codec.ts";
-import { readSetting, recoverySetting } from "../state/cluster/settings-table.ts";
-import { decodeLeaseRow } from "../state/lease/lease-store.ts";
-import { type MetaReader, readAuthPosition, readHistoryId, readPosition } from "../state/meta.ts";
-import { checkKeyAndEventRow, eventCrcBytes, eventHeaderBytes, isPutEventRow } from "../state/mvcc/record.ts";
-import { revisionLogPrefix } from "../state/mvcc/revision-log.ts";
-import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../storage/batch-codec.ts";
-import { type TableName, tableNames } from "../storage/tables.ts";
+} from "./bbolt/rows.ts";
 import type { SnapshotOrigin } from "./snapshot-origin.ts";
 
 /** The tables that a dump must include to be exported. */

@@ -1,9 +1,9 @@
 // Verifies the integrity of a snapshot file and locates corruption.
 
 import { createHash } from "node:crypto";
-import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
+import { BboltReader, CorruptFileError, type ReadableFile } from "./bbolt/file-reader.ts";
 
 export const digestBytes = 32;
 /** The size of a database is a multiple of this, so a remainder of 32 bytes indicates a digest. */

@@ -1,21 +1,21 @@
 // Imports a snapshot written by Quorate or etcd into an empty store. See snapshot-export.ts for the mapping.
 
-import { type BboltReader, CorruptFileError, type FileRow } from "../bbolt/file-reader.ts";
-import { type ChangeKey, compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber } from "../bbolt/rows.ts";
+import { AuthStore } from "../core/state/auth/auth-store.ts";
+import { decodeRole, decodeUser, textOfName } from "../core/state/auth/user-role-codec.ts";
+import { recoverySetting, SettingsTable } from "../core/state/cluster/settings-table.ts";
+import { LeaseStore } from "../core/state/lease/lease-store.ts";
+import { initialAuthPosition, writeAuthPosition, writePosition } from "../core/state/meta.ts";
+import { HistoryImporter } from "../core/state/mvcc/history-importer.ts";
+import { decodeKeyValue, type KeyValue } from "../core/state/mvcc/key-value.ts";
+import { MvccStore } from "../core/state/mvcc/mvcc-store.ts";
+import { initialRevision, type Revision } from "../core/state/mvcc/revision.ts";
+import type { Backend } from "../core/storage/backend.ts";
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
-import { AuthStore } from "../state/auth/auth-store.ts";
-import { decodeRole, decodeUser, textOfName } from "../state/auth/user-role-codec.ts";
-import { recoverySetting, SettingsTable } from "../state/cluster/settings-table.ts";
-import { LeaseStore } from "../state/lease/lease-store.ts";
-import { initialAuthPosition, writeAuthPosition, writePosition } from "../state/meta.ts";
-import { HistoryImporter } from "../state/mvcc/history-importer.ts";
-import { decodeKeyValue, type KeyValue } from "../state/mvcc/key-value.ts";
-import { MvccStore } from "../state/mvcc/mvcc-store.ts";
-import { initialRevision, type Revision } from "../state/mvcc/revision.ts";
-import type { Backend } from "../storage/backend.ts";
+import { type BboltReader, CorruptFileError, type FileRow } from "./bbolt/file-reader.ts";
+import { type ChangeKey, compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber } from "./bbolt/rows.ts";
 
 export interface ImportOptions {
   /**

@@ -1,9 +1,10 @@
 // Which cluster a snapshot was taken from. Quorate records this in a bucket of its own, which etcd and older builds
 // ignore. For etcd's snapshots it is derived from the `members` bucket.
-import { type BboltReader, CorruptFileError } from "../bbolt/file-reader.ts";
-import type { BucketsWriter } from "../bbolt/file-writer.ts";
-import { lineageOf } from "../state/cluster/lineage.ts";
-import { clusterIdOf } from "../state/cluster/member-id.ts";
+
+import { lineageOf } from "../core/state/cluster/lineage.ts";
+import { clusterIdOf } from "../core/state/cluster/member-id.ts";
+import { type BboltReader, CorruptFileError } from "./bbolt/file-reader.ts";
+import type { BucketsWriter } from "./bbolt/file-writer.ts";
 
 export interface SnapshotOrigin {
   /** See state/cluster/lineage.ts. 0 if unknown. */

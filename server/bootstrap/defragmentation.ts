@@ -1,6 +1,7 @@
 // Implements `--bootstrap-defrag-threshold-megabytes`: defragments the store before the member starts serving.
+
+import { ReplicaError } from "../core/replica/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { ReplicaError } from "../replica/errors.ts";
 
 const mebibyte = 1024 * 1024;
 

@@ -1,19 +1,20 @@
 // Implements `--force-new-cluster`, the recovery from a permanent loss of quorum. Appends entries that remove all other
 // members and marks the whole WAL as committed: an acknowledged write may be among the entries that this member did not
 // yet know to be committed.
+
+import type { ConfChange } from "../core/raft/conf-change.ts";
+import { decodeConfChange, encodeConfChange } from "../core/raft/conf-change-codec.ts";
+import type { ConfState, Entry } from "../core/raft/types.ts";
+import { confChangeOf } from "../core/replica/membership/checks.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import { historyIdIn, lineageOf } from "../core/state/cluster/lineage.ts";
+import type { MembershipCommand } from "../core/state/command.ts";
+import { decodeEnvelope, encodeInternalCommand } from "../core/state/command-codec.ts";
+import type { StateMachine } from "../core/state/state-machine.ts";
+import type { Wal } from "../core/wal/wal.ts";
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "../peers/known-directories.ts";
-import type { ConfChange } from "../raft/conf-change.ts";
-import { decodeConfChange, encodeConfChange } from "../raft/conf-change-codec.ts";
-import type { ConfState, Entry } from "../raft/types.ts";
-import { confChangeOf } from "../replica/membership/checks.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import { historyIdIn, lineageOf } from "../state/cluster/lineage.ts";
-import type { MembershipCommand } from "../state/command.ts";
-import { decodeEnvelope, encodeInternalCommand } from "../state/command-codec.ts";
-import type { StateMachine } from "../state/state-machine.ts";
-import type { Wal } from "../wal/wal.ts";
 import type { RegistrationOptions } from "./register-data-dir.ts";
 
 export interface ForceOptions {

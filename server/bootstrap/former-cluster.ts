@@ -2,6 +2,7 @@
 // that its cluster exists: the other members keep dialing its peer URL.
 import { join } from "node:path";
 import type { MemberConfig } from "../config.ts";
+import { areLoopback, isValidPeerUrl } from "../core/replica/membership/peer-urls.ts";
 import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -10,7 +11,6 @@ import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { Hello } from "../peers/hello.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";
-import { areLoopback, isValidPeerUrl } from "../replica/membership/peer-urls.ts";
 import type { RejoinRecord } from "./rejoin-file.ts";
 
 /** What a member without data knows about the cluster that it belonged to. */

@@ -1,9 +1,9 @@
 // Bootstrap flags take effect only at the first start. Warns when they disagree with the stored membership on a later
 // start, because an operator who changed them expects an effect.
 import type { MemberConfig } from "../config.ts";
+import { areLoopback, defaultPeerUrls, isValidPeerUrl } from "../core/replica/membership/peer-urls.ts";
+import type { Member } from "../core/state/cluster/member-codec.ts";
 import { otherPeerUrls } from "../datadir/identity.ts";
-import { areLoopback, defaultPeerUrls, isValidPeerUrl } from "../replica/membership/peer-urls.ts";
-import type { Member } from "../state/cluster/member-codec.ts";
 
 /**
  * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other

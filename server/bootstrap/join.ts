@@ -2,6 +2,10 @@
 // new ID. A member that has any sign of an existing cluster never bootstraps; it waits until it can join.
 import { join } from "node:path";
 import type { MemberConfig } from "../config.ts";
+import type { JoinRequest, NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
+import type { Member } from "../core/state/cluster/member-codec.ts";
+import { memberIdOf } from "../core/state/cluster/member-id.ts";
+import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
 import { type JoinedCluster, otherPeerUrls, StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -9,10 +13,6 @@ import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
-import type { JoinRequest, NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
-import type { Member } from "../state/cluster/member-codec.ts";
-import { memberIdOf } from "../state/cluster/member-id.ts";
-import { acceptedFeatureVersions } from "../state/feature-version.ts";
 import type { FormerCluster } from "./former-cluster.ts";
 import { type RejoinFile, readRejoinFile } from "./rejoin-file.ts";
 

@@ -1,15 +1,15 @@
 // Publishes the member's name, client URLs and data directory ID to the cluster. The first member to publish also
 // assigns the cluster's history ID.
 
+import { ReplicaError } from "../core/replica/errors.ts";
+import type { InternalCommand } from "../core/replica/options.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import { historyIdIn } from "../core/state/cluster/lineage.ts";
+import type { MemberAttributes } from "../core/state/command.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
-import { ReplicaError } from "../replica/errors.ts";
-import type { InternalCommand } from "../replica/options.ts";
-import type { Replica } from "../replica/replica.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import { historyIdIn } from "../state/cluster/lineage.ts";
-import type { MemberAttributes } from "../state/command.ts";
 
 const retryMs = 200;
 

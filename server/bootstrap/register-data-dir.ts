@@ -1,14 +1,14 @@
 // Before a new member takes part in Raft, a majority of the other voters must record its data directory ID. Until then,
 // Raft receives no messages. peers/peer-verifier.ts explains why.
 import { join } from "node:path";
+import type { ConfState } from "../core/raft/types.ts";
+import type { Transport } from "../core/replica/transport.ts";
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { KnownDirectories } from "../peers/known-directories.ts";
 import { PeerVerifier, type PeerVerifierOptions } from "../peers/peer-verifier.ts";
-import type { ConfState } from "../raft/types.ts";
-import type { Transport } from "../replica/transport.ts";
 
 /** Delay before the first warning about missing members, and the interval between later ones. */
 const reminderMs = { first: 3000, later: 60_000 } as const;

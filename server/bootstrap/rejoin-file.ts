@@ -1,13 +1,13 @@
 // The rejoin file outlives a member's data directory. It tells a wiped member that its cluster exists and where, and
 // holds the credential with which it may replace its former self.
 import { basename, dirname } from "node:path";
+import { credentialSetting, putSetting, sizeSetting } from "../core/replica/membership/records.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { credentialDigest } from "../core/state/cluster/member-id.ts";
+import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
-import { credentialSetting, putSetting, sizeSetting } from "../replica/membership/records.ts";
-import type { Replica } from "../replica/replica.ts";
-import { credentialDigest } from "../state/cluster/member-id.ts";
-import { requiredFeatureVersions } from "../state/feature-version.ts";
 
 /** IDs are hexadecimal. */
 export interface RejoinRecord {

@@ -3,12 +3,15 @@
 
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { BboltReader, CorruptFileError, type ReadableFile } from "../backup/bbolt/file-reader.ts";
 import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
 import { digestOf, hasDigest } from "../backup/snapshot-file.ts";
 import { type ImportOptions, type ImportResult, importSnapshot, revisionOf } from "../backup/snapshot-import.ts";
 import { readOrigin, type SnapshotOrigin } from "../backup/snapshot-origin.ts";
-import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { MemberConfig } from "../config.ts";
+import { BufferedBackend } from "../core/storage/buffered-backend.ts";
+import { fsyncCurrentGeneration } from "../core/storage/generations.ts";
+import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { fsyncParents, parentsToSync } from "../datadir/data-dir.ts";
 import { DataDirLockedError, lockDir } from "../datadir/dir-lock.ts";
 import {
@@ -25,9 +28,6 @@ import { PkiDir } from "../pki/pki-dir.ts";
 import { caNames } from "../pki/pki-paths.ts";
 import { openCas } from "../pki/recovery.ts";
 import { endRetirement, settleRetirement } from "../pki/retire.ts";
-import { BufferedBackend } from "../storage/buffered-backend.ts";
-import { fsyncCurrentGeneration } from "../storage/generations.ts";
-import { LmdbStore } from "../storage/lmdb-store.ts";
 import { type RestoreRecord, restoreRecordName, waitMsFor, writeRestoreRecord } from "./restore-fence.ts";
 
 export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {

@@ -6,10 +6,10 @@ import { randomUUID } from "node:crypto";
 import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
+import { LmdbLock } from "../core/storage/lmdb-lock.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { sleep } from "../lib/sleep.ts";
 import { keepProcessAlive } from "../lib/system-clock.ts";
-import { LmdbLock } from "../storage/lmdb-lock.ts";
 
 /** The data directory or WAL directory is locked by another member, in this process or another one. */
 export class DataDirLockedError extends Error {

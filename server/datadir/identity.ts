@@ -2,16 +2,16 @@
 // ignore the bootstrap flags.
 import { join } from "node:path";
 import type { MemberConfig } from "../config.ts";
-import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
-import type { Disk } from "../lib/disk.ts";
-import type { Member } from "../state/cluster/member-codec.ts";
-import { clusterIdOf, memberIdOf } from "../state/cluster/member-id.ts";
+import type { Member } from "../core/state/cluster/member-codec.ts";
+import { clusterIdOf, memberIdOf } from "../core/state/cluster/member-id.ts";
 import {
   acceptedFeatureVersions,
   checkFeatureVersion,
   initialFeatureVersion,
   supportedFeatureVersions,
-} from "../state/feature-version.ts";
+} from "../core/state/feature-version.ts";
+import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import type { Disk } from "../lib/disk.ts";
 
 export interface Identity {
   readonly memberId: bigint;

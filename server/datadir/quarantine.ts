@@ -1,9 +1,9 @@
 // When a peer reveals that this member's data must not be used in the cluster, the member records that in its data
 // directory. Otherwise it could vote with the same data at a later start, when that peer is unavailable.
 import { join } from "node:path";
+import { LostEntriesError } from "../core/raft/lost-entries.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
-import { LostEntriesError } from "../raft/lost-entries.ts";
 import { replacementAdvice, StartError } from "./identity.ts";
 
 const fileName = "quarantine.json";

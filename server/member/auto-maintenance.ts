@@ -1,12 +1,12 @@
 // Wires up the maintenance that runs on a schedule: history retention, automatic defragmentation and backups.
 import { join } from "node:path";
 import type { AutoMaintenanceConfig } from "../config.ts";
+import { type AutoCompaction, AutoCompactor, type CompactorState } from "../core/replica/maintenance/auto-compactor.ts";
+import { AutoDefragmenter } from "../core/replica/maintenance/auto-defragmenter.ts";
+import type { ReplicaConfig } from "../core/replica/options.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Random } from "../lib/random.ts";
-import { type AutoCompaction, AutoCompactor, type CompactorState } from "../replica/maintenance/auto-compactor.ts";
-import { AutoDefragmenter } from "../replica/maintenance/auto-defragmenter.ts";
-import type { ReplicaConfig } from "../replica/options.ts";
 import type { MemberMemory } from "./memory.ts";
 import { type ScheduledBackupsOptions, startScheduledBackups } from "./scheduled-backups.ts";
 

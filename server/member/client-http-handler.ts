@@ -4,9 +4,9 @@
 import { hostname } from "node:os";
 import { Status } from "nice-grpc-common";
 import type { ApiConfig, ListenerConfig } from "../config.ts";
+import type { ReplicaConfig } from "../core/replica/options.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
-import type { ReplicaConfig } from "../replica/options.ts";
 import type { Access } from "../services/auth/access.ts";
 import { BasicAuth } from "../services/basic-auth.ts";
 import { createGateway } from "../services/gateway/gateway.ts";

@@ -8,6 +8,20 @@ import {
   type RegistrationOptions,
   waitForRegistration,
 } from "../bootstrap/register-data-dir.ts";
+import { bootstrapSnapshot } from "../core/raft/config.ts";
+import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
+import { decodeConfState, encodeConfState } from "../core/replica/membership/conf-state-codec.ts";
+import type { ReplicaConfig, ReplicaOptions } from "../core/replica/options.ts";
+import { Replica } from "../core/replica/replica.ts";
+import type { ReceivedSnapshot } from "../core/replica/snapshot/snapshotter.ts";
+import type { PeerHandler, Transport } from "../core/replica/transport.ts";
+import { StateMachine, type StateMachineOptions } from "../core/state/state-machine.ts";
+import type { Backend, TableStore } from "../core/storage/backend.ts";
+import { BufferedBackend } from "../core/storage/buffered-backend.ts";
+import { SnapshotStore } from "../core/wal/snapshot-store.ts";
+import { Wal, type WalOptions } from "../core/wal/wal.ts";
+import { WatchHub } from "../core/watch/watch-hub.ts";
+import type { WatchLimits } from "../core/watch/watch-stream.ts";
 import type { Identity } from "../datadir/identity.ts";
 import { replacementAdvice, StartError } from "../datadir/identity.ts";
 import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "../datadir/quarantine.ts";
@@ -19,21 +33,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
-import { bootstrapSnapshot } from "../raft/config.ts";
-import { emptyConfState, noEntryId, type SnapshotMeta } from "../raft/types.ts";
-import { decodeConfState, encodeConfState } from "../replica/membership/conf-state-codec.ts";
-import type { ReplicaConfig, ReplicaOptions } from "../replica/options.ts";
-import { Replica } from "../replica/replica.ts";
-import type { ReceivedSnapshot } from "../replica/snapshot/snapshotter.ts";
-import type { PeerHandler, Transport } from "../replica/transport.ts";
 import { WatchDriver } from "../services/watch-driver.ts";
-import { StateMachine, type StateMachineOptions } from "../state/state-machine.ts";
-import type { Backend, TableStore } from "../storage/backend.ts";
-import { BufferedBackend } from "../storage/buffered-backend.ts";
-import { SnapshotStore } from "../wal/snapshot-store.ts";
-import { Wal, type WalOptions } from "../wal/wal.ts";
-import { WatchHub } from "../watch/watch-hub.ts";
-import type { WatchLimits } from "../watch/watch-stream.ts";
 import type { MemberMemory } from "./memory.ts";
 
 /** Interval for polling whether WAL replay has finished. */

@@ -2,12 +2,12 @@
 // testing/ provides in-memory ones.
 
 import type { MemberConfig } from "../config.ts";
+import type { TableStore } from "../core/storage/backend.ts";
+import type { WalOptions } from "../core/wal/wal.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
-import type { TableStore } from "../storage/backend.ts";
-import type { WalOptions } from "../wal/wal.ts";
 
 export interface Env {
   /** The member's clock. Timeouts shared with clients, such as call deadlines, always use the system clock. */

@@ -1,11 +1,12 @@
 // Raises the cluster feature version once every member supports a higher one, and records it in the data directory.
+
+import { ReplicaError } from "../core/replica/errors.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import { initialFeatureVersion } from "../core/state/feature-version.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
-import { ReplicaError } from "../replica/errors.ts";
-import type { Replica } from "../replica/replica.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import { initialFeatureVersion } from "../state/feature-version.ts";
 
 export interface FeatureVersionMonitorOptions {
   readonly replica: Pick<Replica, "memberId" | "machine" | "roleState" | "proposeInternal">;

@@ -4,14 +4,14 @@ import { bootstrapsSingleMember } from "../bootstrap/former-cluster.ts";
 import type { JoinConfig } from "../bootstrap/join.ts";
 import { type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
+import { ReplicaError } from "../core/replica/errors.ts";
+import { Autopilot } from "../core/replica/membership/autopilot.ts";
+import { JoinHandler, type JoinHandlerOptions } from "../core/replica/membership/join-handler.ts";
+import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
+import { StateError } from "../core/state/errors.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
-import { ReplicaError } from "../replica/errors.ts";
-import { Autopilot } from "../replica/membership/autopilot.ts";
-import { JoinHandler, type JoinHandlerOptions } from "../replica/membership/join-handler.ts";
-import type { NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
-import { StateError } from "../state/errors.ts";
 import type { MemberCore } from "./core.ts";
 
 export interface MembershipOptions

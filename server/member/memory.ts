@@ -3,12 +3,13 @@
 // Every pool has its own limit and also draws from one shared total. The limits add up to more than the total, so that
 // one kind of load can use what the others leave free. The pools that every request needs keep a minimum, which comes
 // out of the reserve when the others have taken the total.
+
+import type { ReplicaMemory } from "../core/replica/options.ts";
+import { type WatchLimits, watchLimitsDefault } from "../core/watch/watch-stream.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
-import type { ReplicaMemory } from "../replica/options.ts";
 import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
 import type { TransportPools } from "../transport/pools.ts";
 import { ServerSendQuota } from "../transport/send-quota.ts";
-import { type WatchLimits, watchLimitsDefault } from "../watch/watch-stream.ts";
 
 const mebibyte = 1024 * 1024;
 

@@ -1,18 +1,18 @@
 // Member-level Prometheus metrics. Components register their own counters.
 import type { MemberConfig } from "../config.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { acceptedFeatureVersions, supportedFeatureVersions } from "../core/state/feature-version.ts";
+import type { Backend } from "../core/storage/backend.ts";
+import type { WatchHub } from "../core/watch/watch-hub.ts";
 import { currentFormat, type Identity } from "../datadir/identity.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Gauge } from "../lib/metrics.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/system-descriptors.ts";
 import { movedPeerUrls } from "../peers/moved-peers.ts";
 import type { Caller } from "../peers/peer-listener.ts";
-import type { Replica } from "../replica/replica.ts";
 import { clusterVersionOf } from "../services/grpc/downgrade.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
-import { acceptedFeatureVersions, supportedFeatureVersions } from "../state/feature-version.ts";
-import type { Backend } from "../storage/backend.ts";
 import { gitSha, productVersion } from "../version.ts";
-import type { WatchHub } from "../watch/watch-hub.ts";
 import type { MemberDirs } from "./env.ts";
 import type { MemberMemory } from "./memory.ts";
 

@@ -2,12 +2,12 @@
 import { createHash } from "node:crypto";
 import { Snapshots } from "../backup/snapshots.ts";
 import type { BackupConfig } from "../config.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import { recoverySetting } from "../core/state/cluster/settings-table.ts";
+import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import { recoverySetting } from "../state/cluster/settings-table.ts";
-import { requiredFeatureVersions } from "../state/feature-version.ts";
 import type { MemberCore } from "./core.ts";
 import type { MemberDirs } from "./env.ts";
 

@@ -1,19 +1,19 @@
 // The production environment of a member: system clock, real file system and LMDB.
 
 import { join } from "node:path";
+import {
+  fsyncCurrentGeneration,
+  hasUnconvertedStore,
+  removeObsoleteGenerations,
+  storeExists,
+} from "../core/storage/generations.ts";
+import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
 import { outdatedDirError, replacementAdvice, StartError, wasRestored } from "../datadir/identity.ts";
 import { systemClock as clock } from "../lib/system-clock.ts";
 import { systemDisk as disk } from "../lib/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
-import {
-  fsyncCurrentGeneration,
-  hasUnconvertedStore,
-  removeObsoleteGenerations,
-  storeExists,
-} from "../storage/generations.ts";
-import { LmdbStore } from "../storage/lmdb-store.ts";
 import type { Env } from "./env.ts";
 
 export const systemEnv: Env = {

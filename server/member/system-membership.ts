@@ -6,6 +6,18 @@ import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
 import { joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
+import { ReplicaError } from "../core/replica/errors.ts";
+import type { NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
+import {
+  areLoopback,
+  areRemote,
+  findPeerUrlProblem,
+  isValidPeerUrl,
+  reachableFlags,
+} from "../core/replica/membership/peer-urls.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import { StateError } from "../core/state/errors.ts";
 import {
   type Identity,
   type InitialPeer,
@@ -23,18 +35,6 @@ import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-liste
 import { peerTimeouts } from "../peers/timeouts.ts";
 import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";
 import { recordTokenUse } from "../pki/token-store.ts";
-import { ReplicaError } from "../replica/errors.ts";
-import type { NewMemberResponse } from "../replica/membership/join-protocol.ts";
-import {
-  areLoopback,
-  areRemote,
-  findPeerUrlProblem,
-  isValidPeerUrl,
-  reachableFlags,
-} from "../replica/membership/peer-urls.ts";
-import type { Replica } from "../replica/replica.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import { StateError } from "../state/errors.ts";
 import { addressOf } from "../transport/call-context.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import type { MemberContext } from "./context.ts";

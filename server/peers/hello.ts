@@ -1,6 +1,6 @@
 // The peer handshake: identifies both members, the cluster and the purpose of the connection. Each side sends one line
 // of JSON, so that the port is easy to identify from a terminal.
-import type { Member } from "../state/cluster/member-codec.ts";
+import type { Member } from "../core/state/cluster/member-codec.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import type { PeerRejection } from "./peer-verifier.ts";
 import { unversioned, type VersionReport } from "./peer-versions.ts";

@@ -1,6 +1,6 @@
 // Carries the requests of a member that has no ID yet: a connection to the peer port with one line of JSON each way.
-import type { NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
-import { isValidPeerUrl } from "../replica/membership/peer-urls.ts";
+import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
+import { isValidPeerUrl } from "../core/replica/membership/peer-urls.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import { type DialOptions, exchangeLines } from "./dial.ts";
 import { membersOf, parseObject, protocolName, protocolVersion, textsOf, toLine, unhex } from "./hello.ts";

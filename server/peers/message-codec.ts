@@ -1,8 +1,8 @@
 // Encodes and decodes Raft messages and peer requests. Each message type is described by a list of fields, and each
 // field kind has one reader and one writer. A message type without a layout is a compile error.
-import type { Message, MessageType, Proposal, ProposalRejection } from "../raft/message.ts";
-import type { ConfState, Entry, EntryId, EntryKind, SnapshotMeta } from "../raft/types.ts";
-import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
+import type { Message, MessageType, Proposal, ProposalRejection } from "../core/raft/message.ts";
+import type { ConfState, Entry, EntryId, EntryKind, SnapshotMeta } from "../core/raft/types.ts";
+import type { PeerRequest, PeerResponse } from "../core/replica/transport.ts";
 import { type ByteReader, type ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 
 /** Maximum number of entries or proposals in one message. */

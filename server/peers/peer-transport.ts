@@ -1,10 +1,10 @@
 // The replica's `Transport` over TCP, with one link to each peer.
 
+import type { Message, SnapshotMessage } from "../core/raft/message.ts";
+import { ReplicaError } from "../core/replica/errors.ts";
+import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../core/replica/transport.ts";
+import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
 import type { Random } from "../lib/random.ts";
-import type { Message, SnapshotMessage } from "../raft/message.ts";
-import { ReplicaError } from "../replica/errors.ts";
-import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
-import type { OutgoingSnapshot } from "../wal/snapshot-store.ts";
 import type { PeerLinkContext } from "./peer-link.ts";
 import { PeerLink } from "./peer-link.ts";
 

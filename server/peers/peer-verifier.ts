@@ -6,11 +6,12 @@
 // - A member with a new directory takes part only after a majority of the other voters has recorded it. Any two such
 //   majorities overlap, so a second directory for the same member ID is always detected.
 // - Diverged states have different history IDs, and their members exchange no messages.
+
+import { majoritySize } from "../core/raft/quorum.ts";
+import { ReplicaError } from "../core/replica/errors.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
-import { majoritySize } from "../raft/quorum.ts";
-import { ReplicaError } from "../replica/errors.ts";
 import type { KnownDirectories } from "./known-directories.ts";
 
 /** The IDs that a member presents in the handshake. */

@@ -1,5 +1,5 @@
 // Feature versions in the peer handshake: rejects peers that cannot run in this cluster, and records what the others support.
-import { checkFeatureVersion, type FeatureVersionRange, initialFeatureVersion } from "../state/feature-version.ts";
+import { checkFeatureVersion, type FeatureVersionRange, initialFeatureVersion } from "../core/state/feature-version.ts";
 
 /** What a member reports in every handshake message. */
 export interface VersionReport extends FeatureVersionRange {

@@ -1,9 +1,9 @@
 // Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
 import { createHash, X509Certificate } from "node:crypto";
 import { renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
-import type { Replica } from "../replica/replica.ts";
-import { type Principal, systemUser } from "../state/auth/auth-command.ts";
-import type { SettingsTable } from "../state/cluster/settings-table.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { type Principal, systemUser } from "../core/state/auth/auth-command.ts";
+import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { spkiOf } from "../transport/tls/x509-library.ts";
 import { expiryMsOf } from "./pki-dir.ts";

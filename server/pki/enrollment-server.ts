@@ -3,12 +3,12 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { ReplicaError } from "../core/replica/errors.ts";
+import type { Replica } from "../core/replica/replica.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { endWith, readLine } from "../peers/line-reader.ts";
-import { ReplicaError } from "../replica/errors.ts";
-import type { Replica } from "../replica/replica.ts";
 import { systemResolver, verifyAddress } from "../transport/tls/address-verifier.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";

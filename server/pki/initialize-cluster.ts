@@ -1,7 +1,7 @@
 // The replicated part of `quorate init` and of --shared-ca-dir: the root user, auth, and the first join token.
-import { putSetting } from "../replica/membership/records.ts";
-import type { Replica } from "../replica/replica.ts";
-import { requiredFeatureVersions } from "../state/feature-version.ts";
+import { putSetting } from "../core/replica/membership/records.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import { defaultTokenTtlMs, formatJoinToken, generateJoinToken, type TokenAuthority } from "./join-token.ts";
 import { proposeAuthCommands } from "./sidecar-user.ts";
 import { registerJoinToken } from "./token-store.ts";

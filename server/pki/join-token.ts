@@ -1,8 +1,8 @@
 // Join tokens: the credential with which a member joins a cluster. The text is `qrt1.<id>.<secret>[.<CA hash>]`. The
 // cluster stores only a digest of the secret, as the cluster setting `join-token/<id>`.
 import { createHash, createHmac, type KeyObject, randomBytes, timingSafeEqual } from "node:crypto";
-import type { SettingsTable } from "../state/cluster/settings-table.ts";
-import type { SettingCommand } from "../state/command.ts";
+import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
+import type { SettingCommand } from "../core/state/command.ts";
 
 export interface JoinToken {
   /** 12 hexadecimal digits. Not secret. */

@@ -1,9 +1,9 @@
 // The RBAC user as which the discovery sidecar of a member with managed certificates connects.
-import type { InternalCommand } from "../replica/options.ts";
-import type { Replica } from "../replica/replica.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import type { Permission } from "../state/auth/user-role-codec.ts";
-import { StateError } from "../state/errors.ts";
+import type { InternalCommand } from "../core/replica/options.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import type { Permission } from "../core/state/auth/user-role-codec.ts";
+import { StateError } from "../core/state/errors.ts";
 import { propose } from "./token-store.ts";
 
 export interface SidecarUser {

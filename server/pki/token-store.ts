@@ -1,8 +1,8 @@
 // Replicates join tokens and records their uses.
 
-import type { InternalCommand } from "../replica/options.ts";
-import type { Replica } from "../replica/replica.ts";
-import { type Principal, systemUser } from "../state/auth/auth-command.ts";
+import type { InternalCommand } from "../core/replica/options.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { type Principal, systemUser } from "../core/state/auth/auth-command.ts";
 import {
   type JoinToken,
   listTokens,

@@ -1,8 +1,9 @@
 // Drives the WatchHub's catch-up: while there are unsynced watchers, it runs one batch per event loop iteration.
+
+import { CorruptRecordError } from "../core/state/errors.ts";
+import type { WatchHub } from "../core/watch/watch-hub.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import { CorruptRecordError } from "../state/errors.ts";
-import type { WatchHub } from "../watch/watch-hub.ts";
 
 export class WatchDriver {
   readonly #clock: Clock;

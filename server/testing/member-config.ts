@@ -1,7 +1,7 @@
 // The configuration of a test server: a single-member cluster with the defaults of `quorate serve` wherever clients
 // could observe a difference.
 import { defaultApiVersion, defaultQuotaBytes, type MemberConfig } from "../config.ts";
-import { maintenanceIntervals } from "../replica/maintenance/maintenance-intervals.ts";
+import { maintenanceIntervals } from "../core/replica/maintenance/maintenance-intervals.ts";
 import { defaultKeepalive } from "../transport/http2/keepalive.ts";
 import { defaultLimits } from "../transport/limits.ts";
 

@@ -1,10 +1,10 @@
 // An in-memory environment for a member. Its data survives member restarts, but not the process.
 import { tmpdir } from "node:os";
 import { join, sep } from "node:path";
+import { createMemoryImage, type MemoryImage, MemoryStore } from "../core/storage/memory-store.ts";
+import { tableNames } from "../core/storage/tables.ts";
 import { createRandom } from "../lib/random.ts";
 import type { Env, MemberDirs } from "../member/env.ts";
-import { createMemoryImage, type MemoryImage, MemoryStore } from "../storage/memory-store.ts";
-import { tableNames } from "../storage/tables.ts";
 import { MemoryDisk } from "./memory-disk.ts";
 import type { TestClock } from "./test-clock.ts";
 

@@ -2,13 +2,13 @@
 
 import type { Clock, Duration } from "../../sdk/index.ts";
 import { toMs } from "../../sdk/internal.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import { systemUser } from "../core/state/auth/auth-command.ts";
+import { encodeCompaction } from "../core/state/request-codec.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system-clock.ts";
-import type { Replica } from "../replica/replica.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
-import { systemUser } from "../state/auth/auth-command.ts";
-import { encodeCompaction } from "../state/request-codec.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";
 import { MemoryEnv } from "./memory-env.ts";

@@ -7,7 +7,7 @@ import { Mutex, openSession, Registry } from "../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { runInProcess } from "../e2e/cli/run-program.ts";
 import { leaderOf } from "../robustness/sim/world.ts";
-import { startProxy } from "../server/proxy/support.ts";
+import { startProxy } from "../server/tools/proxy/support.ts";
 import { startHeaderProxy } from "../support/header-proxy.ts";
 import { LocalCluster } from "../support/local-cluster.ts";
 import { repositoryRoot } from "../support/paths.ts";

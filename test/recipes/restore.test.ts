@@ -9,7 +9,7 @@ import { clusterSource, loadConfig, Mutex, openSession, Registry, Topic } from "
 import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
 import { fastArgs, fastClient, lenientLiveness } from "../sdk/harness.ts";
-import { goValue, startDiscovery } from "../server/discovery/http-support.ts";
+import { goValue, startDiscovery } from "../server/tools/discovery/http-support.ts";
 import { Faults } from "../support/faults.ts";
 import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
 import { waitFor } from "../support/wait.ts";

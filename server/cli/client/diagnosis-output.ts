@@ -1,6 +1,7 @@
 // Output of `doctor` and `explain`: text on a terminal, JSON otherwise. Suggested commands can be run unchanged.
-import type { Finding, Level } from "../../diagnostics/index.ts";
+
 import { shellQuote } from "../../lib/shell-quote.ts";
+import type { Finding, Level } from "../../tools/diagnostics/index.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { withNpxPrefix } from "../program-name.ts";

@@ -2,13 +2,13 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { certificateList, tokenList } from "../../diagnostics/credentials.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
 import { sharedSourceOf } from "../../pki/shared-cas.ts";
+import { ignoreCodes } from "../../tools/diagnostics/client-errors.ts";
+import { certificateList, tokenList } from "../../tools/diagnostics/credentials.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { asOwnerOf, createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";

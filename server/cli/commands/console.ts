@@ -1,4 +1,4 @@
-// `console`: runs the web console (server/console).
+// `console`: runs the web console (server/tools/console).
 
 import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
@@ -19,7 +19,7 @@ import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
 /** The build writes the console's static assets here. */
-const assetsDir = fileURLToPath(new URL("../../console/assets", import.meta.url));
+const assetsDir = fileURLToPath(new URL("../../tools/console/assets", import.meta.url));
 
 export const commands: readonly Command[] = [
   {
@@ -55,7 +55,7 @@ async function run(context: CommandContext): Promise<void> {
   const tls = await chooseCertificate(context, host, hostNames);
   const endpoints = await findEndpoints(flags);
   const options = await readClientOptions(context);
-  const { ConsoleServer } = await import("../../console/console-server.ts");
+  const { ConsoleServer } = await import("../../tools/console/console-server.ts");
   await runService(context, async (logger) => {
     const server = await ConsoleServer.start({
       // The console may start before the cluster, and keeps working if the cluster is restored or replaced.

@@ -1,8 +1,8 @@
 // `discovery bootstrap`: prints the file that points a gRPC client or Envoy at the xDS server.
 import { isIP } from "node:net";
 import { resolve } from "node:path";
-import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
-import { type BootstrapOptions, envoyBootstrap, grpcBootstrap } from "../../discovery/xds/bootstrap.ts";
+import { canonicalDomain, isDomainName } from "../../tools/discovery/dns/records.ts";
+import { type BootstrapOptions, envoyBootstrap, grpcBootstrap } from "../../tools/discovery/xds/bootstrap.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

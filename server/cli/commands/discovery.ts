@@ -1,15 +1,15 @@
-// `discovery`: serves the service registry over DNS, HTTP and xDS (server/discovery).
+// `discovery`: serves the service registry over DNS, HTTP and xDS (server/tools/discovery).
 
 import { isIP } from "node:net";
-import type { CheckerSettings } from "../../discovery/checker-runner.ts";
-import type { DnsOptions } from "../../discovery/discovery-server.ts";
-import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
-import type { RegistrationOptions } from "../../discovery/http/consul/agent.ts";
-import type { CallerOptions } from "../../discovery/http/consul/callers.ts";
-import type { HttpOptions } from "../../discovery/http/discovery-http.ts";
-import type { XdsOptions } from "../../discovery/xds/xds-server.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
+import type { CheckerSettings } from "../../tools/discovery/checker-runner.ts";
+import type { DnsOptions } from "../../tools/discovery/discovery-server.ts";
+import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../tools/discovery/dns/records.ts";
+import type { RegistrationOptions } from "../../tools/discovery/http/consul/agent.ts";
+import type { CallerOptions } from "../../tools/discovery/http/consul/callers.ts";
+import type { HttpOptions } from "../../tools/discovery/http/discovery-http.ts";
+import type { XdsOptions } from "../../tools/discovery/xds/xds-server.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -120,8 +120,8 @@ async function run(context: CommandContext): Promise<void> {
   const options = await readClientOptions(context);
   // The clients of Consul callers share the connection settings, but never this process's identity.
   const { credentials: _credentials, token: _token, ...shared } = options;
-  const { DiscoveryServer } = await import("../../discovery/discovery-server.ts");
-  const { createLocalHost } = await import("../../discovery/local-host.ts");
+  const { DiscoveryServer } = await import("../../tools/discovery/discovery-server.ts");
+  const { createLocalHost } = await import("../../tools/discovery/local-host.ts");
   const { PrometheusMetrics } = await import("../../services/metrics.ts");
   await runService(context, async (logger) => {
     // The server may start before the cluster, and keeps working if the cluster is restored or replaced.

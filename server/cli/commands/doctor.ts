@@ -1,7 +1,7 @@
 // `doctor`: checks every member of a cluster and reports problems, warnings and suggested fixes.
 
 import { type Client, ClientError } from "../../../sdk/index.ts";
-import { runDoctor } from "../../diagnostics/index.ts";
+import { runDoctor } from "../../tools/diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";

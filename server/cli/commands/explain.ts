@@ -1,6 +1,6 @@
 // `explain lock|election|queue|service|lease|key`: describes the state and recent history of an object.
-import { hasCode } from "../../diagnostics/client-errors.ts";
-import { explain, type Kind } from "../../diagnostics/index.ts";
+import { hasCode } from "../../tools/diagnostics/client-errors.ts";
+import { explain, type Kind } from "../../tools/diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,11 +1,11 @@
-// `gateway start`: runs the TCP gateway (server/proxy/tcp).
+// `gateway start`: runs the TCP gateway (server/tools/proxy/tcp).
 
 import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { systemClock } from "../../lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "../../lib/system-descriptors.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
-import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
+import { TcpGateway } from "../../tools/proxy/tcp/tcp-gateway.ts";
 import { allowedHostsFlag, readAllowedHosts } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

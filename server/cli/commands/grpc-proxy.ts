@@ -1,4 +1,4 @@
-// `grpc-proxy start`: runs the gRPC proxy (server/proxy).
+// `grpc-proxy start`: runs the gRPC proxy (server/tools/proxy).
 
 import { X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync } from "node:fs";
@@ -101,7 +101,7 @@ async function run(context: CommandContext): Promise<void> {
   const allowedSites = readAllowedSites(flags, "listen-addr", "metrics-addr", "advertise-client-url");
   const memberTls = readTls(flags, "");
   const endpoints = await findEndpoints(flags);
-  const { GrpcProxy } = await import("../../proxy/grpc-proxy.ts");
+  const { GrpcProxy } = await import("../../tools/proxy/grpc-proxy.ts");
   await runService(
     context,
     async (logger) => {

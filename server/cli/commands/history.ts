@@ -1,7 +1,7 @@
 // `history`: the changes of a key or prefix, with their time, user and client address.
-import { readHistory } from "../../diagnostics/history.ts";
-import type { Attribution, KeyHistory, KeyVersion } from "../../diagnostics/history-types.ts";
-import { type RangeChange, readRangeHistory } from "../../diagnostics/range-history.ts";
+import { readHistory } from "../../tools/diagnostics/history.ts";
+import type { Attribution, KeyHistory, KeyVersion } from "../../tools/diagnostics/history-types.ts";
+import { type RangeChange, readRangeHistory } from "../../tools/diagnostics/range-history.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

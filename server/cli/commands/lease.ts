@@ -2,8 +2,8 @@
 
 import { rpcMethods } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
-import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
 import { leaseId } from "../../lib/go-text.ts";
+import { checkLeaseNamespace } from "../../tools/diagnostics/key-leases.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

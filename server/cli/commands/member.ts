@@ -3,7 +3,7 @@
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { rpcMethods, type wire } from "../../../sdk/index.ts";
-import { tokenList } from "../../diagnostics/credentials.ts";
+import { tokenList } from "../../tools/diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";

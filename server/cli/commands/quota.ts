@@ -3,7 +3,7 @@ import { readFile } from "node:fs/promises";
 import { text } from "node:stream/consumers";
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
-import { size } from "../../diagnostics/finding.ts";
+import { size } from "../../tools/diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

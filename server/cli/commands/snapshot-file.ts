@@ -2,8 +2,8 @@
 
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
-import { BboltReader, CorruptFileError } from "../../bbolt/file-reader.ts";
-import { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
+import { BboltReader, CorruptFileError } from "../../backup/bbolt/file-reader.ts";
+import { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { systemClock } from "../../lib/system-clock.ts";

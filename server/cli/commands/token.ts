@@ -1,6 +1,7 @@
 // `token create|list|revoke|generate`.
-import { tokenList } from "../../diagnostics/credentials.ts";
+
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../pki/join-token.ts";
+import { tokenList } from "../../tools/diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

@@ -1,11 +1,11 @@
 // `top`: the largest prefixes and the busiest clients.
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { bytesCodec, rpcMethods } from "../../../sdk/index.ts";
-import { rangeOf, spanOf } from "../../console/keys/key-span.ts";
-import { hasCode, isDenied } from "../../diagnostics/client-errors.ts";
-import { size } from "../../diagnostics/finding.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
+import { rangeOf, spanOf } from "../../tools/console/keys/key-span.ts";
+import { hasCode, isDenied } from "../../tools/diagnostics/client-errors.ts";
+import { size } from "../../tools/diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";

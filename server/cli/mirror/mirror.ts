@@ -9,8 +9,8 @@ import {
   type WatchEvent,
   type wire,
 } from "../../../sdk/index.ts";
-import { isDenied } from "../../diagnostics/client-errors.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
+import { isDenied } from "../../tools/diagnostics/client-errors.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
 

@@ -2,8 +2,8 @@
 
 import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
 import type { RpcMethod, wire } from "../../../sdk/index.ts";
-import type { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
-import type { Explanation, Finding } from "../../diagnostics/index.ts";
+import type { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
+import type { Explanation, Finding } from "../../tools/diagnostics/index.ts";
 
 /** A response that contains only a header. */
 export interface Done {

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { isAbsolute, join, relative, resolve, sep } from "node:path";
 import type { MemberConfig } from "../../config.ts";
-import { isValidPeerUrl } from "../../replica/membership/peer-urls.ts";
+import { isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { Problem } from "./setting.ts";

@@ -3,6 +3,7 @@
 
 import { arch, platform } from "node:process";
 import type { MemberConfig } from "../../config.ts";
+import { supportedFeatureVersions } from "../../core/state/feature-version.ts";
 import { currentFormat } from "../../datadir/identity.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { MutableLogLevel } from "../../lib/logger.ts";
@@ -11,7 +12,6 @@ import type { LogFormat } from "../../lib/system-logger.ts";
 import { createSystemLogger } from "../../lib/system-logger.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import type { Member } from "../../server.ts";
-import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { gitSha, productVersion } from "../../version.ts";
 import { programName } from "../program-name.ts";
 import type { LogSettings, WriteLine } from "./log-output.ts";

@@ -2,12 +2,12 @@
 
 import type { AddressInfo } from "node:net";
 import type { MemberConfig } from "../../config.ts";
+import { CorruptRecordError } from "../../core/state/errors.ts";
+import { StorageError } from "../../core/storage/backend.ts";
+import { WalError } from "../../core/wal/wal-error.ts";
 import { DataDirLockedError } from "../../datadir/dir-lock.ts";
 import { StartError } from "../../datadir/identity.ts";
 import { InvariantError } from "../../lib/assert.ts";
-import { CorruptRecordError } from "../../state/errors.ts";
-import { StorageError } from "../../storage/backend.ts";
-import { WalError } from "../../wal/wal-error.ts";
 
 export interface StartFailure {
   readonly message: string;

@@ -1,9 +1,9 @@
 // Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's APIs.
 import { bytesCodec, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
-import { hasCode } from "../../diagnostics/client-errors.ts";
-import { replayEvents, withOwnClient } from "../../diagnostics/deleted-keys.ts";
 import { batchesOf } from "../../lib/batches.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
+import { hasCode } from "../../tools/diagnostics/client-errors.ts";
+import { replayEvents, withOwnClient } from "../../tools/diagnostics/deleted-keys.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
 

@@ -1,7 +1,7 @@
 // Audits RPCs, whether they arrive over gRPC, the gateway or the v2 API. An RPC is audited unless it is known to be a
 // read or a write of data, so a new administrative RPC needs no code here.
 import { Status } from "nice-grpc-common";
-import { deletesRange, loggedText } from "../../replica/describe-command.ts";
+import { deletesRange, loggedText } from "../../core/replica/describe-command.ts";
 import type { CallObserver, ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";

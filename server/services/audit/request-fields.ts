@@ -1,9 +1,10 @@
 // Selects the fields of a request that may be logged. It is an allowlist by field name, so that a new RPC is audited
 // without further code and a new secret is not.
+
+import { describeCommand, hex, loggedText, maxLoggedBytes } from "../../core/replica/describe-command.ts";
+import type { Operation } from "../../core/state/command.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { LogFields } from "../../lib/logger.ts";
-import { describeCommand, hex, loggedText, maxLoggedBytes } from "../../replica/describe-command.ts";
-import type { Operation } from "../../state/command.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 
 /** Fields that hold a member or lease ID. */

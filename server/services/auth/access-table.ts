@@ -9,9 +9,9 @@ import {
   type LeaseTimeToLiveRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { TopPrefixesRequest } from "../../../proto/gen/quoratepb/quota.ts";
+import type { AccessRequest } from "../../core/state/auth/authorize.ts";
+import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
 import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
-import type { AccessRequest } from "../../state/auth/authorize.ts";
-import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { RpcPath } from "./rpc-path.ts";
 
 /**

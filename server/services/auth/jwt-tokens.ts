@@ -2,9 +2,9 @@
 // which it was issued, so clients must authenticate again after an auth change.
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { jwtVerify, SignJWT } from "jose";
+import type { AuthState } from "../../core/state/auth/authorize.ts";
+import { nameOfText, textOfName, type User } from "../../core/state/auth/user-role-codec.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { AuthState } from "../../state/auth/authorize.ts";
-import { nameOfText, textOfName, type User } from "../../state/auth/user-role-codec.ts";
 import { AccessError } from "./access-error.ts";
 import { AuthenticatedUser, type Caller } from "./caller.ts";
 import type { JwtSignMethod } from "./jwt-sign-methods.ts";

@@ -2,11 +2,11 @@
 // thread pool is not used, because WAL fsyncs depend on it.
 
 import type { Worker } from "node:worker_threads";
+import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Deferred } from "../../lib/deferred.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import { startThread } from "../../lib/system-thread.ts";
-import { ReplicaError } from "../../replica/errors.ts";
 import { addressOf } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";

@@ -1,5 +1,5 @@
 // The interface of auth token providers, and a cache of verified tokens.
-import type { User } from "../../state/auth/user-role-codec.ts";
+import type { User } from "../../core/state/auth/user-role-codec.ts";
 import type { Caller } from "./caller.ts";
 
 export interface TokenProvider {

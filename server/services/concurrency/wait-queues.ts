@@ -20,10 +20,10 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
+import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
-import type { Principal } from "../../state/auth/auth-command.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { isRateLimited, toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";

@@ -5,18 +5,18 @@ import {
   type AuthRoleGrantPermissionRequest,
   type ResponseHeader,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
-import type { AuthCommand } from "../../state/auth/auth-command.ts";
-import { rootName } from "../../state/auth/auth-store.ts";
+import type { AuthCommand } from "../../core/state/auth/auth-command.ts";
+import { rootName } from "../../core/state/auth/auth-store.ts";
 import {
   nameOfText,
   type Permission,
   permissionTypeOf,
   textOfName,
   toPermissionMessage,
-} from "../../state/auth/user-role-codec.ts";
-import { StateError } from "../../state/errors.ts";
-import { isEmptyRange, keyRangeOf, startOf } from "../../state/key-range.ts";
+} from "../../core/state/auth/user-role-codec.ts";
+import { StateError } from "../../core/state/errors.ts";
+import { isEmptyRange, keyRangeOf, startOf } from "../../core/state/key-range.ts";
+import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";

@@ -2,6 +2,9 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { type CertificateRenewRequest, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import { ReplicaError } from "../../core/replica/errors.ts";
+import { systemUser } from "../../core/state/auth/auth-command.ts";
+import { recoverySetting } from "../../core/state/cluster/settings-table.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -10,9 +13,6 @@ import type { TokenAuthority } from "../../pki/join-token.ts";
 import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
 import { recoveryKeyIdOf } from "../../pki/recovery.ts";
 import { propose } from "../../pki/token-store.ts";
-import { ReplicaError } from "../../replica/errors.ts";
-import { systemUser } from "../../state/auth/auth-command.ts";
-import { recoverySetting } from "../../state/cluster/settings-table.ts";
 import { addressOf } from "../../transport/call-context.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { ServiceOptions } from "./service-options.ts";

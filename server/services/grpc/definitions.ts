@@ -8,9 +8,15 @@ import {
   WatchDefinition,
   WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { TxnOperation } from "../../core/state/command.ts";
+import {
+  decodeCompaction,
+  decodeDeleteRange,
+  decodePut,
+  decodeRange,
+  decodeTxn,
+} from "../../core/state/request-codec.ts";
 import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
-import type { TxnOperation } from "../../state/command.ts";
-import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn } from "../../state/request-codec.ts";
 
 /** A decoded request together with its raw bytes. */
 export interface WireRequest<Operation> {

@@ -2,8 +2,8 @@
 // nothing to convert, because migration to etcd uses a snapshot that 3.5 and later can restore. Only the client-visible
 // part remains: while a downgrade is enabled, the cluster reports the target version.
 import { type DowngradeRequest, DowngradeRequest_DowngradeAction } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Replica } from "../../replica/replica.ts";
-import type { StateMachine } from "../../state/state-machine.ts";
+import type { Replica } from "../../core/replica/replica.ts";
+import type { StateMachine } from "../../core/state/state-machine.ts";
 import type { Caller } from "../auth/caller.ts";
 import { RequestError } from "./checks.ts";
 import { expectResult } from "./kv-service.ts";

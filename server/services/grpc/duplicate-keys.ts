@@ -4,9 +4,10 @@
 // - The two branches of a txn are mutually exclusive, so they never conflict.
 // - A nested txn may delete a key that an earlier one puts, but may not put a key that an earlier one deletes.
 // - A delete without an upper bound is not checked.
+
+import type { Operation, TxnOperation } from "../../core/state/command.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import { lowerBound } from "../../lib/lower-bound.ts";
-import type { Operation, TxnOperation } from "../../state/command.ts";
 
 /** The writes of one list of operations. */
 interface Branch {

@@ -2,10 +2,10 @@
 // client decides by code whether to retry.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { ReplicaError, type ReplicaErrorCode } from "../../core/replica/errors.ts";
+import { CorruptRecordError, QuotaExceededError, StateError, type StateErrorCode } from "../../core/state/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
-import { ReplicaError, type ReplicaErrorCode } from "../../replica/errors.ts";
-import { CorruptRecordError, QuotaExceededError, StateError, type StateErrorCode } from "../../state/errors.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { AccessError, type AccessErrorCode } from "../auth/access-error.ts";
 import { RateLimitError } from "../quota/rate-limiter.ts";

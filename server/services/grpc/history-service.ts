@@ -7,11 +7,11 @@ import {
   type RevisionMetadata,
   RevisionMetadata_Cause,
 } from "../../../proto/gen/quoratepb/history.ts";
+import { textOfName } from "../../core/state/auth/user-role-codec.ts";
+import type { MvccStore } from "../../core/state/mvcc/mvcc-store.ts";
+import type { RevisionCause } from "../../core/state/mvcc/revision-block.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
-import { textOfName } from "../../state/auth/user-role-codec.ts";
-import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
-import type { RevisionCause } from "../../state/mvcc/revision-block.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { RequestError } from "./checks.ts";
 import type { ServiceOptions } from "./service-options.ts";

@@ -1,12 +1,12 @@
 // Wraps every RPC handler. It applies the learner and require-leader checks, authorizes the caller, and converts errors
 // to gRPC statuses.
 
+import { ReplicaError } from "../../core/replica/errors.ts";
+import { CorruptRecordError } from "../../core/state/errors.ts";
 import { AbortError, isAbortError } from "../../lib/abort.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { repeat } from "../../lib/sleep.ts";
-import { ReplicaError } from "../../replica/errors.ts";
-import { CorruptRecordError } from "../../state/errors.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext, respondsLater, type TransportCallContext } from "../../transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";

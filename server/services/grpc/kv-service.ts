@@ -1,28 +1,28 @@
 // The KV service. Writes are proposed to Raft, and reads are served from the local store.
 
 import { ServerError, Status } from "nice-grpc-common";
-import { assert } from "../../lib/assert.ts";
-import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
-import { type Metrics, OutcomeDurations } from "../../lib/metrics.ts";
-import { hasDeletedRange } from "../../replica/describe-command.ts";
-import { ReplicaError } from "../../replica/errors.ts";
-import type { OutcomeWaiter } from "../../replica/proposals/table.ts";
-import type { Replica } from "../../replica/replica.ts";
+import { hasDeletedRange } from "../../core/replica/describe-command.ts";
+import { ReplicaError } from "../../core/replica/errors.ts";
+import type { OutcomeWaiter } from "../../core/replica/proposals/table.ts";
+import type { Replica } from "../../core/replica/replica.ts";
 import type {
   DeleteRangeOperation,
   Operation,
   PutOperation,
   RangeOperation,
   TxnOperation,
-} from "../../state/command.ts";
-import { StateError } from "../../state/errors.ts";
-import type { KeyRange } from "../../state/key-range.ts";
-import { KeyValueBlocks, lastOf, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
-import { ReadPin } from "../../state/mvcc/pinned-revisions.ts";
-import { keyOfKeyValue } from "../../state/mvcc/record.ts";
-import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
-import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
+} from "../../core/state/command.ts";
+import { StateError } from "../../core/state/errors.ts";
+import type { KeyRange } from "../../core/state/key-range.ts";
+import { KeyValueBlocks, lastOf, sizeBytesOf } from "../../core/state/mvcc/key-value-blocks.ts";
+import { ReadPin } from "../../core/state/mvcc/pinned-revisions.ts";
+import { keyOfKeyValue } from "../../core/state/mvcc/record.ts";
+import type { ApplyOutcome, CommandResult } from "../../core/state/outcome.ts";
+import { keyValuesField, type RangeResult } from "../../core/state/range-read.ts";
+import { assert } from "../../lib/assert.ts";
+import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { type Metrics, OutcomeDurations } from "../../lib/metrics.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Caller } from "../auth/caller.ts";

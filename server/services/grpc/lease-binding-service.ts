@@ -1,9 +1,9 @@
 // The LeaseBinding service. proto/internal/quoratepb/binding.proto defines the protocol.
 import { ServerError, Status } from "nice-grpc-common";
 import { type BindRequest, type BindResponse, LeaseBindingDefinition } from "../../../proto/gen/quoratepb/binding.ts";
+import type { LeaseBinding } from "../../core/replica/lease-bindings.ts";
+import { StateError } from "../../core/state/errors.ts";
 import { isAbortError } from "../../lib/abort.ts";
-import type { LeaseBinding } from "../../replica/lease-bindings.ts";
-import { StateError } from "../../state/errors.ts";
 import { type CallContext, type ConnectionInfo, isProxied } from "../../transport/call-context.ts";
 import { abortKindOf } from "../../transport/grpc/grpc-status.ts";
 import type { Caller } from "../auth/caller.ts";

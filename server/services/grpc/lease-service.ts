@@ -1,11 +1,11 @@
 // The Lease service.
 
+import type { Replica } from "../../core/replica/replica.ts";
+import { StateError } from "../../core/state/errors.ts";
+import { maxLeaseTtlSeconds } from "../../core/state/lease/lease-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { nextTurn, sleep } from "../../lib/sleep.ts";
-import type { Replica } from "../../replica/replica.ts";
-import { StateError } from "../../state/errors.ts";
-import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Caller } from "../auth/caller.ts";

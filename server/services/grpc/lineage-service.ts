@@ -1,7 +1,7 @@
 // Reports the cluster's lineage ID, which the SDK reads in its connection handshake.
 
 import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
-import { lineageOf } from "../../state/cluster/lineage.ts";
+import { lineageOf } from "../../core/state/cluster/lineage.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { ServiceOptions } from "./service-options.ts";
 

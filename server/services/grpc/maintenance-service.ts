@@ -8,7 +8,7 @@ import {
   MaintenanceDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Snapshots } from "../../backup/snapshots.ts";
-import type { Alarm } from "../../state/command.ts";
+import type { Alarm } from "../../core/state/command.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { Caller } from "../auth/caller.ts";
 import { type BoundService, bindService } from "./bound-service.ts";

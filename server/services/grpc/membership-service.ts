@@ -1,7 +1,7 @@
 // The Membership service: reads and sets the configured size of the cluster.
 
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
-import { configuredSize, sizeSetting } from "../../replica/membership/records.ts";
+import { configuredSize, sizeSetting } from "../../core/replica/membership/records.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { expectResult } from "./kv-service.ts";
 import type { ServiceOptions } from "./service-options.ts";

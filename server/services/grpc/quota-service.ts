@@ -2,14 +2,14 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
+import type { Replica } from "../../core/replica/replica.ts";
+import type { UserPermissions } from "../../core/state/auth/auth-store.ts";
+import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
+import { visitPage } from "../../core/state/quota/measure.ts";
+import { WorkBudget } from "../../core/state/work-budget.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
-import type { Replica } from "../../replica/replica.ts";
-import type { UserPermissions } from "../../state/auth/auth-store.ts";
-import { nameOfText, textOfName } from "../../state/auth/user-role-codec.ts";
-import { visitPage } from "../../state/quota/measure.ts";
-import { WorkBudget } from "../../state/work-budget.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";

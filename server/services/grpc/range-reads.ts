@@ -9,14 +9,15 @@
 // sent or dropped (`transport/send-quota.ts`), and fails if there are none.
 //
 // A queued read can lose its pin or its partial response. It then restarts, at the latest revision unless it names one.
+
+import { ReplicaError } from "../../core/replica/errors.ts";
+import { StateError, StateReplacedError } from "../../core/state/errors.ts";
+import { KeyValueBlocks, sizeBytesOf } from "../../core/state/mvcc/key-value-blocks.ts";
+import type { TxnResult } from "../../core/state/outcome.ts";
+import type { RangeResult } from "../../core/state/range-read.ts";
+import { StepSize } from "../../core/state/work-budget.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
-import { ReplicaError } from "../../replica/errors.ts";
-import { StateError, StateReplacedError } from "../../state/errors.ts";
-import { KeyValueBlocks, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
-import type { TxnResult } from "../../state/outcome.ts";
-import type { RangeResult } from "../../state/range-read.ts";
-import { StepSize } from "../../state/work-budget.ts";
 import { type Caller, FairQueue } from "./fair-queue.ts";
 
 /** Rows in the first step. A read that completes within it is not queued. */

@@ -1,5 +1,5 @@
 // The dependencies that most gRPC services have in common.
-import type { Replica } from "../../replica/replica.ts";
+import type { Replica } from "../../core/replica/replica.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
 

@@ -1,7 +1,8 @@
 // The `etcd_debugging_server_watch_send_loop_*` histograms: the time to encode and write watch responses.
+
+import type { WatchMessage } from "../../core/watch/watch-stream.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Histogram, Metrics } from "../../lib/metrics.ts";
-import type { WatchMessage } from "../../watch/watch-stream.ts";
 
 export class WatchSendMetrics {
   readonly #clock: Clock;

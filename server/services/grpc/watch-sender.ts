@@ -4,12 +4,12 @@
 // slow clients hold much memory, reference the queued events instead. Those stay charged to the watch pool, once for all
 // streams, so a watcher neither waits for the response pools nor fills them.
 
-import { sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
+import { sizeBytesOf } from "../../core/state/mvcc/key-value-blocks.ts";
+import type { EventsMessage, WatchMessage, WatchStream } from "../../core/watch/watch-stream.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { ClientSendQuota } from "../../transport/send-quota.ts";
-import type { EventsMessage, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import type { Header } from "./header.ts";
 import { fragmentsOf, toEventsResponse, toSharedEventsResponse, toWatchResponse } from "./response-encoder.ts";
 import type { WatchAuthorizer } from "./watch-authorizer.ts";

@@ -5,6 +5,8 @@ import {
   WatchCreateRequest_FilterType,
   type WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { keyRangeOf } from "../../core/state/key-range.ts";
+import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -12,10 +14,8 @@ import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import { repeat } from "../../lib/sleep.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
-import { keyRangeOf } from "../../state/key-range.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { watchWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";

@@ -1,8 +1,8 @@
 // The /version, /health, /livez, /readyz and /metrics endpoints.
 
-import type { Replica } from "../../replica/replica.ts";
-import type { AlarmType } from "../../state/command.ts";
-import { StateError } from "../../state/errors.ts";
+import type { Replica } from "../../core/replica/replica.ts";
+import type { AlarmType } from "../../core/state/command.ts";
+import { StateError } from "../../core/state/errors.ts";
 import {
   discardBody,
   type HttpHandler,

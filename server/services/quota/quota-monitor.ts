@@ -1,17 +1,17 @@
 // A member's local part of quotas: counts client traffic, applies rate limits, reports rejections, and drives the count
 // of new prefix quotas.
 
+import { ReplicaError } from "../../core/replica/errors.ts";
+import type { Replica } from "../../core/replica/replica.ts";
+import { type Principal, systemUser } from "../../core/state/auth/auth-command.ts";
+import { textOfName } from "../../core/state/auth/user-role-codec.ts";
+import type { Operation } from "../../core/state/command.ts";
+import { QuotaExceededError, StateError } from "../../core/state/errors.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Gauge, Metrics } from "../../lib/metrics.ts";
 import { repeat } from "../../lib/sleep.ts";
-import { ReplicaError } from "../../replica/errors.ts";
-import type { Replica } from "../../replica/replica.ts";
-import { type Principal, systemUser } from "../../state/auth/auth-command.ts";
-import { textOfName } from "../../state/auth/user-role-codec.ts";
-import type { Operation } from "../../state/command.ts";
-import { QuotaExceededError, StateError } from "../../state/errors.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 import type { LocalCaller } from "../local-calls.ts";

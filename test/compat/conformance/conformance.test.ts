@@ -2,7 +2,7 @@
 // in allowed-differences.ts.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { clusterIdOf, memberIdOf } from "../../../server/state/cluster/member-id.ts";
+import { clusterIdOf, memberIdOf } from "../../../server/core/state/cluster/member-id.ts";
 import { allowedDifferences } from "./allowed-differences.ts";
 import { type Party, problemsOf } from "./compare.ts";
 import { etcdErrors } from "./etcd-errors.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { cpSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
-import type { Finding } from "../../../server/diagnostics/index.ts";
+import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { hasNamespaces, VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";

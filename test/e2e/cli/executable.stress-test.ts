@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, 
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
-import { XdsClient } from "../../server/discovery/xds-support.ts";
+import { XdsClient } from "../../server/tools/discovery/xds-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch, mustRun, type TestProcess } from "../../support/process.ts";

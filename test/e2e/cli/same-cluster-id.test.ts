@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { reportCluster } from "../../../server/diagnostics/cluster-report.ts";
+import { reportCluster } from "../../../server/tools/diagnostics/cluster-report.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";

@@ -4,7 +4,7 @@ import { Resolver } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
-import type { SessionState } from "../../../server/console/shared/session.ts";
+import type { SessionState } from "../../../server/tools/console/shared/session.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -1,6 +1,6 @@
 // Measures the effect on clients of a leadership transfer under load, triggered by MoveLeader, SIGTERM or the leader's
 // removal. Usage: `node dist/test/robustness/chaos/leadership-transfer.js [--rounds 5] [--writes 1000]`.
-import { connectedForMs } from "../../../server/replica/membership/checks.ts";
+import { connectedForMs } from "../../../server/core/replica/membership/checks.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 

@@ -7,12 +7,12 @@ import { closeSync, openSync, readdirSync, rmSync, statSync, truncateSync, write
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ClientError, Status } from "nice-grpc";
+import type { TableChange } from "../../../server/core/storage/backend.ts";
+import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
-import type { TableChange } from "../../../server/storage/backend.ts";
-import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
-import { encodeChanges } from "../../server/storage/stores.ts";
+import { encodeChanges } from "../../server/core/storage/stores.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep } from "../../support/wait.ts";
 import { allKeys, openWire, type Wire } from "../../support/wire.ts";

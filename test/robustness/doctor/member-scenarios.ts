@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Finding } from "../../../server/diagnostics/index.ts";
-import { connectedForMs } from "../../../server/replica/membership/checks.ts";
+import { connectedForMs } from "../../../server/core/replica/membership/checks.ts";
+import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { sleep } from "../../support/wait.ts";

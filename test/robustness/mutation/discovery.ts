@@ -5,7 +5,7 @@ export const discoveryMutants: readonly Mutant[] = [
   {
     name: "discovery/xds-serves-without-access",
     description: "A server that cannot read the registry sends empty lists, which fail all calls.",
-    file: "server/discovery/xds/xds-server.ts",
+    file: "server/tools/discovery/xds/xds-server.ts",
     line: "if (!view.isReady) throw this.#notReady();",
     broken: "",
   },

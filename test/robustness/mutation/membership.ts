@@ -2,8 +2,8 @@
 import type { Mutant } from "./mutant.ts";
 
 const joiner = "server/bootstrap/join.ts";
-const handler = "server/replica/membership/join-handler.ts";
-const autopilot = "server/replica/membership/autopilot.ts";
+const handler = "server/core/replica/membership/join-handler.ts";
+const autopilot = "server/core/replica/membership/autopilot.ts";
 
 export const membershipMutants: readonly Mutant[] = [
   {
@@ -72,7 +72,7 @@ export const membershipMutants: readonly Mutant[] = [
   {
     name: "join/credential-unbound",
     description: "A rejoin credential is valid for any peer URL.",
-    file: "server/state/cluster/member-id.ts",
+    file: "server/core/state/cluster/member-id.ts",
     line: "[credential, [...peerUrls].sort()]",
     broken: "[credential]",
   },

@@ -1,6 +1,6 @@
 /** A text replacement in a source file. */
 export interface Edit {
-  /** Relative to the repository root: `server/raft/raft.ts`. */
+  /** Relative to the repository root: `server/core/raft/raft.ts`. */
   readonly file: string;
   /** The text to replace. It may span lines and must occur exactly once. */
   readonly line: string;

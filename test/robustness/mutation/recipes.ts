@@ -46,7 +46,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/return-goes-unnoticed",
     description: "A member revokes a lease although its client has bound it through another member.",
-    file: "server/replica/lease-bindings.ts",
+    file: "server/core/replica/lease-bindings.ts",
     line: 'if (binding?.isEstablished) this.#end(id, "superseded");',
     broken: "if (binding?.isEstablished) continue;",
     killedBy: ["crash-detection", "a client that returns after a reset keeps its session, with 3"],
@@ -62,7 +62,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/grace-without-leader",
     description: "A grace period counts although the client had no leader to return to.",
-    file: "server/replica/lease-bindings.ts",
+    file: "server/core/replica/lease-bindings.ts",
     line: "await this.#checkpoint();",
     broken: "return true;",
     killedBy: ["crash-detection", "the grace period starts again"],

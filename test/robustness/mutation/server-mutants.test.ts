@@ -8,24 +8,32 @@ import { mutateEach } from "./mutate.ts";
 import { pkiMutants, renewalMutants } from "./pki.ts";
 
 const killers: readonly (readonly [mutant: string, file: string, test: string])[] = [
-  ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd reported for it"],
-  ["state/scrub-stale-version-unseen", "server/state/scrub", "stale and missing rows are detected"],
-  ["state/scrub-end-unseen", "server/state/scrub", "stale and missing rows are detected"],
-  ["state/revision-log-survives-snapshot", "server/state/revision-log", "a Raft snapshot replaces the metadata"],
-  ["state/delayed-stamp-lowers-times", "server/state/revision-log", "skewed, delayed and reset clocks"],
-  ["replica/deletion-made-again", "server/replica/large-commands", "an incremental delete that ends after entries"],
-  ["replica/majority-of-answers", "server/replica/corruption-checks", "members that differ from the majority"],
-  ["replica/first-hash-is-right", "server/replica/corruption-checks", "members that differ from the majority"],
+  [
+    "state/hash-counts-superseded",
+    "server/core/state/key-hash",
+    "a known history has the hashes that etcd reported for it",
+  ],
+  ["state/scrub-stale-version-unseen", "server/core/state/scrub", "stale and missing rows are detected"],
+  ["state/scrub-end-unseen", "server/core/state/scrub", "stale and missing rows are detected"],
+  ["state/revision-log-survives-snapshot", "server/core/state/revision-log", "a Raft snapshot replaces the metadata"],
+  ["state/delayed-stamp-lowers-times", "server/core/state/revision-log", "skewed, delayed and reset clocks"],
+  [
+    "replica/deletion-made-again",
+    "server/core/replica/large-commands",
+    "an incremental delete that ends after entries",
+  ],
+  ["replica/majority-of-answers", "server/core/replica/corruption-checks", "members that differ from the majority"],
+  ["replica/first-hash-is-right", "server/core/replica/corruption-checks", "members that differ from the majority"],
   [
     "storage/oldest-files-count",
     "robustness/crash/defragment",
     "recovery from an interrupted defragmentation keeps one complete store",
   ],
-  ["storage/commit-failure-ignored", "server/storage/generations", "a store rejects writes after a failure"],
-  ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
+  ["storage/commit-failure-ignored", "server/core/storage/generations", "a store rejects writes after a failure"],
+  ["storage/copy-truncates-values", "server/core/storage/generations", "defragmentation copies every row"],
   ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
-  ["discovery/xds-serves-without-access", "server/discovery/xds", "without access to the registry"],
+  ["discovery/xds-serves-without-access", "server/tools/discovery/xds", "without access to the registry"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
   ...(isLongRun ? pkiMutants : []).map(

@@ -1,9 +1,9 @@
 // The recovery phase: all faults are removed, and the cluster must converge. Every member must be serving with the same
 // applied index and state, every lease must expire, and reads and writes must succeed on each member.
 
+import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import type { InitialPeer } from "../../../server/datadir/identity.ts";
 import type { Random } from "../../../server/lib/random.ts";
-import { rootName } from "../../../server/state/auth/auth-store.ts";
 import type { LeaseBounds } from "../linearizability/lease-check.ts";
 import type { Request } from "../linearizability/operation.ts";
 import { checkLiveness } from "./liveness.ts";

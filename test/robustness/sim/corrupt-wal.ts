@@ -1,8 +1,8 @@
 // Simulates bit rot in the WAL.
 
+import { emptyHardState, noEntryId } from "../../../server/core/raft/types.ts";
+import { recoverWal } from "../../../server/core/wal/recover.ts";
 import type { Random } from "../../../server/lib/random.ts";
-import { emptyHardState, noEntryId } from "../../../server/raft/types.ts";
-import { recoverWal } from "../../../server/wal/recover.ts";
 import type { SimMember } from "./sim-member.ts";
 import { pick } from "./world.ts";
 

@@ -1,8 +1,9 @@
 // The parameters that a seed draws before the run: cluster size and configuration, network and disk quality, and the
 // kinds and frequency of faults. Many seeds disable some kinds entirely, because one fault can mask a bug that another
 // exposes (swarm testing).
+
+import type { WatchLimits } from "../../../server/core/watch/watch-stream.ts";
 import type { Random } from "../../../server/lib/random.ts";
-import type { WatchLimits } from "../../../server/watch/watch-stream.ts";
 
 /** The kinds of fault. Each run assigns them weights; 0 disables a kind. */
 export const faultKinds = [

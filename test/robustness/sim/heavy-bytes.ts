@@ -1,6 +1,6 @@
 // Inflates the accounted size of unflushed data, so that backpressure on apply starts after a few writes instead of
 // hundreds of megabytes.
-import type { Backend } from "../../../server/storage/backend.ts";
+import type { Backend } from "../../../server/core/storage/backend.ts";
 
 /** Makes each unflushed byte count `weight` times. */
 export function weigh(backend: Backend, weight: number): void {

@@ -1,18 +1,19 @@
 // Runs a cluster that manages its own membership: machines join, lose their data volumes and die, and the joining
 // member or the leader crashes at each step. The ordinary faults and checks apply too.
-import type { LogFields } from "../../../server/lib/logger.ts";
-import type { Random } from "../../../server/lib/random.ts";
-import type { MemberCore } from "../../../server/member/core.ts";
+
 import {
   configuredSize,
   credentialPrefix,
   credentialSetting,
   joinerSetting,
   sizeSetting,
-} from "../../../server/replica/membership/records.ts";
-import { credentialDigest } from "../../../server/state/cluster/member-id.ts";
-import type { Command } from "../../../server/state/command.ts";
-import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
+} from "../../../server/core/replica/membership/records.ts";
+import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
+import type { Command } from "../../../server/core/state/command.ts";
+import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
+import type { LogFields } from "../../../server/lib/logger.ts";
+import type { Random } from "../../../server/lib/random.ts";
+import type { MemberCore } from "../../../server/member/core.ts";
 import type { JoinStep } from "./probes.ts";
 import { SimHost, type SimHostOptions } from "./sim-host.ts";
 import { leaderOf, pick, type World } from "./world.ts";

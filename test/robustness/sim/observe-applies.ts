@@ -1,8 +1,8 @@
 // Observes a state machine and reports each entry once it is fully applied, including entries applied incrementally.
-import type { Principal } from "../../../server/state/auth/auth-command.ts";
-import type { Command } from "../../../server/state/command.ts";
-import type { ApplyOutcome } from "../../../server/state/outcome.ts";
-import type { StateMachine } from "../../../server/state/state-machine.ts";
+import type { Principal } from "../../../server/core/state/auth/auth-command.ts";
+import type { Command } from "../../../server/core/state/command.ts";
+import type { ApplyOutcome } from "../../../server/core/state/outcome.ts";
+import type { StateMachine } from "../../../server/core/state/state-machine.ts";
 
 export interface Applied {
   readonly index: number;

@@ -1,8 +1,9 @@
 // The ground truth of a run: every applied entry, every revision with its changes, and every lease expiry. It observes
 // all members and reports a violation as soon as two differ in an entry or its effect.
+
+import type { Event } from "../../../server/core/state/mvcc/events.ts";
+import type { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { crc32 } from "../../../server/lib/crc32.ts";
-import type { Event } from "../../../server/state/mvcc/events.ts";
-import type { StateMachine } from "../../../server/state/state-machine.ts";
 import type { KeyValue, RevisionChanges } from "../linearizability/operation.ts";
 import type { WatchTruth } from "../linearizability/watch-check.ts";
 import { AuthModel } from "./auth-model.ts";

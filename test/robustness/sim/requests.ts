@@ -7,20 +7,20 @@ import {
   RangeRequest as WireRange,
   TxnRequest as WireTxn,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { WireReader } from "../../../server/lib/wire-reader.ts";
-import type { WireCommand } from "../../../server/replica/options.ts";
-import { type RangeOperation, sortTargets } from "../../../server/state/command.ts";
-import type { StateError } from "../../../server/state/errors.ts";
-import { decodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
-import type { CommandResult, OperationResult } from "../../../server/state/outcome.ts";
-import type { RangeResult as ServerRange } from "../../../server/state/range-read.ts";
+import type { WireCommand } from "../../../server/core/replica/options.ts";
+import { type RangeOperation, sortTargets } from "../../../server/core/state/command.ts";
+import type { StateError } from "../../../server/core/state/errors.ts";
+import { decodeKeyValue } from "../../../server/core/state/mvcc/key-value.ts";
+import type { CommandResult, OperationResult } from "../../../server/core/state/outcome.ts";
+import type { RangeResult as ServerRange } from "../../../server/core/state/range-read.ts";
 import {
   decodeCompaction,
   decodeDeleteRange,
   decodePut,
   decodeRange,
   decodeTxn,
-} from "../../../server/state/request-codec.ts";
+} from "../../../server/core/state/request-codec.ts";
+import { WireReader } from "../../../server/lib/wire-reader.ts";
 import type {
   Compare,
   Keys,

@@ -2,13 +2,13 @@
 // then runs a `SimMember` under the ID that it received, with the production join handler and autopilot.
 import { type JoinOptions, joinIfNeeded } from "../../../server/bootstrap/join.ts";
 import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../server/bootstrap/rejoin-file.ts";
+import type { NewMemberRequest, NewMemberResponse } from "../../../server/core/replica/membership/join-protocol.ts";
+import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { type Identity, loadIdentity } from "../../../server/datadir/identity.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
 import { Membership, type MembershipOptions } from "../../../server/member/membership.ts";
-import type { NewMemberRequest, NewMemberResponse } from "../../../server/replica/membership/join-protocol.ts";
-import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import type { JoinStep } from "./probes.ts";
 import { type Extension, memberDir, type SimMember, type SimMemberOptions } from "./sim-member.ts";

@@ -2,6 +2,14 @@
 // `openMemberCore` with a simulated clock, disk and transport.
 
 import { publish } from "../../../server/bootstrap/publish.ts";
+import type { Message } from "../../../server/core/raft/message.ts";
+import type { RoleState } from "../../../server/core/raft/types.ts";
+import { ReplicaError } from "../../../server/core/replica/errors.ts";
+import type { ReplicaConfig } from "../../../server/core/replica/options.ts";
+import type { EventBatch } from "../../../server/core/state/mvcc/events.ts";
+import { StorageError } from "../../../server/core/storage/backend.ts";
+import { createMemoryImage, type MemoryImage } from "../../../server/core/storage/memory-store.ts";
+import { WalError } from "../../../server/core/wal/wal-error.ts";
 import { type Identity, type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import type { LogFields, Logger, LogLevel } from "../../../server/lib/logger.ts";
@@ -9,15 +17,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { type MemberCore, openMemberCore } from "../../../server/member/core.ts";
 import { DataDirMismatchError } from "../../../server/peers/peer-verifier.ts";
-import type { Message } from "../../../server/raft/message.ts";
-import type { RoleState } from "../../../server/raft/types.ts";
-import { ReplicaError } from "../../../server/replica/errors.ts";
-import type { ReplicaConfig } from "../../../server/replica/options.ts";
-import type { EventBatch } from "../../../server/state/mvcc/events.ts";
-import { StorageError } from "../../../server/storage/backend.ts";
-import { createMemoryImage, type MemoryImage } from "../../../server/storage/memory-store.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
-import { WalError } from "../../../server/wal/wal-error.ts";
 import type { FaultProfile } from "./fault-profile.ts";
 import { weigh } from "./heavy-bytes.ts";
 import type { Network } from "./network.ts";

@@ -1,5 +1,5 @@
 // The mutants that the simulator must kill, each with its failure mode. Raft mutants that need rarer interleavings are
-// killed in test/server/raft. The few other unlisted mutants need too many seeds.
+// killed in test/server/core/raft. The few other unlisted mutants need too many seeds.
 import { allMutants } from "../mutation/all.ts";
 import { recipeMutants } from "../mutation/recipes.ts";
 import type { Favourite } from "./fault-profile.ts";

@@ -1,10 +1,10 @@
 // A simulated storage engine. A batch takes time and commits atomically. After a crash, a batch that was in flight may
 // be durable although it was never acknowledged.
 
-import type { StorageErrorCode } from "../../../server/storage/backend.ts";
-import { decodeChanges } from "../../../server/storage/batch-codec.ts";
-import type { MemoryImage } from "../../../server/storage/memory-store.ts";
-import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import type { StorageErrorCode } from "../../../server/core/storage/backend.ts";
+import { decodeChanges } from "../../../server/core/storage/batch-codec.ts";
+import type { MemoryImage } from "../../../server/core/storage/memory-store.ts";
+import { MemoryStore } from "../../../server/core/storage/memory-store.ts";
 
 export interface SimStoreOptions {
   readonly image: MemoryImage;

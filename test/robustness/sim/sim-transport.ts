@@ -1,11 +1,8 @@
 // The replica's peer transport over the simulated network: Raft messages and request/response calls. There is one
 // instance per process incarnation.
-import type { Random } from "../../../server/lib/random.ts";
-import { ByteReader, ByteWriter } from "../../../server/peers/byte-buffer.ts";
-import { readMessage, writeMessage } from "../../../server/peers/message-codec.ts";
-import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
-import type { Message, SnapshotMessage } from "../../../server/raft/message.ts";
-import { ReplicaError } from "../../../server/replica/errors.ts";
+
+import type { Message, SnapshotMessage } from "../../../server/core/raft/message.ts";
+import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import {
   isBulk,
   type PeerAddress,
@@ -13,9 +10,13 @@ import {
   type PeerRequest,
   type PeerResponse,
   type Transport,
-} from "../../../server/replica/transport.ts";
-import type { Member } from "../../../server/state/cluster/member-codec.ts";
-import type { OutgoingSnapshot, SnapshotWriter } from "../../../server/wal/snapshot-store.ts";
+} from "../../../server/core/replica/transport.ts";
+import type { Member } from "../../../server/core/state/cluster/member-codec.ts";
+import type { OutgoingSnapshot, SnapshotWriter } from "../../../server/core/wal/snapshot-store.ts";
+import type { Random } from "../../../server/lib/random.ts";
+import { ByteReader, ByteWriter } from "../../../server/peers/byte-buffer.ts";
+import { readMessage, writeMessage } from "../../../server/peers/message-codec.ts";
+import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import type { Network } from "./network.ts";
 import type { Probe } from "./probes.ts";
 import type { SimProcess } from "./sim-process.ts";

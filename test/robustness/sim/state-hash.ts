@@ -2,11 +2,11 @@
 // leases and their keys, members, alarms, configuration and indexes. Storage layout that may legitimately differ is
 // omitted.
 import { createHash } from "node:crypto";
-import type { KeyVersion } from "../../../server/state/mvcc/record.ts";
-import type { StateMachine } from "../../../server/state/state-machine.ts";
-import type { Backend } from "../../../server/storage/backend.ts";
-import { tableNames } from "../../../server/storage/tables.ts";
-import { eventsOf, finish } from "../../server/state/finish.ts";
+import type { KeyVersion } from "../../../server/core/state/mvcc/record.ts";
+import type { StateMachine } from "../../../server/core/state/state-machine.ts";
+import type { Backend } from "../../../server/core/storage/backend.ts";
+import { tableNames } from "../../../server/core/storage/tables.ts";
+import { eventsOf, finish } from "../../server/core/state/finish.ts";
 
 /** The newest version of every key. */
 export function allVersions({ mvcc }: StateMachine): readonly KeyVersion[] {

@@ -1,11 +1,12 @@
 // Records probe hits, a digest of the run for determinism checks, and optionally the members' logs.
+
+import type { Message, ProposeMessage } from "../../../server/core/raft/message.ts";
+import type { RoleState } from "../../../server/core/raft/types.ts";
+import { proposalIdOf } from "../../../server/core/state/command-codec.ts";
+import type { EventBatch } from "../../../server/core/state/mvcc/events.ts";
 import type { LogFields, LogLevel } from "../../../server/lib/logger.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
-import type { Message, ProposeMessage } from "../../../server/raft/message.ts";
-import type { RoleState } from "../../../server/raft/types.ts";
-import { proposalIdOf } from "../../../server/state/command-codec.ts";
-import type { EventBatch } from "../../../server/state/mvcc/events.ts";
-import { eventsOf } from "../../server/state/finish.ts";
+import { eventsOf } from "../../server/core/state/finish.ts";
 import type { Operation } from "../linearizability/operation.ts";
 import { observeApplies } from "./observe-applies.ts";
 import { type Probe, ProbeCounts } from "./probes.ts";

@@ -6,9 +6,9 @@ import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Status } from "nice-grpc";
 import { DowngradeRequest_DowngradeAction } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
-import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { productVersion } from "../../../server/version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { contentOf } from "../../support/local-member.ts";
@@ -26,10 +26,10 @@ const next = current + 1;
 /** A release in which Maintenance.Downgrade writes an entry kind that this build cannot decode. */
 const nextRelease = (minVersion: number): Edit[] => [
   { file: "server/version.ts", line: `"${productVersion}"`, broken: '"99.0.0"' },
-  { file: "server/state/command-codec.ts", line: "downgrade: 40,", broken: "downgrade: 250," },
-  { file: "server/state/feature-version.ts", line: "downgrade: 1,", broken: `downgrade: ${next},` },
+  { file: "server/core/state/command-codec.ts", line: "downgrade: 40,", broken: "downgrade: 250," },
+  { file: "server/core/state/feature-version.ts", line: "downgrade: 1,", broken: `downgrade: ${next},` },
   {
-    file: "server/state/feature-version.ts",
+    file: "server/core/state/feature-version.ts",
     line: `{ min: ${min}, max: ${current} }`,
     broken: `{ min: ${minVersion}, max: ${next} }`,
   },
@@ -39,7 +39,11 @@ const [nextBuild, tooNewBuild, withoutGate, withoutPeerCheck] = buildWithEdits([
   nextRelease(next),
   [
     ...nextRelease(min),
-    { file: "server/replica/proposals/admission.ts", line: "requiredFeatureVersions[command.kind] >", broken: "0 >" },
+    {
+      file: "server/core/replica/proposals/admission.ts",
+      line: "requiredFeatureVersions[command.kind] >",
+      broken: "0 >",
+    },
   ],
   [
     ...nextRelease(min),

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { Mutex, openSession, type Session } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { parseBackupName } from "../../../server/backup/location.ts";
-import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
+import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { createMember, planMembers } from "../../support/members.ts";

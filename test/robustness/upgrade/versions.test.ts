@@ -4,9 +4,9 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { userAgent } from "../../../sdk/connection/connection-options.ts";
+import { requiredFeatureVersions, supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { currentFormat } from "../../../server/datadir/identity.ts";
 import { decodeHello, decodeHelloResponse } from "../../../server/peers/hello.ts";
-import { requiredFeatureVersions, supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { productVersion } from "../../../server/version.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 

@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
+import { encodeChangeKey } from "../../../server/backup/bbolt/rows.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
-import { CorruptFileError } from "../../../server/bbolt/file-reader.ts";
-import { encodeChangeKey } from "../../../server/bbolt/rows.ts";
+import { encodeKeyValue } from "../../../server/core/state/mvcc/key-value.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { encodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { fileOf, writtenFile } from "../bbolt/memory-file.ts";
+import { fileOf, writtenFile } from "./bbolt/memory-file.ts";
 import { openState, restoreInto, withDigest } from "./restored.ts";
 
 /** A snapshot with `count` keys, each put once. */

@@ -5,16 +5,16 @@ import { copyFileSync, readdirSync, readFileSync, truncateSync, writeFileSync } 
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { BboltReader } from "../../../server/bbolt/file-reader.ts";
-import { keyValueHashOf } from "../../../server/bbolt/hashes.ts";
-import { textOfName } from "../../../server/state/auth/user-role-codec.ts";
-import { rangeEndOf } from "../../../server/state/key-range.ts";
-import { decodeKeyValue, type KeyValue } from "../../../server/state/mvcc/key-value.ts";
-import type { StateMachine } from "../../../server/state/state-machine.ts";
+import { BboltReader } from "../../../server/backup/bbolt/file-reader.ts";
+import { keyValueHashOf } from "../../../server/backup/bbolt/hashes.ts";
+import { textOfName } from "../../../server/core/state/auth/user-role-codec.ts";
+import { rangeEndOf } from "../../../server/core/state/key-range.ts";
+import { decodeKeyValue, type KeyValue } from "../../../server/core/state/mvcc/key-value.ts";
+import type { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { externalPath } from "../../support/external-data.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { fileOf } from "../bbolt/memory-file.ts";
+import { fileOf } from "./bbolt/memory-file.ts";
 import { exportState, openState, restoreInto } from "./restored.ts";
 
 type ListedBytes = string | { readonly base64: string } | { readonly bytes: number; readonly sha256: string };

@@ -2,14 +2,14 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { BboltWriter } from "../../../server/backup/bbolt/file-writer.ts";
 import { exportedTables, SnapshotExporter } from "../../../server/backup/snapshot-export.ts";
-import { BboltWriter } from "../../../server/bbolt/file-writer.ts";
 import { type RestoreOptions, restoreMember } from "../../../server/bootstrap/restore.ts";
+import { StateMachine } from "../../../server/core/state/state-machine.ts";
+import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
+import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { StateMachine } from "../../../server/state/state-machine.ts";
-import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
-import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 
 const peerUrls = ["http://127.0.0.1:2380"];
 

@@ -5,11 +5,11 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, op } from "../../../sdk/index.ts";
-import { BboltReader } from "../../../server/bbolt/file-reader.ts";
-import { decodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
+import { BboltReader } from "../../../server/backup/bbolt/file-reader.ts";
+import { decodeKeyValue } from "../../../server/core/state/mvcc/key-value.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { fileOf } from "../bbolt/memory-file.ts";
+import { fileOf } from "./bbolt/memory-file.ts";
 import { openState, restoreInto } from "./restored.ts";
 
 test("a snapshot under writes holds whole transactions up to one revision, including all acknowledged ones", async (t) => {

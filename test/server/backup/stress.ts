@@ -8,15 +8,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createHistogram, type Histogram } from "node:perf_hooks";
 import { type Client, connect, op } from "../../../sdk/index.ts";
+import { CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
-import { CorruptFileError } from "../../../server/bbolt/file-reader.ts";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
-import { fileOf, writtenFile } from "../bbolt/memory-file.ts";
+import { fileOf, writtenFile } from "./bbolt/memory-file.ts";
 import { assertSame, findBothSides, run, save, startFrom } from "./move.ts";
 import { withDigest } from "./restored.ts";
 

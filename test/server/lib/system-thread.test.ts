@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { mustRun } from "../../support/process.ts";
 
 const program = `
-  const { LmdbStore } = await import(process.env.SERVER + "storage/lmdb-store.js");
+  const { LmdbStore } = await import(process.env.SERVER + "core/storage/lmdb-store.js");
   const { systemClock } = await import(process.env.SERVER + "lib/system-clock.js");
   const { noMetrics } = await import(process.env.SERVER + "lib/metrics.js");
   const store = new LmdbStore({ dir: process.env.FOLDER, clock: systemClock, metrics: noMetrics });

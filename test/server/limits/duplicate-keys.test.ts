@@ -1,10 +1,10 @@
 // The duplicate-key check against a direct statement of etcd's rule, on random nested txns.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Operation, TxnOperation } from "../../../server/core/state/command.ts";
+import { type KeyRange, keyRangeOf, rangeIncludes } from "../../../server/core/state/key-range.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { hasDuplicateKey } from "../../../server/services/grpc/duplicate-keys.ts";
-import type { Operation, TxnOperation } from "../../../server/state/command.ts";
-import { type KeyRange, keyRangeOf, rangeIncludes } from "../../../server/state/key-range.ts";
 
 /** The writes of a list, or undefined if they conflict. Quadratic. */
 function writesOf(operations: readonly Operation[]): { puts: string[]; deletes: KeyRange[] } | undefined {

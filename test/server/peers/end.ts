@@ -1,5 +1,8 @@
 // One side of a peer connection, over real sockets.
 import assert from "node:assert/strict";
+import type { Message } from "../../../server/core/raft/message.ts";
+import type { PeerHandler } from "../../../server/core/replica/transport.ts";
+import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
@@ -11,9 +14,6 @@ import { PeerTransport } from "../../../server/peers/peer-transport.ts";
 import { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { PeerVersions } from "../../../server/peers/peer-versions.ts";
 import { peerTimeouts } from "../../../server/peers/timeouts.ts";
-import type { Message } from "../../../server/raft/message.ts";
-import type { PeerHandler } from "../../../server/replica/transport.ts";
-import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 
 const clusterId = 7n;

@@ -1,9 +1,9 @@
 // The health probe must be a request that builds without it can decode.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { PeerRequest } from "../../../server/core/replica/transport.ts";
 import { ByteReader, ByteWriter } from "../../../server/peers/byte-buffer.ts";
 import { readRequest, writeRequest } from "../../../server/peers/message-codec.ts";
-import type { PeerRequest } from "../../../server/replica/transport.ts";
 
 function encode(request: PeerRequest): Buffer {
   const writer = new ByteWriter();

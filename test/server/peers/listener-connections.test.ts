@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
+import type { PeerHandler } from "../../../server/core/replica/transport.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
@@ -11,7 +12,6 @@ import { PeerListener } from "../../../server/peers/peer-listener.ts";
 import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { PeerVersions, unversioned } from "../../../server/peers/peer-versions.ts";
 import { peerTimeouts } from "../../../server/peers/timeouts.ts";
-import type { PeerHandler } from "../../../server/replica/transport.ts";
 
 const maxConnections = 10;
 

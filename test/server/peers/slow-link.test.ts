@@ -1,7 +1,7 @@
 // Peer connections over a link that is slow or filled with log entries.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import type { Message } from "../../../server/raft/message.ts";
+import type { Message } from "../../../server/core/raft/message.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";

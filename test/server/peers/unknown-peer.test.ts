@@ -1,8 +1,8 @@
 // A lagging member is dialed by a member that was added in the meantime.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Message } from "../../../server/core/raft/message.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
-import type { Message } from "../../../server/raft/message.ts";
 import { openEnd } from "./end.ts";
 
 test("an unknown peer gets responses, even after setPeers omits it", async () => {

@@ -11,7 +11,7 @@ import { method } from "../../../sdk/call/methods.ts";
 import { type ClientOptions, type Clock, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { readTls } from "../../../sdk/internal.ts";
-import { certificateList } from "../../../server/diagnostics/credentials.ts";
+import { certificateList } from "../../../server/tools/diagnostics/credentials.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { targets } from "../../support/server-under-test.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { recoverySetting } from "../../../server/state/cluster/settings-table.ts";
+import { recoverySetting } from "../../../server/core/state/cluster/settings-table.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, issueFlags, ManagedCluster, metricOf, mustRunCli, type Node } from "./managed-cluster.ts";

@@ -18,7 +18,7 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { localitiesOf, XdsClient } from "../discovery/xds-support.ts";
+import { localitiesOf, XdsClient } from "../tools/discovery/xds-support.ts";
 import { asRoot, ManagedCluster } from "./managed-cluster.ts";
 
 const launchQuorate = (home: string, ...args: string[]) =>

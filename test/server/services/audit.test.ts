@@ -19,8 +19,8 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
-import { callApi } from "../console/api-client.ts";
-import { startConsole } from "../console/console.ts";
+import { callApi } from "../tools/console/api-client.ts";
+import { startConsole } from "../tools/console/console.ts";
 import { createMemoryLogger } from "../transport/support/test-mux.ts";
 
 const eventsIn = (path: string): AuditEvent[] =>

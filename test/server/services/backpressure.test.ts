@@ -2,10 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Replica } from "../../../server/core/replica/replica.ts";
+import { StateMachine } from "../../../server/core/state/state-machine.ts";
+import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
+import { MemoryStore } from "../../../server/core/storage/memory-store.ts";
+import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
-import type { Replica } from "../../../server/replica/replica.ts";
 import { Access } from "../../../server/services/auth/access.ts";
 import { noTokens } from "../../../server/services/auth/auth-components.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
@@ -14,12 +18,8 @@ import { createLeaseWireService } from "../../../server/services/grpc/lease-serv
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
 import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
 import { createWatchService } from "../../../server/services/grpc/watch-service.ts";
-import { StateMachine } from "../../../server/state/state-machine.ts";
-import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
-import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
-import { WatchHub } from "../../../server/watch/watch-hub.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 

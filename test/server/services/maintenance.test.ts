@@ -8,11 +8,11 @@ import {
   DowngradeRequest_DowngradeAction,
   MaintenanceDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { BboltReader } from "../../../server/bbolt/file-reader.ts";
+import { BboltReader } from "../../../server/backup/bbolt/file-reader.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { openWire } from "../../support/wire.ts";
-import { plainCrc32c } from "../state/etcd-bucket.ts";
+import { plainCrc32c } from "../core/state/etcd-bucket.ts";
 
 function openMaintenance(url: string) {
   const channel = createChannel(url, undefined, { "grpc.use_local_subchannel_pool": 1 });

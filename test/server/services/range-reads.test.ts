@@ -1,13 +1,13 @@
 // Tests the scheduling of large range reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ReplicaError } from "../../../server/core/replica/errors.ts";
+import { keyRangeOf } from "../../../server/core/state/key-range.ts";
+import { RangeRead } from "../../../server/core/state/range-read.ts";
 import { isAbortError } from "../../../server/lib/abort.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { ReplicaError } from "../../../server/replica/errors.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
-import { keyRangeOf } from "../../../server/state/key-range.ts";
-import { RangeRead } from "../../../server/state/range-read.ts";
-import { StoreBench } from "../state/store-bench.ts";
+import { StoreBench } from "../core/state/store-bench.ts";
 
 const keys = 9000;
 const caller = { peer: "a", signal: new AbortController().signal };

@@ -9,7 +9,7 @@ import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { frameType } from "../../../server/transport/http2-constants.ts";
 import { completeLimits } from "../../../server/transport/limits.ts";
 import { createPools } from "../../../server/transport/pools.ts";
-import { StoreBench } from "../state/store-bench.ts";
+import { StoreBench } from "../core/state/store-bench.ts";
 import { ManualClock, MemoryLink } from "../transport/support/memory-link.ts";
 import {
   dataFrame,

@@ -6,10 +6,10 @@ import { ClusterDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import { connect } from "../../../sdk/index.ts";
-import { ReplicaError } from "../../../server/replica/errors.ts";
-import { LeaderForwarder } from "../../../server/replica/leader-forwarder.ts";
-import { MemberHealth } from "../../../server/replica/member-health.ts";
-import { Replica } from "../../../server/replica/replica.ts";
+import { ReplicaError } from "../../../server/core/replica/errors.ts";
+import { LeaderForwarder } from "../../../server/core/replica/leader-forwarder.ts";
+import { MemberHealth } from "../../../server/core/replica/member-health.ts";
+import { Replica } from "../../../server/core/replica/replica.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 

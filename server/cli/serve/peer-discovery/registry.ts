@@ -9,9 +9,9 @@ import { AuthError, type Client, ClientError, type ClientOptions, connect } from
 import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
 import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../config.ts";
+import { memberIdOf } from "../../../core/state/cluster/member-id.ts";
 import { StartError } from "../../../datadir/identity.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import { memberIdOf } from "../../../state/cluster/member-id.ts";
 import type { RegistryDiscovery } from "./settings.ts";
 
 type Own = Pick<MemberConfig, "name" | "initialAdvertisePeerUrls">;

@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { memberIdOf } from "../../../../server/state/cluster/member-id.ts";
+import { memberIdOf } from "../../../../server/core/state/cluster/member-id.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";

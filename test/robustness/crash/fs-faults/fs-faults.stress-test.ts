@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { isSegmentName, segmentName } from "../../../../server/wal/segment.ts";
+import { isSegmentName, segmentName } from "../../../../server/core/wal/segment.ts";
 import { createMember, type MemberSpec, planMembers } from "../../../support/members.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { mustRun } from "../../../support/process.ts";

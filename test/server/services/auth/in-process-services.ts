@@ -8,6 +8,7 @@ import { methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { resolveConfig } from "../../../../server/cli/serve/resolve-config.ts";
+import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import { toInitialMember } from "../../../../server/datadir/identity.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
@@ -24,7 +25,6 @@ import { ServingState } from "../../../../server/services/grpc/health-service.ts
 import { createServices } from "../../../../server/services/grpc/register.ts";
 import { type LocalCaller, LocalCalls } from "../../../../server/services/local-calls.ts";
 import { QuotaMonitor } from "../../../../server/services/quota/quota-monitor.ts";
-import { MemoryStore } from "../../../../server/storage/memory-store.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import type { HttpHandler, HttpRequest } from "../../../../server/transport/http/http-handler.ts";
 import { tempDir } from "../../../support/temp-dir.ts";

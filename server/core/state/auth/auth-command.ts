@@ -1,0 +1,60 @@
+// Auth commands: RBAC changes and logins. They contain only hashes of passwords and tokens, because log entries are
+// stored on disk and sent to peers.
+import type { ByteString } from "../../../lib/byte-string.ts";
+import type { KeyRange } from "../key-range.ts";
+import type { Permission } from "./user-role-codec.ts";
+
+/** A user's credentials. See `User` in user-role-codec.ts. */
+export interface Credentials {
+  readonly passwordHash: string;
+  readonly hasNoPassword: boolean;
+}
+
+/** The proposer must ensure that names are not empty and fit in a table key. */
+export type AuthCommand =
+  | { readonly kind: "auth-enable" }
+  | { readonly kind: "auth-disable" }
+  | ({ readonly kind: "user-add"; readonly name: ByteString } & Credentials)
+  | { readonly kind: "user-delete"; readonly name: ByteString }
+  | { readonly kind: "user-change-password"; readonly name: ByteString; readonly passwordHash: string }
+  | { readonly kind: "user-grant-role"; readonly name: ByteString; readonly role: ByteString }
+  | { readonly kind: "user-revoke-role"; readonly name: ByteString; readonly role: ByteString }
+  | { readonly kind: "role-add"; readonly name: ByteString }
+  | { readonly kind: "role-delete"; readonly name: ByteString }
+  | { readonly kind: "role-grant-permission"; readonly name: ByteString; readonly permission: Permission }
+  | { readonly kind: "role-revoke-permission"; readonly name: ByteString; readonly range: KeyRange }
+  | LoginCommand;
+
+export const authCommandKinds = [
+  "auth-enable",
+  "auth-disable",
+  "user-add",
+  "user-delete",
+  "user-change-password",
+  "user-grant-role",
+  "user-revoke-role",
+  "role-add",
+  "role-delete",
+  "role-grant-permission",
+  "role-revoke-permission",
+  "login",
+] as const satisfies readonly AuthCommand["kind"][];
+
+/** Replicates a newly issued auth token to all members. */
+export interface LoginCommand {
+  readonly kind: "login";
+  readonly name: ByteString;
+  /** The hash that the password was verified against. The login is rejected if the password has changed since. */
+  readonly passwordHash: string;
+  /** SHA-256 of the token's secret part. */
+  readonly tokenDigest: ByteString;
+}
+
+/**
+ * The identity that a command is authorized as: a user name, {@link systemUser}, or undefined if auth was disabled when
+ * the command was proposed.
+ */
+export type Principal = ByteString | undefined;
+
+/** The principal of commands that the server issues itself, such as lease expiry, alarms and auto-compaction. */
+export const systemUser = "" satisfies Principal;

@@ -1,0 +1,85 @@
+// Cluster settings: small replicated records outside the key space, such as quotas and join tokens. They have no revision
+// and are part of Raft snapshots, but not of HashKV or of snapshots in etcd's format.
+
+import { byteStringFrom, endOfPrefix } from "../../../lib/byte-string.ts";
+import type { Backend } from "../../storage/backend.ts";
+import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
+import type { SettingCommand } from "../command.ts";
+import { StateError } from "../errors.ts";
+import type { MetaReader } from "../meta.ts";
+
+/** Settings share the `meta` table, so that they need no new storage schema. */
+const rowPrefix = "setting/";
+/** The CAs, encrypted to the recovery key (pki/recovery.ts). It is the only setting that snapshots in etcd's format carry. */
+export const recoverySetting = "pki/recovery";
+const maxSettings = 10_000;
+/** Keeps a row's key within LMDB's limit. */
+const maxNameBytes = 1024;
+const maxValueBytes = 8 * 1024;
+
+/**
+ * Reads and verifies all settings.
+ * @throws CorruptRecordError
+ */
+export function readSettings(backend: Backend): Map<string, string> {
+  const settings = new Map<string, string>();
+  for (const { key, value } of backend.scan("meta", rowPrefix, endOfPrefix(rowPrefix))) {
+    const name = Buffer.from(key.slice(rowPrefix.length), "latin1").toString();
+    settings.set(name, Buffer.from(decodeCheckedRow("meta", key, value)).toString());
+  }
+  return settings;
+}
+
+/** Reads one setting, whose name is ASCII. @throws CorruptRecordError */
+export function readSetting(meta: MetaReader, name: string): string | undefined {
+  const row = meta.get("meta", rowPrefix + name);
+  return row && Buffer.from(decodeCheckedRow("meta", rowPrefix + name, row)).toString();
+}
+
+export class SettingsTable {
+  readonly #backend: Backend;
+  #settings: Map<string, string>;
+  /** Increases with every change, so that derived caches can be invalidated. It differs between members. */
+  changeCount = 0;
+
+  constructor(backend: Backend) {
+    this.#backend = backend;
+    this.#settings = readSettings(backend);
+  }
+
+  /** Loads the settings after a snapshot is installed. */
+  reload(): void {
+    this.#settings = readSettings(this.#backend);
+    this.changeCount++;
+  }
+
+  get(name: string): string | undefined {
+    return this.#settings.get(name);
+  }
+
+  /** Returns the settings whose name starts with `prefix`, ordered by name. */
+  list(prefix: string): [name: string, value: string][] {
+    return [...this.#settings].filter(([name]) => name.startsWith(prefix)).sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  /**
+   * Sets or deletes a setting. Returns false if it does not have the expected value.
+   * @throws StateError `settings-too-large`
+   */
+  apply({ name, value, expected }: SettingCommand): boolean {
+    if (expected !== undefined && expected.value !== this.#settings.get(name)) return false;
+    const key = rowPrefix + byteStringFrom(Buffer.from(name));
+    if (value === undefined) {
+      if (this.#settings.delete(name)) this.#backend.remove("meta", key);
+    } else {
+      const bytes = Buffer.from(value);
+      const isFull = this.#settings.size >= maxSettings && !this.#settings.has(name);
+      if (isFull || Buffer.byteLength(name) > maxNameBytes || bytes.length > maxValueBytes)
+        throw new StateError("settings-too-large");
+      this.#settings.set(name, value);
+      this.#backend.set("meta", key, encodeCheckedRow(key, bytes));
+    }
+    this.changeCount++;
+    return true;
+  }
+}

@@ -1,0 +1,353 @@
+// Encodes commands as Raft log entries. KV requests are logged in their original wire format behind a small envelope,
+// which avoids re-encoding them and guarantees that every member decodes the same request.
+//
+//     envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                  auth disabled
+//     envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body   auth enabled
+//     envelope := format 1 (= 3 or 4), kind 1, proposer 4, sequence 4, stamp, the rest of format 1 or 2
+//     stamp    := Unix milliseconds 6, address length 1, client address
+//
+// From feature version 3 on, commands that can create a revision have a stamp.
+// The numbers are sizes in bytes. `proposer` and `sequence` identify the proposal, so that the proposing member can
+// match the applied entry to its waiting client. This is an on-disk format: never renumber a kind, and add a new
+// feature version (feature-version.ts) for a new one.
+
+import {
+  AlarmCommand,
+  FeatureVersionCommand,
+  HistoryBeginCommand,
+  LeaseCheckpointCommand,
+  LeaseGrantCommand,
+  LeaseRevokeCommand,
+  MemberChangeCommand,
+  MemberPublishCommand,
+  QuotaCountCommand,
+  QuotaSetCommand,
+  SettingChangeCommand,
+} from "../../../proto/gen/quoratepb/command.ts";
+import { assert } from "../../lib/assert.ts";
+import { asBuffer, byteStringFrom, bytesOf, writeByteString } from "../../lib/byte-string.ts";
+import { readUint48 } from "../../lib/wire-get.ts";
+import { putUint48 } from "../../lib/wire-put.ts";
+import { WireReader } from "../../lib/wire-reader.ts";
+import { type AuthCommand, authCommandKinds, type Principal } from "./auth/auth-command.ts";
+import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
+import type { AlarmType, Command } from "./command.ts";
+import type { ProposalStamp } from "./mvcc/revision-log.ts";
+import { decodeCompaction, decodeDeleteRange, decodePut, decodeTxn } from "./request-codec.ts";
+
+/** Identifies a proposal. Unique for as long as a client may be waiting for its result. */
+export interface ProposalId {
+  /** A random 32-bit ID that each process generates at startup. */
+  readonly proposer: number;
+  readonly sequence: number;
+}
+
+export interface CommandEnvelope {
+  readonly id: ProposalId;
+  readonly principal: Principal;
+  readonly stamp: ProposalStamp | undefined;
+  readonly command: Command;
+}
+
+const format = 1;
+const formatWithPrincipal = 2;
+const stampedFormat = 3;
+const stampedFormatWithPrincipal = 4;
+const headerBytes = 10;
+const addressLengthAt = headerBytes + 6;
+const maxAddressBytes = 255;
+
+const kindNumbers = {
+  put: 1,
+  "delete-range": 2,
+  txn: 3,
+  compact: 4,
+  "lease-grant": 5,
+  "lease-revoke": 6,
+  "lease-checkpoint": 7,
+  "member-publish": 8,
+  alarm: 9,
+  "member-add": 10,
+  "member-remove": 11,
+  "member-update": 12,
+  "member-promote": 13,
+  "history-begin": 14,
+  "auth-enable": 15,
+  "auth-disable": 16,
+  "user-add": 17,
+  "user-delete": 18,
+  "user-change-password": 19,
+  "user-grant-role": 20,
+  "user-revoke-role": 21,
+  "role-add": 22,
+  "role-delete": 23,
+  "role-grant-permission": 24,
+  "role-revoke-permission": 25,
+  login: 26,
+  downgrade: 40,
+  "feature-version": 41,
+  setting: 42,
+  "quota-set": 43,
+  "quota-count": 44,
+} as const satisfies { readonly [K in Command["kind"]]: number };
+
+const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
+  authCommandKinds.map((kind) => [kindNumbers[kind], kind]),
+);
+
+/** Enum values of etcdserverpb.AlarmType. */
+const alarmNumbers: { readonly [T in AlarmType]: number } = { "no-space": 1, corrupt: 2 };
+
+type WireCommandKind = "put" | "delete-range" | "txn" | "compact";
+
+/** Returns a stamp that encoding leaves unchanged. */
+export const createStamp = (timeMs: number, address: string): ProposalStamp => ({
+  timeMs: Math.floor(timeMs),
+  address: address.slice(0, maxAddressBytes),
+});
+
+/** Encodes a log entry for any command other than a KV request. */
+export function encodeInternalCommand(
+  id: ProposalId,
+  principal: Principal,
+  command: Exclude<Command, { kind: WireCommandKind }>,
+  stamp?: ProposalStamp,
+): Buffer {
+  return encodeEnvelope(id, principal, command.kind, encodeInternalBody(command), stamp);
+}
+
+/** Encodes a log entry. The body of a KV request is its wire bytes, unchanged. */
+export function encodeEnvelope(
+  id: ProposalId,
+  principal: Principal,
+  kind: Command["kind"],
+  body: Uint8Array,
+  stamp: ProposalStamp | undefined,
+): Buffer {
+  const address = stamp?.address.slice(0, maxAddressBytes) ?? "";
+  const principalAt = stamp === undefined ? headerBytes : addressLengthAt + 1 + address.length;
+  const bodyAt = principal === undefined ? principalAt : principalAt + 2 + principal.length;
+  const bytes = Buffer.allocUnsafe(bodyAt + body.length);
+  if (stamp === undefined) bytes[0] = principal === undefined ? format : formatWithPrincipal;
+  else {
+    bytes[0] = principal === undefined ? stampedFormat : stampedFormatWithPrincipal;
+    putUint48(bytes, headerBytes, stamp.timeMs);
+    bytes[addressLengthAt] = address.length;
+    writeByteString(bytes, address, addressLengthAt + 1);
+  }
+  bytes[1] = kindNumbers[kind];
+  bytes.writeUInt32LE(id.proposer, 2);
+  bytes.writeUInt32LE(id.sequence, 6);
+  if (principal !== undefined) {
+    bytes.writeUInt16LE(principal.length, principalAt);
+    writeByteString(bytes, principal, principalAt + 2);
+  }
+  bytes.set(body, bodyAt);
+  return bytes;
+}
+
+function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>): Uint8Array {
+  switch (command.kind) {
+    case "lease-grant":
+      return LeaseGrantCommand.encode({ id: command.id, ttlSeconds: BigInt(command.ttlSeconds) }).finish();
+    case "lease-revoke":
+      return LeaseRevokeCommand.encode({ id: command.id, expiryTerm: BigInt(command.expiry?.term ?? 0) }).finish();
+    case "lease-checkpoint":
+      return LeaseCheckpointCommand.encode({
+        checkpoints: command.checkpoints.map(({ id, remainingTtlSeconds }) => ({
+          id,
+          remainingTtlSeconds: BigInt(remainingTtlSeconds),
+        })),
+      }).finish();
+    case "member-publish": {
+      const { clientUrls } = command.member;
+      return MemberPublishCommand.encode({ ...command.member, clientUrls: [...clientUrls] }).finish();
+    }
+    case "history-begin":
+      return HistoryBeginCommand.encode(command).finish();
+    case "member-add":
+      return encodeMemberChange({ ...command.member, peerUrls: command.member.peerUrls }, command.learnersMax);
+    case "member-update":
+      return encodeMemberChange(command, 0);
+    case "member-remove":
+    case "member-promote":
+      return encodeMemberChange({ id: command.id }, 0);
+    case "alarm": {
+      const { isRaised, alarm } = command;
+      return AlarmCommand.encode({ isRaised, memberId: alarm.memberId, type: alarmNumbers[alarm.type] }).finish();
+    }
+    case "downgrade":
+      return Buffer.from(command.target);
+    case "feature-version":
+      return FeatureVersionCommand.encode(command).finish();
+    case "quota-set": {
+      const [maxKeys, maxBytes] = [BigInt(command.maxKeys), BigInt(command.maxBytes)];
+      return QuotaSetCommand.encode({ prefix: bytesOf(command.prefix), maxKeys, maxBytes }).finish();
+    }
+    case "quota-count":
+      return QuotaCountCommand.encode({ prefix: bytesOf(command.prefix), maxKeys: command.maxKeys }).finish();
+    case "setting": {
+      const { name, value, expected } = command;
+      const isConditional = expected !== undefined;
+      return SettingChangeCommand.encode({ name, value, isConditional, expectedValue: expected?.value }).finish();
+    }
+    default:
+      return encodeAuthCommand(command);
+  }
+}
+
+/** Returns the proposal ID of a log entry without decoding its command. */
+export function proposalIdOf(data: Uint8Array): ProposalId {
+  const bytes = asBuffer(data);
+  return { proposer: bytes.readUInt32LE(2), sequence: bytes.readUInt32LE(6) };
+}
+
+/** Whether a log entry is a lease grant or revoke. Does not decode the command. */
+export function isGrantOrRevoke(data: Uint8Array): boolean {
+  return data[1] === kindNumbers["lease-grant"] || data[1] === kindNumbers["lease-revoke"];
+}
+
+/** Returns the principal of a log entry without decoding its command. */
+export function principalOf(data: Uint8Array): Principal {
+  if (data[0] === format || data[0] === stampedFormat) return undefined;
+  const at = headerBytes + stampBytesOf(data);
+  const length = (data[at] as number) | ((data[at + 1] as number) << 8);
+  return byteStringFrom(data, at + 2, at + 2 + length);
+}
+
+/** Returns the size of a log entry's stamp, or 0 if it has none. */
+export function stampBytesOf(data: Uint8Array): number {
+  if ((data[0] as number) < stampedFormat) return 0;
+  return addressLengthAt + 1 + (data[addressLengthAt] as number) - headerBytes;
+}
+
+/** Returns the stamp of a log entry without decoding its command. */
+export function stampOf(data: Uint8Array): ProposalStamp | undefined {
+  const end = headerBytes + stampBytesOf(data);
+  if (end === headerBytes) return undefined;
+  return { timeMs: readUint48(data, headerBytes), address: byteStringFrom(data, addressLengthAt + 1, end) };
+}
+
+/** Whether a command can create a revision, and therefore gets a stamp. */
+export function canCreateRevision({ kind }: Command): boolean {
+  return kind === "put" || kind === "txn" || kind === "delete-range" || kind === "lease-revoke";
+}
+
+/**
+ * Decodes a log entry. The command's byte fields are views of `data`. An unknown format or kind stops the member,
+ * because skipping the entry would make it diverge.
+ */
+export function decodeEnvelope(data: Uint8Array): CommandEnvelope {
+  const bytes = asBuffer(data);
+  const isKnown = (bytes[0] as number) >= format && (bytes[0] as number) <= stampedFormatWithPrincipal;
+  assert(bytes.length >= headerBytes && isKnown, () => `unknown log entry format ${bytes[0]}`);
+  const principal = principalOf(bytes);
+  const bodyAt = headerBytes + stampBytesOf(bytes) + (principal === undefined ? 0 : 2 + principal.length);
+  const command = decodeBody(bytes[1] as number, bytes, bodyAt);
+  return { id: proposalIdOf(bytes), principal, stamp: stampOf(bytes), command };
+}
+
+function decodeBody(kindNumber: number, bytes: Buffer, bodyAt: number): Command {
+  const reader = new WireReader(bytes, bodyAt);
+  switch (kindNumber) {
+    case kindNumbers.put:
+      return decodePut(reader);
+    case kindNumbers["delete-range"]:
+      return decodeDeleteRange(reader);
+    case kindNumbers.txn:
+      return decodeTxn(reader);
+    case kindNumbers.compact:
+      return decodeCompaction(reader);
+    default:
+      return decodeInternalBody(kindNumber, bytes.subarray(bodyAt));
+  }
+}
+
+function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
+  switch (kindNumber) {
+    case kindNumbers["lease-grant"]: {
+      const { id, ttlSeconds } = LeaseGrantCommand.decode(body);
+      return { kind: "lease-grant", id, ttlSeconds: Number(ttlSeconds) };
+    }
+    case kindNumbers["lease-revoke"]: {
+      const { id, expiryTerm } = LeaseRevokeCommand.decode(body);
+      return { kind: "lease-revoke", id, expiry: expiryTerm === 0n ? undefined : { term: Number(expiryTerm) } };
+    }
+    case kindNumbers["lease-checkpoint"]: {
+      const { checkpoints } = LeaseCheckpointCommand.decode(body);
+      return {
+        kind: "lease-checkpoint",
+        checkpoints: checkpoints.map(({ id, remainingTtlSeconds }) => ({
+          id,
+          remainingTtlSeconds: Number(remainingTtlSeconds),
+        })),
+      };
+    }
+    case kindNumbers["member-publish"]: {
+      return { kind: "member-publish", member: MemberPublishCommand.decode(body) };
+    }
+    case kindNumbers["history-begin"]:
+      return { kind: "history-begin", ...HistoryBeginCommand.decode(body) };
+    case kindNumbers["member-add"]:
+    case kindNumbers["member-update"]:
+    case kindNumbers["member-remove"]:
+    case kindNumbers["member-promote"]:
+      return decodeMemberChange(kindNumber, body);
+    case kindNumbers.alarm: {
+      const { isRaised, memberId, type } = AlarmCommand.decode(body);
+      return {
+        kind: "alarm",
+        isRaised,
+        alarm: { memberId, type: type === alarmNumbers.corrupt ? "corrupt" : "no-space" },
+      };
+    }
+    case kindNumbers.downgrade:
+      return { kind: "downgrade", target: asBuffer(body).toString() };
+    case kindNumbers["feature-version"]:
+      return { kind: "feature-version", ...FeatureVersionCommand.decode(body) };
+    case kindNumbers["quota-set"]: {
+      const { prefix, maxKeys, maxBytes } = QuotaSetCommand.decode(body);
+      return {
+        kind: "quota-set",
+        prefix: byteStringFrom(prefix),
+        maxKeys: Number(maxKeys),
+        maxBytes: Number(maxBytes),
+      };
+    }
+    case kindNumbers["quota-count"]: {
+      const { prefix, maxKeys } = QuotaCountCommand.decode(body);
+      return { kind: "quota-count", prefix: byteStringFrom(prefix), maxKeys };
+    }
+    case kindNumbers.setting: {
+      const { name, value, isConditional, expectedValue } = SettingChangeCommand.decode(body);
+      return { kind: "setting", name, value, ...(isConditional && { expected: { value: expectedValue } }) };
+    }
+    default: {
+      const kind = authKinds.get(kindNumber);
+      if (kind !== undefined) return decodeAuthCommand(kind, body);
+      assert(false, `unknown log entry kind ${kindNumber}; the entry was written by a newer version`);
+    }
+  }
+}
+
+function encodeMemberChange(
+  member: { readonly id: bigint; readonly peerUrls?: readonly string[]; readonly isLearner?: boolean },
+  learnersMax: number,
+): Uint8Array {
+  const { id, peerUrls = [], isLearner = false } = member;
+  return MemberChangeCommand.encode({
+    member: { id, name: "", peerUrls: [...peerUrls], clientUrls: [], isLearner, directoryId: 0n },
+    learnersMax,
+  }).finish();
+}
+
+function decodeMemberChange(kindNumber: number, body: Uint8Array): Command {
+  const { member, learnersMax } = MemberChangeCommand.decode(body);
+  assert(member !== undefined, "membership change entry has no member");
+  const { id, peerUrls, isLearner } = member;
+  if (kindNumber === kindNumbers["member-add"]) {
+    return { kind: "member-add", member: { id, peerUrls, isLearner }, learnersMax };
+  }
+  if (kindNumber === kindNumbers["member-update"]) return { kind: "member-update", id, peerUrls };
+  return { kind: kindNumber === kindNumbers["member-remove"] ? "member-remove" : "member-promote", id };
+}

@@ -1,0 +1,26 @@
+// The event types that the MVCC store delivers to watchers.
+import type { ByteString } from "../../../lib/byte-string.ts";
+import type { EventKind } from "./record.ts";
+import type { Revision } from "./revision.ts";
+
+/** A put or delete of one key. */
+export interface Event {
+  readonly kind: EventKind;
+  readonly key: ByteString;
+  /** An encoded mvccpb.KeyValue: the new version for a put, or the key and revision for a delete. */
+  readonly keyValue: Uint8Array;
+  /** The revision of the superseded version; undefined if the event created the key. */
+  readonly previous: Revision | undefined;
+}
+
+/** All events of one revision, in order. A watcher receives either all of its matching events or none. */
+export interface EventBatch {
+  readonly revision: number;
+  /** Undefined if there are too many events to keep in memory. They must then be read from history in chunks. */
+  readonly events: readonly Event[] | undefined;
+}
+
+/** The events produced by one command. */
+export interface AppliedBatch extends EventBatch {
+  readonly eventCount: number;
+}

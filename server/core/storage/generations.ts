@@ -1,0 +1,100 @@
+// The layout of the store directory. Defragmentation and snapshot loads write a new generation next to the current one. The
+// highest generation is current, so the rename that gives a complete copy its name is the commit point.
+//
+//   store/gen-1/data.mdb                superseded once gen-2 exists
+//   store/gen-2.tmp/data.mdb            incomplete; never opened as a store
+//   store/load-1.tmp/data.mdb           a snapshot that is being loaded; moved into a generation once it is accepted
+
+import { readdirSync, statSync } from "node:fs";
+import { mkdir, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { isNoSpaceError } from "../../lib/disk.ts";
+import { systemDisk } from "../../lib/system-disk.ts";
+import { StorageError } from "./backend.ts";
+
+const generationName = /^gen-(\d+)$/;
+/** The files of storage schema 1. Quorate 0.3 leaves them behind if it stops right after it has converted them. */
+const outdatedName = /^(\d+|\d+-half|(data|lock)\.mdb)$/;
+const incompleteName = /^gen-\d+\.tmp$/;
+const stagingName = /^load-\d+\.tmp$/;
+
+/** The directory in which a snapshot is loaded. A defragmentation may run at the same time. */
+export const stagingDirOf = (storeDir: string, id: number): string => join(storeDir, `load-${id}.tmp`);
+
+/** The highest number that `pattern` captures from the names in `storeDir`, or 0. */
+function highest(storeDir: string, pattern: RegExp): number {
+  return Math.max(0, ...readdirSync(storeDir).map((name) => Number(pattern.exec(name)?.[1] ?? 0)));
+}
+
+/** Whether the only store has storage schema 1, which this version of lmdb must not write to. */
+export const hasUnconvertedStore = (storeDir: string): boolean =>
+  highest(storeDir, generationName) === 0 && readdirSync(storeDir).some((name) => outdatedName.test(name));
+
+/** The directory of the current generation. For a new store it does not exist yet. */
+export const currentGeneration = (storeDir: string): string =>
+  join(storeDir, `gen-${Math.max(1, highest(storeDir, generationName))}`);
+
+/** A crash during the first start can leave an empty file, which does not count. */
+export const storeExists = (storeDir: string): boolean =>
+  (statSync(join(currentGeneration(storeDir), "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0;
+
+/**
+ * Writes and commits the next generation.
+ * @param write Writes a complete, fsynced store into the given directory.
+ * @returns The directory of the new generation.
+ * @throws StorageError Before the commit point `no-space`, `corrupt` or `rolled-back`: the current generation is
+ *   unchanged. From then on `io`: a restart may find either generation, so neither may be written to.
+ */
+export async function createGeneration(storeDir: string, write: (dir: string) => Promise<void>): Promise<string> {
+  const next = await stageGeneration(storeDir, write);
+  try {
+    await rename(`${next}.tmp`, next);
+    await systemDisk.syncDir(storeDir);
+  } catch (cause) {
+    throw new StorageError("io", `failed to commit the store in ${next}: ${(cause as Error).message}`, { cause });
+  }
+  return next;
+}
+
+async function stageGeneration(storeDir: string, write: (dir: string) => Promise<void>): Promise<string> {
+  const removeIncomplete = () => removeEntries(storeDir, (name) => incompleteName.test(name));
+  try {
+    await removeIncomplete();
+    const next = join(storeDir, `gen-${highest(storeDir, generationName) + 1}`);
+    await mkdir(`${next}.tmp`, { mode: 0o700 });
+    await write(`${next}.tmp`);
+    await systemDisk.syncDir(`${next}.tmp`);
+    return next;
+  } catch (cause) {
+    const cleanup = await removeIncomplete().then(
+      () => "",
+      (error: Error) => `; failed to remove the incomplete copy: ${error.message}`,
+    );
+    const fallback = isNoSpaceError(cause) ? "no-space" : "rolled-back";
+    const code = cause instanceof StorageError && cause.code !== "io" ? cause.code : fallback;
+    const message = `failed to rewrite the store in ${storeDir}: ${(cause as Error).message}${cleanup}`;
+    throw new StorageError(code, message, { cause });
+  }
+}
+
+/**
+ * Removes superseded generations and incomplete copies. The caller has checked that the current generation
+ * matches the WAL: otherwise an older store may be the only one with every acknowledged write.
+ */
+export async function removeObsoleteGenerations(storeDir: string): Promise<void> {
+  const current = currentGeneration(storeDir);
+  const patterns = [generationName, outdatedName, incompleteName, stagingName];
+  await removeEntries(storeDir, (name) => join(storeDir, name) !== current && patterns.some((p) => p.test(name)));
+}
+
+async function removeEntries(storeDir: string, matches: (name: string) => boolean): Promise<void> {
+  for (const name of readdirSync(storeDir).filter(matches)) {
+    await rm(join(storeDir, name), { recursive: true, force: true });
+  }
+}
+
+/** Makes the current generation's directory entries durable. LMDB fsyncs only the contents of its file. */
+export async function fsyncCurrentGeneration(storeDir: string): Promise<void> {
+  await systemDisk.syncDir(currentGeneration(storeDir));
+  await systemDisk.syncDir(storeDir);
+}

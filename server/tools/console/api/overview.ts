@@ -1,0 +1,40 @@
+// API route for the cluster overview. All users share one health monitor, which runs with one user's credentials, so
+// each user is authorized separately before seeing its data.
+import { type Client, ClientError } from "../../../../sdk/index.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { Route } from "../http/routes.ts";
+import type { Overview } from "../shared/overview.ts";
+import { translateAll } from "./explanations.ts";
+
+export const overviewRoutes: readonly Route[] = [
+  {
+    method: "GET",
+    path: "/overview",
+    async read({ client, user, health, clock, signal, language }): Promise<Overview> {
+      if (user !== undefined) await authorize(client, clock.nowMs(), signal);
+      const { findings, ...status } = await health.snapshot(client);
+      return { ...status, findings: translateAll(findings, language) };
+    },
+  },
+];
+
+/** How long a successful authorization is cached. */
+const authorizationTtlMs = 30_000;
+const authorizedAtMs = new WeakMap<Client, number>();
+
+async function authorize(client: Client, nowMs: number, signal: AbortSignal): Promise<void> {
+  const lastMs = authorizedAtMs.get(client);
+  if (lastMs !== undefined && nowMs - lastMs < authorizationTtlMs) return;
+  try {
+    await client.maintenance.status({ signal });
+  } catch (error) {
+    const code = error instanceof ClientError ? error.code : "";
+    if (code === "PERMISSION_DENIED") {
+      throw new ApiError("FORBIDDEN", "permission denied: viewing cluster status requires the root role");
+    }
+    // A user who was authorized earlier keeps access while the cluster is unavailable, and can therefore see the
+    // outage.
+    if (lastMs === undefined || (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED")) throw error;
+  }
+  authorizedAtMs.set(client, nowMs);
+}

@@ -1,0 +1,24 @@
+import type { JSX } from "preact";
+import { shellQuote } from "../../../../lib/shell-quote.ts";
+import { session } from "../lib/api.ts";
+import { texts } from "../lib/language.ts";
+import { CopyButton } from "./copy-button.tsx";
+
+const text = texts({ en: { copy: "Copy" }, zh: { copy: "复制" } });
+
+/** A shell command with a copy button. */
+export function Command({ children }: { readonly children: string }): JSX.Element {
+  const namespace = session.value?.namespace;
+  // The names in these commands are relative to the console's namespace.
+  const command = children.replace(/^quorate(?= (config|service|lock|explain|get|lease revoke) )/, (program) =>
+    namespace === undefined ? program : `${program} --namespace=${shellQuote(namespace)}`,
+  );
+  return (
+    <span class="command">
+      <code>{command}</code>
+      <CopyButton text={command} class="plain">
+        {text().copy}
+      </CopyButton>
+    </span>
+  );
+}

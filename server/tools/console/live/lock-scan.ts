@@ -1,0 +1,221 @@
+// Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
+// usually far fewer than keys.
+
+import { parseHolder } from "../../../../recipes/internal.ts";
+import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
+import { listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { ApiError } from "../http/api-error.ts";
+import { mapConcurrently } from "../map-concurrently.ts";
+import type { LockKind } from "../shared/coordination.ts";
+import { isFlatLock, type LockKey, parseLockKey, permitsKey } from "./lock-keys.ts";
+
+/** A holder or waiter, as stored in the cluster. */
+export interface Contender {
+  readonly key: string;
+  readonly leaseId: bigint;
+  readonly token: bigint;
+  readonly wants: LockKey["wants"];
+  readonly host: string | undefined;
+  readonly processId: number | undefined;
+  readonly label: string | undefined;
+  /** When it requested the lock, according to its own clock. */
+  readonly since: Date | undefined;
+  /** The key's value if it is not holder metadata, which makes it an election candidate's value. */
+  readonly value: string | undefined;
+  readonly remainingMs: number;
+  readonly ttlMs: number;
+}
+
+/** A lock, election or semaphore with its holders and waiters. */
+export interface LockState {
+  readonly kind: LockKind;
+  readonly name: string;
+  readonly permits: number | undefined;
+  readonly holders: readonly Contender[];
+  readonly waiters: readonly Contender[];
+}
+
+export interface LockScan {
+  readonly locks: readonly LockState[];
+  /** True if the scan stopped at a limit. */
+  readonly isTruncated: boolean;
+  /** True if permissions may have hidden some locks. */
+  readonly isHidden: boolean;
+}
+
+interface Lease {
+  readonly remainingMs: number;
+  readonly ttlMs: number;
+}
+
+interface Found extends LockKey, Lease {
+  readonly key: string;
+  readonly leaseId: bigint;
+}
+
+const maxLeases = 5_000;
+const maxConcurrentRequests = 32;
+/** Stays below the default limit of 128 operations per transaction. */
+const readsPerTxn = 100;
+const maxKeys = 2_000;
+const maxKeysBelow = 20_000;
+const maxValueLength = 1_000;
+
+export async function scanLeases(client: Client, signal: AbortSignal): Promise<LockScan> {
+  const ids = await client.lease.list({ signal });
+  const found: Found[] = [];
+  let isHidden = false;
+  await mapConcurrently(ids.slice(0, maxLeases), maxConcurrentRequests, async (leaseId) => {
+    try {
+      const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
+      if (lease === undefined) return;
+      const times = { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
+      for (const key of lease.keys) for (const locks of lockKeys(key, leaseId)) found.push({ ...locks, ...times });
+    } catch (error) {
+      if (!isDenied(error)) throw error;
+      isHidden = true;
+    }
+  });
+  return { locks: await assemble(client, found, signal), isTruncated: ids.length > maxLeases, isHidden };
+}
+
+/** Scans by key prefix, for users who are not permitted to list leases. */
+export async function scanPrefixes(
+  client: Client,
+  prefixes: readonly string[],
+  signal: AbortSignal,
+): Promise<LockScan> {
+  const limit = maxKeysBelow;
+  const lists = await Promise.all(prefixes.map((prefix) => listKeyLeases(client, { prefix }, { limit, signal })));
+  const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => lockKeys(key, leaseId));
+  const isTruncated = lists.some(({ next }) => next !== undefined);
+  return { locks: await assemble(client, await withLeases(client, keys, signal), signal), isTruncated, isHidden: true };
+}
+
+/**
+ * Returns the holders and waiters of one name. The result usually has one entry, but a lock and a semaphore can share a
+ * name.
+ */
+export async function scanName(client: Client, name: string, signal: AbortSignal): Promise<readonly LockState[]> {
+  const ranges = [{ prefix: `${name}/` }, ...(isFlatLock(name) ? [name] : [])];
+  const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: maxKeysBelow, signal })));
+  if (lists.some(({ next }) => next !== undefined)) {
+    // The listing was truncated and may have missed the holder, so fall back to a lease scan.
+    const { locks, isTruncated, isHidden } = await scanLeases(client, signal);
+    if (!isTruncated && !isHidden) return locks.filter((found) => found.name === name);
+    const cause = `more than ${maxKeysBelow} keys have this prefix`;
+    throw new ApiError(
+      "TOO_LARGE",
+      `failed to find the holder of ${name}: ${cause}. Use "quorate explain lock" instead`,
+    );
+  }
+  const own = lists
+    .flatMap((list) => list.keys)
+    .sort((a, b) => Number(a.createRevision - b.createRevision))
+    .flatMap(({ key, leaseId }) => lockKeys(key, leaseId))
+    .filter((key) => key.name === name)
+    .slice(0, maxKeys);
+  return assemble(client, await withLeases(client, own, signal), signal);
+}
+
+type LeasedKey = Omit<Found, keyof Lease>;
+
+function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
+  const locks = leaseId === 0n ? undefined : parseLockKey(key, leaseId);
+  return locks === undefined ? [] : [{ ...locks, key, leaseId }];
+}
+
+async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
+  const leases = new Map<bigint, Lease>();
+  await mapConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], maxConcurrentRequests, async (id) => {
+    const lease = await client.lease.timeToLive(id, { signal });
+    if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
+  });
+  return keys.flatMap((key) => {
+    const lease = leases.get(key.leaseId);
+    return lease === undefined ? [] : [{ ...key, ...lease }];
+  });
+}
+
+async function assemble(client: Client, found: readonly Found[], signal: AbortSignal): Promise<readonly LockState[]> {
+  const semaphores = new Set(found.filter(({ kind }) => kind === "semaphore").map(({ name }) => name));
+  const values = await readAll(client, [...found.map(({ key }) => key), ...[...semaphores].map(permitsKey)], signal);
+  const lines = new Map<string, { readonly first: LockKey; readonly contenders: Contender[] }>();
+  for (const entry of found) {
+    const kv = values.get(entry.key);
+    // The key was deleted, or attached to another lease, after it was listed.
+    if (kv === undefined || kv.leaseId !== entry.leaseId) continue;
+    const id = `${entry.kind} ${entry.name}`;
+    const line = lines.get(id) ?? { first: entry, contenders: [] };
+    line.contenders.push(toContender(entry, kv));
+    lines.set(id, line);
+  }
+  return [...lines.values()].map(({ first: { kind, name }, contenders }) => {
+    contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
+    return toLockState(kind, name, contenders, permitsOf(values.get(permitsKey(name))));
+  });
+}
+
+/** Splits contenders, sorted by create revision, into holders and waiters. */
+function toLockState(
+  kind: LockKey["kind"],
+  name: string,
+  line: readonly Contender[],
+  stored: number | undefined,
+): LockState {
+  const permits = kind === "semaphore" ? stored : undefined;
+  const firstWriter = line.findIndex(({ wants }) => wants === "write");
+  const readers = firstWriter === -1 ? line.length : firstWriter;
+  const held = kind === "semaphore" ? (permits ?? 1) : kind === "sharedLock" ? Math.max(1, readers) : 1;
+  const isElection = kind === "lock" && line.some(({ value }) => value !== undefined);
+  return {
+    kind: isElection ? "election" : kind,
+    name,
+    permits,
+    holders: line.slice(0, held),
+    waiters: line.slice(held),
+  };
+}
+
+const decoder = new TextDecoder();
+
+function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Array>): Contender {
+  const { key, leaseId, wants, remainingMs, ttlMs, kind } = entry;
+  const text = decoder.decode(value);
+  const info = parseHolder(text);
+  const since = info === undefined ? undefined : new Date(info.since);
+  const isProclaimed = kind === "lock" && key !== entry.name && info === undefined && text !== "";
+  return {
+    ...{ key, leaseId, wants, remainingMs, ttlMs },
+    token: createRevision,
+    host: info?.host,
+    processId: info?.pid,
+    label: info?.label,
+    since: since !== undefined && Number.isNaN(since.getTime()) ? undefined : since,
+    value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
+  };
+}
+
+function permitsOf(kv: KeyValue<Uint8Array> | undefined): number | undefined {
+  if (kv?.value.byteLength !== 4) return undefined;
+  const permits = new DataView(kv.value.buffer, kv.value.byteOffset).getInt32(0);
+  return permits > 0 ? permits : undefined;
+}
+
+async function readAll(
+  client: Client,
+  keys: readonly string[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, KeyValue<Uint8Array>>> {
+  const found = new Map<string, KeyValue<Uint8Array>>();
+  for (let start = 0; start < keys.length; start += readsPerTxn) {
+    const reads = keys.slice(start, start + readsPerTxn).map((key) => op.get(key, { codec: bytesCodec }));
+    const { responses } = await client
+      .txn()
+      .then(...reads)
+      .commit({ signal });
+    for (const kv of responses) if (kv !== undefined) found.set(kv.key, kv);
+  }
+  return found;
+}

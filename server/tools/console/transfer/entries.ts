@@ -1,0 +1,132 @@
+// The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
+// `valueBase64`.
+
+import { type Document, isScalar, parseDocument, stringify, visit } from "yaml";
+import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
+import { storedValue } from "../../diagnostics/index.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { TransferFormat } from "../shared/transfer.ts";
+
+export interface Entry {
+  readonly key: ByteString;
+  readonly value: Uint8Array;
+  /** True if the key was attached to a lease when it was exported. */
+  readonly isLeased: boolean;
+}
+
+type Fields = { readonly [name: string]: unknown };
+
+export function writeEntry({ key, value, isLeased }: Entry, format: TransferFormat): string {
+  const fields = {
+    ...written("key", bytesOf(key)),
+    ...written("value", value),
+    ...(isLeased ? { leased: "yes" } : {}),
+  };
+  return format === "jsonl" ? `${JSON.stringify(fields)}\n` : stringify([fields], { lineWidth: 0 });
+}
+
+function written(name: string, bytes: Uint8Array): Fields {
+  const { text, encoding } = storedValue(bytes);
+  return { [encoding === "utf-8" ? name : `${name}Base64`]: text };
+}
+
+/** Formats the trailer, which lets an import detect a truncated file. */
+export const writeEnd = (keys: number, format: TransferFormat): string =>
+  format === "jsonl" ? `${JSON.stringify({ end: keys })}\n` : `- end: ${keys}\n`;
+
+export interface Entries {
+  readonly entries: readonly Entry[];
+  /** Key count from the trailer, if present. */
+  readonly end: number | undefined;
+}
+
+/** Parses a chunk of an import file. The chunk must contain only complete entries. */
+export function readEntries(text: string, format: TransferFormat): Entries {
+  const all = format === "jsonl" ? readLines(text) : readYaml(text);
+  const entries = new Map<ByteString, Entry>();
+  let end: number | undefined;
+  for (const fields of all) {
+    if (fields["end"] !== undefined && Object.keys(fields).length === 1) end = Number(fields["end"]);
+    else {
+      const entry = toEntry(fields);
+      // If a key appears twice, the last entry wins.
+      entries.set(entry.key, entry);
+    }
+  }
+  return { entries: [...entries.values()], end };
+}
+
+function readLines(text: string): readonly Fields[] {
+  return text
+    .split("\n")
+    .filter((line) => line.trim() !== "")
+    .map((line) => {
+      try {
+        return fieldsOf(JSON.parse(line));
+      } catch (error) {
+        if (error instanceof ApiError) throw error;
+        throw new ApiError("INVALID", `invalid import file: malformed JSON line: ${line.slice(0, 200)}`);
+      }
+    });
+}
+
+function readYaml(text: string): readonly Fields[] {
+  // The failsafe schema parses every scalar as a string, so values such as 1.10 are preserved. The parser's duplicate
+  // key check and pretty errors take quadratic time and could block the event loop for hours, so both are disabled.
+  const linear = { uniqueKeys: false, prettyErrors: false };
+  const document = parseDocument(text, { schema: "failsafe", logLevel: "silent", ...linear });
+  const [problem] = document.errors;
+  if (problem !== undefined) {
+    const line = text.slice(0, problem.pos[0]).split("\n").length;
+    throw new ApiError("INVALID", `invalid import file: line ${line}: ${problem.message.slice(0, 500)}`);
+  }
+  const violation = findViolation(document);
+  if (violation !== undefined) throw new ApiError("INVALID", violation);
+  const list: unknown = document.toJS();
+  if (list === null) return [];
+  if (!Array.isArray(list))
+    throw new ApiError("INVALID", 'invalid import file: expected a list of entries with "key" and "value" fields');
+  return list.map(fieldsOf);
+}
+
+function findViolation(document: Document): string | undefined {
+  let violation: string | undefined;
+  visit(document, {
+    /** Aliases can expand exponentially and exhaust memory. */
+    Alias() {
+      violation = "invalid import file: YAML aliases (*name) are not supported";
+      return visit.BREAK;
+    },
+    Map(_, { items }) {
+      const names = new Set(items.map(({ key }) => (isScalar(key) ? key.value : key)));
+      if (names.size === items.length) return undefined;
+      violation = "invalid import file: an entry has a duplicate field";
+      return visit.BREAK;
+    },
+  });
+  return violation;
+}
+
+function fieldsOf(value: unknown): Fields {
+  if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Fields;
+  throw new ApiError(
+    "INVALID",
+    `invalid import file: expected an entry with "key" and "value" fields, got ${JSON.stringify(value)?.slice(0, 200)}`,
+  );
+}
+
+function toEntry(fields: Fields): Entry {
+  const key = byteStringFrom(readBytes(fields, "key"));
+  if (key === "") throw new ApiError("INVALID", "invalid import file: an entry has an empty key");
+  return { key, value: readBytes(fields, "value"), isLeased: fields["leased"] !== undefined };
+}
+
+function readBytes(fields: Fields, name: string): Uint8Array {
+  const [text, base64] = [fields[name], fields[`${name}Base64`]];
+  if (typeof text === "string") return Buffer.from(text, "utf8");
+  if (typeof base64 === "string") return Buffer.from(base64, "base64");
+  throw new ApiError(
+    "INVALID",
+    `invalid import file: expected a string field "${name}", got ${JSON.stringify(fields).slice(0, 200)}`,
+  );
+}

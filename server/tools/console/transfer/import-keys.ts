@@ -1,0 +1,107 @@
+// Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
+// being unchanged since the preview.
+import { bytesCodec, type Client, type Compare, compare, type KeyInfo, op } from "../../../../sdk/index.ts";
+import { batchesOf } from "../../../lib/batches.ts";
+import { bytesOf } from "../../../lib/byte-string.ts";
+import { named } from "../keys/key-id.ts";
+import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
+import type { Entry } from "./entries.ts";
+
+/** By default a transaction is limited to 128 operations, including nested ones, and 1.5 MiB. */
+const batchLimits = { maxItems: 60, maxBytes: 512 * 1024 };
+const maxExamples = 100;
+/** Attempts per batch when concurrent writes make its transaction fail. */
+const maxAttempts = 5;
+
+export interface ImportOptions {
+  readonly withLeased: boolean;
+  /** Write new and changed keys, except those modified after this revision. If omitted, only compare (dry run). */
+  readonly until?: number;
+  readonly signal: AbortSignal;
+}
+
+interface Compared {
+  readonly entry: Entry;
+  readonly kind: ImportKind;
+  readonly modRevision: bigint;
+}
+
+export async function importKeys(
+  client: Client,
+  entries: readonly Entry[],
+  options: ImportOptions,
+): Promise<Omit<ImportResponse, "end">> {
+  const counts = { new: 0, different: 0, same: 0, leased: 0, newer: 0 };
+  const examples: ImportResponse["examples"][number][] = [];
+  const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
+  counts.leased = entries.length - wanted.length;
+  let revision = Number.POSITIVE_INFINITY;
+  for await (const batch of batchesOf(wanted, batchLimits, ({ key, value }) => key.length + value.length)) {
+    const done = await importBatch(client, batch, options);
+    revision = Math.min(revision, done.revision);
+    for (const { entry, kind } of done.compared) {
+      counts[kind] += 1;
+      if (kind !== "same" && examples.length < maxExamples) examples.push({ ...named(entry.key), kind });
+    }
+  }
+  if (!Number.isFinite(revision))
+    revision = Number((await client.maintenance.status({ signal: options.signal })).header.revision);
+  return { revision, counts, examples };
+}
+
+interface BatchResult {
+  readonly compared: readonly Compared[];
+  readonly revision: number;
+}
+
+async function importBatch(client: Client, batch: readonly Entry[], options: ImportOptions): Promise<BatchResult> {
+  const { until, signal } = options;
+  for (let attempt = 1; ; attempt++) {
+    const result = await compareBatch(client, batch, until, signal);
+    if (until === undefined) return result;
+    const changing = result.compared.filter(({ kind }) => kind === "new" || kind === "different");
+    if (changing.length === 0) return result;
+    const unchanged: readonly Compare[] = changing.map(({ entry, modRevision }) =>
+      compare(bytesOf(entry.key)).modRevision("==", modRevision),
+    );
+    const puts = changing.map(({ entry, kind }) =>
+      op.put(bytesOf(entry.key), entry.value, { codec: bytesCodec, keepLease: kind === "different" }),
+    );
+    const { succeeded } = await client
+      .txn()
+      .if(...unchanged)
+      .then(...puts)
+      .commit({ signal });
+    if (succeeded) return result;
+    if (attempt === maxAttempts) return { ...result, compared: result.compared.map(asNewer) };
+  }
+}
+
+const asNewer = (one: Compared): Compared => (one.kind === "same" ? one : { ...one, kind: "newer" });
+
+/** Compares values on the server, so no values are transferred back. */
+async function compareBatch(
+  client: Client,
+  batch: readonly Entry[],
+  until: number | undefined,
+  signal: AbortSignal,
+): Promise<BatchResult> {
+  const comparisons = batch.map(({ key, value }) => {
+    const name = bytesOf(key);
+    const isSame = compare(name).value("==", value, { codec: bytesCodec });
+    return client.txn().if(isSame).else(op.keys(name)).asOp();
+  });
+  const { responses, revision } = await client
+    .txn()
+    .then(...comparisons)
+    .commit({ signal });
+  const compared = batch.map((entry, index): Compared => {
+    const { succeeded, responses: found } = responses[index]!;
+    if (succeeded) return { entry, kind: "same", modRevision: 0n };
+    const info = (found as readonly (readonly KeyInfo[])[])[0]?.[0];
+    const modRevision = info?.modRevision ?? 0n;
+    const isNewer = until !== undefined && modRevision > BigInt(until);
+    return { entry, kind: isNewer ? "newer" : info === undefined ? "new" : "different", modRevision };
+  });
+  return { compared, revision: Number(revision) };
+}

@@ -1,0 +1,103 @@
+// Implements `quorate explain`: the current and recent state of a lock, election, queue, service, lease or key.
+
+import type { Client } from "../../../sdk/index.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import { attributed, readAttributions } from "./attribution.ts";
+import { isDenied } from "./client-errors.ts";
+import { explainElection } from "./explain/election.ts";
+import type { ExplainContext, Explanation, Kind } from "./explain/explanation.ts";
+import { explainKey } from "./explain/key.ts";
+import { explainLease } from "./explain/lease.ts";
+import { explainLock } from "./explain/lock.ts";
+import { findNear } from "./explain/names.ts";
+import { explainQueue } from "./explain/queue.ts";
+import { explainService } from "./explain/service.ts";
+import { type Finding, finding } from "./finding.ts";
+
+export type { Explanation, Kind, Participant } from "./explain/explanation.ts";
+
+export interface ExplainOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** The logged-in user, used to name a role when suggesting a permission. */
+  readonly user?: string | undefined;
+}
+
+type Explainer = (context: ExplainContext) => Promise<Explanation | undefined>;
+
+const explainers: { readonly [kind in Kind]: Explainer } = {
+  lock: explainLock,
+  election: explainElection,
+  queue: explainQueue,
+  service: explainService,
+  lease: explainLease,
+  key: explainKey,
+};
+
+/**
+ * Explains the object with the given name. A missing object and a missing permission are reported as findings.
+ *
+ * @throws ClientError if the cluster is unreachable.
+ */
+export async function explain(
+  client: Client,
+  kind: Kind,
+  name: string,
+  options: ExplainOptions = {},
+): Promise<Explanation> {
+  const { signal, user } = options;
+  const context: ExplainContext = { client, name, signal, nowMs: Date.now() };
+  const nothing = { kind, name, isThere: false, parties: [] };
+  try {
+    const found = await explainers[kind](context);
+    if (found !== undefined) return await attribute(context, found);
+    // The election of a singleton or schedule has the keys and values of a lock, and its leader is the holder.
+    const lock = kind === "election" ? await explainLock(context) : undefined;
+    if (lock?.parties.some(({ role }) => role === "present")) return lock;
+    return { ...nothing, findings: [absence(kind, name), ...(await findNear(context, kind))] };
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
+    return { ...nothing, findings: grants(kind, client.prefix + name, role) };
+  }
+}
+
+/** Adds who made the change to each finding about a version of a key or about a past participant. */
+async function attribute({ client, signal }: ExplainContext, explanation: Explanation): Promise<Explanation> {
+  const { findings, parties, history } = explanation;
+  const revisions = new Set(findings.map(({ values }) => values["revision"]));
+  const departures = parties.flatMap(({ key, untilRevision: revision }) =>
+    revision !== undefined && revisions.has(revision) ? [{ key, revision }] : [],
+  );
+  const found = await readAttributions(client, departures, signal);
+  const attributionAt = (revision: number) =>
+    found.get(revision) ?? history?.versions.find((version) => version.revision === revision)?.attribution;
+  return {
+    ...explanation,
+    findings: findings.map((one) => attributed(one, attributionAt(Number(one.values["revision"])))),
+  };
+}
+
+function absence(kind: Kind, name: string): Finding {
+  if (kind === "key") return finding("warning", "key.none", { key: name });
+  if (kind === "lease") return finding("warning", "lease.none", { lease: name });
+  return finding(kind === "lock" ? "good" : "warning", `${kind}.none`, { name });
+}
+
+function grants(kind: Kind, name: string, role: string): readonly Finding[] {
+  const grant = (prefix: string, more: string): Finding => {
+    const command = `quorate role grant-permission ${shellQuote(role)} read ${shellQuote(prefix)}${more}`;
+    return finding("problem", "name.denied", { prefix }, command);
+  };
+  if (kind === "key") return [grant(name, "")];
+  return [grant(`${name}/`, " --prefix")];
+}
+
+/** Returns the user's first role. Users may read their own record. */
+async function roleOf(client: Client, user: string, signal: AbortSignal | undefined): Promise<string | undefined> {
+  try {
+    return (await client.auth.users.get(user, { signal })).roles[0];
+  } catch {
+    signal?.throwIfAborted();
+    return undefined;
+  }
+}

@@ -1,0 +1,172 @@
+// Explains a mutex, read-write lock or semaphore. The key layout determines the type.
+import { ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
+import {
+  isContender,
+  isSessionKey,
+  type LockContender,
+  toLockContender,
+} from "../../../../recipes/internal/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../../recipes/internal/ownership/waiter-spec.ts";
+import { bytesCodec } from "../../../../sdk/index.ts";
+import { shellQuotePositional } from "../../../lib/shell-quote.ts";
+import { type Finding, finding } from "../finding.ts";
+import {
+  type ExplainContext,
+  type Explanation,
+  holderOf,
+  leaseFinding,
+  maxListed,
+  outlivedBy,
+  type Participant,
+  participantOf,
+  readPast,
+  secondsSince,
+  withLease,
+} from "./explanation.ts";
+import { type KeysBelow, readKeysBelow, readWaitQueue } from "./wait-queue.ts";
+
+/** The holders and waiters of a lock of any type. */
+interface Queue {
+  readonly holders: readonly LockContender[];
+  readonly waiters: readonly LockContender[];
+  /** Describes the lock's type, unless it is a mutex. */
+  readonly kind: readonly Finding[];
+  /** Whether a participant holds the lock, given the participants ahead of it. */
+  readonly isIn: (participant: Participant, ahead: readonly Participant[]) => boolean;
+}
+
+/** Returns `undefined` if no lock has used the name recently. */
+export async function explainLock(context: ExplainContext): Promise<Explanation | undefined> {
+  const { name } = context;
+  const prefix = `${name}/`;
+  const below = await readKeysBelow(context, prefix);
+  const { keys } = below;
+  const queue =
+    (await readSemaphore(context, keys)) ??
+    (await readReadWriteLock(context, keys)) ??
+    (await readMutex(context, below));
+  if (queue === undefined) return undefined;
+  const { departures, remarks } = await readPast(context, prefix);
+  const past = departures.flatMap(({ key, revision, last }) => {
+    if (last === undefined || !isOfLock(name, last)) return [];
+    const { leaseId, createRevision: token, value } = last;
+    // Skip election candidates, which have the same key layout.
+    if (isContender(name, last) && value.length > 0 && holderOf(value) === undefined) return [];
+    return [
+      { ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) },
+    ];
+  });
+  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
+  const participants = [...queue.holders.map((holder) => participantOf("present", holder)), ...waiters, ...past];
+  if (participants.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
+  const holders = await Promise.all(
+    queue.holders.map((holder, index) => {
+      const participant = participantOf("present", holder);
+      return index < maxListed ? withLease(participant, context) : participant;
+    }),
+  );
+  const earlier = past.filter((participant) => queue.isIn(participant, outlivedBy(participant, participants)));
+  // A truncated listing does not prove that the lock is free.
+  const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
+  const findings = [
+    ...queue.kind,
+    ...holders
+      .slice(0, maxListed)
+      .flatMap((participant) => [holderFinding(participant, context), ...leaseFinding(participant)]),
+    ...waiterFindings(waiters, context),
+    ...revokeAdvice(holders, waiters),
+    ...(isFree ? [finding("good", "lock.none", { name })] : []),
+    ...foreignKeyFindings(context, keys, waiters),
+    ...below.remarks,
+    ...(earlier.length === 0 ? remarks : earlier.slice(0, maxListed).map(pastFinding)),
+  ];
+  return { kind: "lock", name, isThere: true, findings, parties: [...holders, ...waiters, ...past] };
+}
+
+const isOfLock = (name: string, info: KeyWithLease): boolean =>
+  isContender(name, info) ||
+  (isSessionKey(info) && /^(holders\/|(read|write)(-|\/\2-))[^/]+$/.test(info.key.slice(name.length + 1)));
+
+async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
+  const contenders = await readWaitQueue(context, below);
+  const [holder, ...waiters] = contenders.map(toLockContender);
+  // Elections have the same key layout. A lock's value is empty or a holder record.
+  if (holder !== undefined && holder.info === undefined && contenders[0]?.value !== "") return undefined;
+  return { holders: holder === undefined ? [] : [holder], waiters, kind: [], isIn: (_, ahead) => ahead.length === 0 };
+}
+
+async function readReadWriteLock(
+  { client, name, signal }: ExplainContext,
+  keys: readonly KeyWithLease[],
+): Promise<Queue | undefined> {
+  const form = /^(read|write)(-|\/\1-)/;
+  if (!keys.some((info) => isSessionKey(info) && form.test(info.key.slice(name.length + 1)))) return undefined;
+  const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect({ signal });
+  const writers = writer === undefined ? [] : [writer];
+  const values = { name, readers: readers.length, writers: writers.length, waiters: waiters.length };
+  const isWriter = ({ key: own }: Participant): boolean => own.startsWith("write", name.length + 1);
+  return {
+    holders: [...readers, ...writers],
+    waiters,
+    kind: [finding("note", "lock.readWrite", values)],
+    isIn: (participant, ahead) => (isWriter(participant) ? ahead.length === 0 : !ahead.some(isWriter)),
+  };
+}
+
+async function readSemaphore(
+  { client, name, signal }: ExplainContext,
+  keys: readonly KeyWithLease[],
+): Promise<Queue | undefined> {
+  const key = `${name}/permits`;
+  if (!keys.some((info) => info.key === key)) return undefined;
+  const stored = await client.kv.get(key, { codec: bytesCodec, signal });
+  if (stored?.value.length !== 4) return undefined;
+  const permits = Buffer.from(stored.value).readInt32BE();
+  if (permits < 1) return undefined;
+  const { holders, waiters } = await new Semaphore(client, name, { permits }).inspect({ signal });
+  const values = { name, taken: holders.length, permits, waiters: waiters.length };
+  const kind = [finding("note", "lock.semaphore", values)];
+  return { holders, waiters, kind, isIn: (_, ahead) => ahead.length < permits };
+}
+
+function holderFinding({ who, token, since }: Participant, { name, nowMs }: ExplainContext): Finding {
+  const askedSeconds = secondsSince(since, nowMs);
+  return askedSeconds === undefined
+    ? finding("good", "lock.held", { who, name, token })
+    : finding("good", "lock.heldSince", { who, name, token, askedSeconds });
+}
+
+function waiterFindings(waiters: readonly Participant[], { nowMs }: ExplainContext): readonly Finding[] {
+  const listed = waiters.slice(0, maxListed).map(({ who, since }, index) => {
+    const waitedSeconds = secondsSince(since, nowMs);
+    const place = index + 1;
+    return waitedSeconds === undefined
+      ? finding("note", "lock.waiting", { who, place })
+      : finding("note", "lock.waitingSince", { who, place, waitedSeconds });
+  });
+  const count = waiters.length - listed.length;
+  return count > 0 ? [...listed, finding("note", "waiters.more", { count })] : listed;
+}
+
+/** Suggests revoking the holder's lease, but only if there are waiters. */
+function revokeAdvice([holder]: readonly Participant[], waiters: readonly Participant[]): readonly Finding[] {
+  if (holder?.leaseId === undefined || waiters.length === 0) return [];
+  return [finding("note", "lock.revoke", { who: holder.who }, `quorate lease revoke ${holder.leaseId}`)];
+}
+
+function foreignKeyFindings(
+  { name }: ExplainContext,
+  keys: readonly KeyWithLease[],
+  waiters: readonly Participant[],
+): readonly Finding[] {
+  const newest = Math.max(
+    0,
+    ...waiters.filter(({ key }) => !key.slice(name.length + 1).includes("/")).map(({ token }) => token),
+  );
+  const data = keys.find((info) => info.leaseId === 0n && info.createRevision < newest);
+  if (data === undefined) return [];
+  return [finding("warning", "lock.foreignKey", { key: data.key }, `quorate get ${shellQuotePositional(data.key)}`)];
+}
+
+const pastFinding = ({ who, untilRevision = 0 }: Participant): Finding =>
+  finding("note", "lock.before", { who, revision: untilRevision });

@@ -1,0 +1,113 @@
+// Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
+
+import { isContender, parseHolder } from "../../../../recipes/internal/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../../recipes/internal/ownership/waiter-spec.ts";
+import { isRegistration, toEntry } from "../../../../recipes/registry/records/registry-entry.ts";
+import { bytesCodec, type Client, type KeyRange } from "../../../../sdk/index.ts";
+import { editDistance } from "../../../lib/edit-distance.ts";
+import { shellQuotePositional } from "../../../lib/shell-quote.ts";
+import { ignoreCodes } from "../client-errors.ts";
+import { type Finding, finding } from "../finding.ts";
+import { listKeyLeases } from "../key-leases.ts";
+import { type ExplainContext, type Kind, textOf } from "./explanation.ts";
+
+export { serviceOf } from "../../../../recipes/registry/records/endpoint-record.ts";
+
+export interface Known {
+  readonly kind: Exclude<Kind, "lease">;
+  readonly name: string;
+}
+
+/**
+ * A classification from the key alone. The kind `unknown` needs the value to distinguish locks, elections and services.
+ */
+interface Guess {
+  readonly name: string;
+  readonly kind: "lock" | "queue" | "key" | "unknown";
+  readonly info: KeyWithLease;
+}
+
+const lockForm = /^(.+)\/(?:holders\/[^/]+|(read|write)(?:-|\/\2-)[^/]*)$/;
+const readyForm = /^(.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/;
+const stateForm = /^(?:__)?(.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/;
+
+function guess(info: KeyWithLease): Guess {
+  const { key, leaseId } = info;
+  const queue = (leaseId === 0n ? readyForm.exec(key) : null) ?? stateForm.exec(key);
+  if (queue !== null) return { name: queue[1]!, kind: "queue", info };
+  if (leaseId === 0n) return { name: key, kind: "key", info };
+  const lock = lockForm.exec(key);
+  if (lock !== null) return { name: lock[1]!, kind: "lock", info };
+  const slash = key.lastIndexOf("/");
+  return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "unknown", info };
+}
+
+async function resolveKind(
+  client: Client,
+  { name, kind, info }: Guess,
+  signal: AbortSignal | undefined,
+): Promise<Known> {
+  if (kind !== "unknown") return { kind, name };
+  const value = (await client.kv.get(info.keyBytes, { codec: bytesCodec, signal }))?.value ?? new Uint8Array(0);
+  if (isContender(name, info)) {
+    const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
+    return { kind: isLock ? "lock" : "election", name };
+  }
+  const entry = toEntry({ ...info, value });
+  const isService = entry?.type === "endpoint" && isRegistration(entry);
+  return isService ? { kind: "service", name: entry.service } : { kind: "key", name: info.key };
+}
+
+/** Returns the kind and name of the object that a key belongs to, or `undefined` if the key does not exist. */
+export async function identify(client: Client, key: string, signal?: AbortSignal): Promise<Known | undefined> {
+  const info = await client.kv.get(key, { codec: bytesCodec, signal });
+  return info && resolveKind(client, guess(info), signal);
+}
+
+/** Maximum number of keys scanned in each range when searching for similar names. */
+const maxKeys = 2000;
+const maxNear = 3;
+
+/** Suggests similar names: the same name with another kind, a misspelling, or a parent or child path. */
+export async function findNear({ client, name, signal }: ExplainContext, kind: Kind): Promise<readonly Finding[]> {
+  const found = new Map<string, { readonly guess: Guess; readonly distance: number }>();
+  for (const range of rangesNear(name)) {
+    // Do not suggest keys that the user cannot read.
+    const page = await listKeyLeases(client, range, { limit: maxKeys, signal }).catch(ignoreCodes("PERMISSION_DENIED"));
+    for (const info of page?.keys ?? []) {
+      const candidate = guess(info);
+      const distance = distanceOf(candidate.name, name);
+      const id = `${candidate.kind} ${candidate.name}`;
+      if (distance !== undefined && !found.has(id)) found.set(id, { guess: candidate, distance });
+    }
+    if (found.size > 0) break;
+  }
+  const nearest = [...found.values()].sort((a, b) => a.distance - b.distance).slice(0, 2 * maxNear);
+  const known = new Map<string, Known>();
+  for (const candidate of nearest) {
+    const one = await resolveKind(client, candidate.guess, signal);
+    if (one.kind !== kind || one.name !== name) known.set(`${one.kind} ${one.name}`, one);
+  }
+  if (known.size === 0) return [finding("note", "near.nothing", {}, 'quorate get "" --prefix --keys-only --limit=20')];
+  return [...known.values()].slice(0, maxNear).map(near);
+}
+
+export const near = ({ kind, name }: Known): Finding =>
+  finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellQuotePositional(name)}`);
+
+/** Returns the ranges to search, from the narrowest prefix to the whole keyspace. */
+function rangesNear(name: string): readonly KeyRange[] {
+  const prefixes = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
+  return [{ prefix: name }, { prefix: `__${name}` }, ...prefixes.map((prefix) => ({ prefix })), { all: true }];
+}
+
+/** Returns 0 for equal names, and `undefined` for names that are too different to be confused. */
+function distanceOf(candidate: string, name: string): number | undefined {
+  const [a, b] = [candidate.toLowerCase(), name.toLowerCase()];
+  if (a === b) return candidate === name ? 0 : 1;
+  if (a.endsWith(`/${b}`) || a.startsWith(`${b}/`) || b.endsWith(`/${a}`)) return 1;
+  const most = Math.max(1, Math.floor(b.length / 4));
+  if (Math.abs(a.length - b.length) > most) return undefined;
+  const edits = editDistance(a, b);
+  return edits <= most ? edits : undefined;
+}

@@ -1,0 +1,136 @@
+// Serves DNS over UDP and TCP on the same port.
+import { createSocket, type Socket as UdpSocket } from "node:dgram";
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import { createServer, isIPv6, type Server, type Socket } from "node:net";
+import type { Logger } from "../../../lib/logger.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
+import type { Responder } from "./responder.ts";
+import { MessageReader, prefixed } from "./tcp-messages.ts";
+
+export interface DnsServerOptions {
+  readonly host: string;
+  /** 0 selects a free port. */
+  readonly port: number;
+  readonly responder: Responder;
+  readonly metrics: Metrics;
+  readonly logger: Logger;
+}
+
+const receiveBufferBytes = 4 * 1024 * 1024;
+const maxConnections = 1_000;
+const maxIdleMs = 10_000;
+const bindAttempts = 10;
+
+export class DnsServer {
+  readonly port: number;
+  readonly #udp: UdpSocket;
+  readonly #tcp: Server;
+  readonly #connections = new Set<Socket>();
+  readonly #options: DnsServerOptions;
+
+  private constructor(udp: UdpSocket, tcp: Server, options: DnsServerOptions) {
+    this.#udp = udp;
+    this.#tcp = tcp;
+    this.#options = options;
+    this.port = udp.address().port;
+    udp.on("error", this.#onFault);
+    tcp.on("error", this.#onFault);
+    this.#serveUdp();
+    tcp.on("connection", (socket) => this.#serveTcp(socket));
+  }
+
+  static async start(options: DnsServerOptions): Promise<DnsServer> {
+    const { port } = options;
+    // Resolve once, so that UDP and TCP bind to the same address.
+    const { address: host } = await lookup(options.host);
+    for (let attempt = 1; ; attempt++) {
+      const udp = await bindUdp(host, port);
+      try {
+        return new DnsServer(udp, await bindTcp(host, udp.address().port), options);
+      } catch (error) {
+        udp.close();
+        // A free UDP port may be in use for TCP. Retry only if the port was chosen automatically.
+        if (port !== 0 || attempt === bindAttempts) throw error;
+      }
+    }
+  }
+
+  async close(): Promise<void> {
+    for (const socket of this.#connections) socket.destroy();
+    await Promise.all([
+      new Promise<void>((resolve) => this.#udp.close(resolve)),
+      new Promise<void>((resolve) => this.#tcp.close(() => resolve())),
+    ]);
+  }
+
+  readonly #onFault = (error: unknown): void =>
+    this.#options.logger.child("discovery/dns-server").log("error", "failed to handle DNS query", { error });
+
+  #respond(packet: Buffer, isTcp: boolean, send: (answer: Buffer | undefined) => void): void {
+    try {
+      const answer = this.#options.responder.respond(packet, isTcp);
+      if (answer instanceof Promise) answer.then(send).catch(this.#onFault);
+      else send(answer);
+    } catch (error) {
+      this.#onFault(error);
+    }
+  }
+
+  #serveUdp(): void {
+    const questions = this.#options.metrics.counter("quorate_discovery_dns_queries_total", { transport: "udp" });
+    this.#udp.on("message", (packet, { port, address }) => {
+      questions.add(1);
+      // Send errors are ignored: UDP clients retry lost responses.
+      this.#respond(packet, false, (answer) => answer && this.#udp.send(answer, port, address, ignore));
+    });
+  }
+
+  #serveTcp(socket: Socket): void {
+    const questions = this.#options.metrics.counter("quorate_discovery_dns_queries_total", { transport: "tcp" });
+    this.#connections.add(socket);
+    socket.setTimeout(maxIdleMs, () => socket.destroy());
+    socket.on("error", () => socket.destroy());
+    socket.on("close", () => this.#connections.delete(socket));
+    const send = (answer: Buffer | undefined): void => {
+      if (answer === undefined || socket.destroyed || socket.write(prefixed(answer))) return;
+      // Backpressure. Pausing the socket is not enough, because its buffer can hold a thousand queries with responses
+      // of 64 kB each.
+      reader.hold();
+      socket.pause();
+    };
+    socket.on("drain", () => {
+      reader.resume();
+      if (!reader.isHeld) socket.resume();
+    });
+    const reader = new MessageReader((packet) => {
+      questions.add(1);
+      this.#respond(packet, true, send);
+    });
+    socket.on("data", (bytes) => reader.read(bytes));
+  }
+}
+
+const ignore = (): void => undefined;
+
+async function bindUdp(host: string, port: number): Promise<UdpSocket> {
+  const family = isIPv6(host) ? 6 : 4;
+  const udp = createSocket({
+    type: family === 6 ? "udp6" : "udp4",
+    recvBufferSize: receiveBufferBytes,
+    // Responses go to IP addresses. Node's default lookup would defer every send by one event loop iteration.
+    lookup: (address, _, done) => done(null, address, family),
+  });
+  // With this lookup, `bind` emits its event synchronously, so subscribe first.
+  const listening = once(udp, "listening");
+  udp.bind(port, host);
+  await listening;
+  return udp;
+}
+
+async function bindTcp(host: string, port: number): Promise<Server> {
+  const tcp = createServer();
+  tcp.maxConnections = maxConnections;
+  await once(tcp.listen(port, host), "listening");
+  return tcp;
+}

@@ -1,0 +1,221 @@
+// Evaluates Consul filter expressions, such as
+//   Service.Tags contains "v2" and not (Node.Meta.zone == "eu-1" or Service.Meta["team"] is empty)
+
+import { fieldsOf } from "../../../../lib/json-fields.ts";
+import { HttpError } from "../response.ts";
+
+export type Filter = (record: object) => boolean;
+
+const maxNesting = 50;
+const tokens = /\s*(?:([A-Za-z][\w/]*|-?\d+(?:\.\d+)?)|("(?:[^"\\]|\\.)*"|`[^`]*`)|(==|!=|[().[\]]))/y;
+
+type Token = { readonly kind: "word" | "text" | "sign"; readonly text: string };
+
+/** A selector: the field names that lead to a value in a record. */
+type Path = readonly string[];
+
+/**
+ * Compiles a filter expression.
+ *
+ * @param sample A record with every valid field. Other selectors are rejected, so that a typo is an error and not an
+ *   empty result. An empty object in the sample accepts any field.
+ */
+export function parseFilter(expression: string, sample: object): Filter {
+  return new Parser(expression, sample).parse();
+}
+
+class Parser {
+  readonly #tokens: readonly Token[];
+  readonly #sample: object;
+  #at = 0;
+  #nesting = 0;
+
+  constructor(expression: string, sample: object) {
+    this.#tokens = tokensOf(expression);
+    this.#sample = sample;
+  }
+
+  parse(): Filter {
+    const filter = this.#either();
+    if (this.#at < this.#tokens.length) throw this.#unexpected("`and`, `or` or end of input");
+    return filter;
+  }
+
+  #either(): Filter {
+    const first = this.#both();
+    if (!this.#takes("or")) return first;
+    const second = this.#nested(() => this.#either());
+    return (record) => first(record) || second(record);
+  }
+
+  #both(): Filter {
+    const first = this.#single();
+    if (!this.#takes("and")) return first;
+    const second = this.#nested(() => this.#both());
+    return (record) => first(record) && second(record);
+  }
+
+  #single(): Filter {
+    if (this.#takes("not")) {
+      const filter = this.#nested(() => this.#single());
+      return (record) => !filter(record);
+    }
+    if (!this.#takes("(")) return this.#match();
+    const filter = this.#nested(() => this.#either());
+    if (!this.#takes(")")) throw this.#unexpected("`)`");
+    return filter;
+  }
+
+  #match(): Filter {
+    const start = this.#at;
+    const literal = this.#tokens[start];
+    if (literal?.kind === "text" || /^[-\d]/.test(literal?.text ?? "")) {
+      this.#at++;
+      return this.#valueFirst(literal!.text);
+    }
+    const path = this.#path();
+    if (this.#takes("is")) {
+      const isWanted = !this.#takes("not");
+      if (!this.#takes("empty")) throw this.#unexpected("`empty`");
+      this.#check(path, "string", "object");
+      return over(path, (value) => isEmpty(value) === isWanted, isWanted);
+    }
+    if (this.#takes("==")) return this.#equals(path, this.#value(), false);
+    if (this.#takes("!=")) return this.#equals(path, this.#value(), true);
+    const isNegated = this.#takes("not");
+    if (this.#takes("contains")) return this.#contains(path, this.#value(), isNegated);
+    if (this.#takes("in")) return this.#contains(this.#path(), path.join("."), isNegated);
+    if (this.#tokens[this.#at]?.text === "matches") {
+      throw rejection("`matches` is not supported; use `==`, `contains` or `in`");
+    }
+    throw this.#unexpected("`==`, `!=`, `contains`, `in` or `is empty`");
+  }
+
+  #valueFirst(wanted: string): Filter {
+    const isNegated = this.#takes("not");
+    if (!this.#takes("in")) throw this.#unexpected("`in`");
+    return this.#contains(this.#path(), wanted, isNegated);
+  }
+
+  #equals(path: Path, wanted: string, isNegated: boolean): Filter {
+    this.#check(path, "string", "number");
+    return over(path, (value) => (String(value) === wanted) !== isNegated, isNegated);
+  }
+
+  #contains(path: Path, wanted: string, isNegated: boolean): Filter {
+    this.#check(path, "string", "object");
+    return over(path, (value) => contains(value, wanted) !== isNegated, isNegated);
+  }
+
+  /** @throws {HttpError} if the selector is unknown, or its type does not support the operator. */
+  #check(path: Path, ...kinds: readonly string[]): void {
+    let value: unknown = this.#sample;
+    for (const name of path) {
+      const fields = fieldsOf(value);
+      const names = Object.keys(fields);
+      if (typeof value === "object" && !Array.isArray(value) && names.length === 0) return;
+      if (!Object.hasOwn(fields, name)) {
+        const choice = names.length === 0 ? "the value has no fields" : `valid fields are ${names.join(", ")}`;
+        throw rejection(`unknown selector \`${path.join(".")}\`: ${choice}`);
+      }
+      value = fields[name];
+    }
+    const kind = typeof value;
+    if (kinds.includes(kind)) return;
+    const choice = kind === "object" ? "`contains` and `is empty`" : "`==` and `!=`";
+    throw rejection(`\`${path.join(".")}\` supports only ${choice}`);
+  }
+
+  #path(): Path {
+    const first = this.#tokens[this.#at++];
+    if (first?.kind !== "word") throw this.#unexpected("a field name", this.#at - 1);
+    const path = [first.text];
+    for (;;) {
+      const isIndex = this.#takes("[");
+      if (!isIndex && !this.#takes(".")) return path;
+      const next = this.#tokens[this.#at++];
+      if (next?.kind !== (isIndex ? "text" : "word")) throw this.#unexpected("a field name", this.#at - 1);
+      if (isIndex && !this.#takes("]")) throw this.#unexpected("`]`");
+      path.push(next.text);
+    }
+  }
+
+  /** Parses a value. Quotes are optional if it has the form of an identifier. */
+  #value(): string {
+    const token = this.#tokens[this.#at];
+    if (token?.kind === "word" && !/^[-\d]/.test(token.text)) return this.#path().join(".");
+    if (token === undefined || token.kind === "sign") throw this.#unexpected("a value");
+    this.#at++;
+    return token.text;
+  }
+
+  #takes(word: string): boolean {
+    const token = this.#tokens[this.#at];
+    if (token?.text !== word || token.kind === "text") return false;
+    this.#at++;
+    return true;
+  }
+
+  #nested(parse: () => Filter): Filter {
+    if (++this.#nesting > maxNesting) throw rejection(`expression has more than ${maxNesting} terms`);
+    return parse();
+  }
+
+  #unexpected(wanted: string, at = this.#at): HttpError {
+    return rejection(`expected ${wanted}, found ${this.#tokens[at]?.text ?? "end of input"}`);
+  }
+}
+
+function tokensOf(expression: string): readonly Token[] {
+  const found: Token[] = [];
+  const text = expression.trimEnd();
+  for (let at = 0; at < text.length; at = tokens.lastIndex) {
+    tokens.lastIndex = at;
+    const match = tokens.exec(text);
+    if (match === null) throw rejection(`syntax error at ${text.slice(at, at + 20).trim()}`);
+    const [, word, quoted, sign] = match;
+    if (word !== undefined) found.push({ kind: "word", text: word });
+    else if (quoted !== undefined) found.push({ kind: "text", text: unquoted(quoted) });
+    else found.push({ kind: "sign", text: sign! });
+  }
+  return found;
+}
+
+function unquoted(quoted: string): string {
+  if (quoted.startsWith("`")) return quoted.slice(1, -1);
+  try {
+    return JSON.parse(quoted) as string;
+  } catch {
+    throw rejection(`invalid escape sequence in string ${quoted}`);
+  }
+}
+
+const rejection = (why: string): HttpError => new HttpError(400, `Invalid filter: ${why}`);
+
+function valueAt(record: object, path: Path): unknown {
+  let value: unknown = record;
+  for (const name of path) {
+    const fields = fieldsOf(value);
+    if (!Object.hasOwn(fields, name)) return undefined;
+    value = fields[name];
+  }
+  return value;
+}
+
+/**
+ * Applies a test to the selected value. `ifMissing` is the result if a record lacks the field, as can happen in `Meta`.
+ */
+const over =
+  (path: Path, test: (value: unknown) => boolean, ifMissing: boolean): Filter =>
+  (record) => {
+    const value = valueAt(record, path);
+    return value === undefined ? ifMissing : test(value);
+  };
+
+function contains(value: unknown, wanted: string): boolean {
+  if (typeof value === "string") return value.includes(wanted);
+  return Array.isArray(value) ? value.includes(wanted) : Object.hasOwn(fieldsOf(value), wanted);
+}
+
+const isEmpty = (value: unknown): boolean =>
+  typeof value === "string" ? value === "" : Object.keys(value as object).length === 0;

@@ -1,0 +1,191 @@
+// Builds the response of each Consul endpoint, and names the subject that it depends on.
+import type { Clock } from "../../../../lib/clock.ts";
+import type { Instance } from "../../instance.ts";
+import type { RegistryView } from "../../registry-view.ts";
+import { isEnabled } from "../request.ts";
+import { HttpError } from "../response.ts";
+import { hasTags } from "../selection.ts";
+import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
+import { type Filter, parseFilter } from "./filter.ts";
+import { catalogRecord, checkRecords, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
+
+export interface Reading {
+  /** The response changes only when this subject does. */
+  readonly subject: Subject;
+  /** Builds the response from the current state. */
+  readonly read: () => unknown;
+}
+
+export interface ReadingsOptions {
+  readonly view: RegistryView;
+  readonly catalog: ConsulCatalog;
+  readonly datacenter: string;
+  readonly clock: Clock;
+}
+
+interface Listed {
+  readonly instance: Instance;
+  /** Set if the instance has expired and is listed only because of self-preservation. */
+  readonly preservedSince: Date | undefined;
+}
+
+/** A minimal instance, from which the sample records for filter validation are built. */
+export const sampleInstance: Instance = {
+  service: "",
+  id: "",
+  host: "",
+  port: undefined,
+  ports: new Map(),
+  tags: [],
+  zone: undefined,
+  weight: 1,
+  metadata: undefined,
+  revision: 0n,
+  isPersistent: false,
+  state: "listed",
+  reason: undefined,
+  checks: [],
+  isCheckerMissing: false,
+  consul: undefined,
+};
+
+const everything: Filter = () => true;
+
+export class Readings {
+  readonly #view: RegistryView;
+  readonly #catalog: ConsulCatalog;
+  readonly #datacenter: string;
+  readonly #clock: Clock;
+
+  constructor({ view, catalog, datacenter, clock }: ReadingsOptions) {
+    this.#view = view;
+    this.#catalog = catalog;
+    this.#datacenter = datacenter;
+    this.#clock = clock;
+  }
+
+  services(_: string, query: URLSearchParams): Reading {
+    if (!query.has("filter") && !query.has("node-meta")) {
+      return { subject: "services", read: () => Object.fromEntries(this.#catalog.services) };
+    }
+    const toRecord = (instance: Instance) => catalogRecord(instance, this.#view, this.#datacenter);
+    const passes = filterOf(query, toRecord(sampleInstance));
+    const read = (): object => {
+      const tags = new Map<string, Set<string>>();
+      for (const name of this.#view.allNames) {
+        for (const { instance } of this.#instances(name, query)) {
+          if (passes(toRecord(instance))) tags.set(name, new Set([...(tags.get(name) ?? []), ...instance.tags]));
+        }
+      }
+      return Object.fromEntries([...tags].map(([name, found]) => [name, [...found].sort()]));
+    };
+    return { subject: "health", read };
+  }
+
+  serviceInstances(name: string, query: URLSearchParams): Reading {
+    return this.#ofService(name, query, ({ instance }) => [catalogRecord(instance, this.#view, this.#datacenter)]);
+  }
+
+  health(name: string, query: URLSearchParams): Reading {
+    const isPassingOnly = isEnabled(query, "passing");
+    return this.#ofService(name, query, ({ instance, preservedSince }) => {
+      const record = healthRecord(instance, preservedSince, this.#view, this.#datacenter);
+      return isPassingOnly && record.Checks.some(({ Status }) => Status !== "passing") ? [] : [record];
+    });
+  }
+
+  checks(name: string, query: URLSearchParams): Reading {
+    return this.#ofService(name, query, ({ instance, preservedSince }) => checkRecords(instance, preservedSince));
+  }
+
+  state(state: string, query: URLSearchParams): Reading {
+    if (!["any", "passing", "warning", "critical"].includes(state)) {
+      throw new HttpError(400, "Invalid state: expected any, passing, warning or critical");
+    }
+    const passes = filterOf(query, checkRecords(sampleInstance, undefined)[0]!);
+    const read = (): object =>
+      this.#view.allNames
+        .flatMap((name) => this.#instances(name, query))
+        .flatMap(({ instance, preservedSince }) => checkRecords(instance, preservedSince))
+        .filter((check) => (state === "any" || check.Status === state) && passes(check));
+    return { subject: "health", read };
+  }
+
+  nodes(_: string, query: URLSearchParams): Reading {
+    const passes = filterOf(query, nodeRecord({ name: "", zone: undefined }, this.#datacenter));
+    const read = (): object =>
+      nearestFirst(this.#catalog.nodes, ({ name }) => name, query)
+        .filter(({ zone }) => hasNodeMeta(zone, query))
+        .map((node) => nodeRecord(node, this.#datacenter))
+        .filter(passes);
+    return { subject: "nodes", read };
+  }
+
+  nodeChecks(name: string, query: URLSearchParams): Reading {
+    const passes = filterOf(query, checkRecords(sampleInstance, undefined)[0]!);
+    const read = (): object =>
+      [...(this.#catalog.node(name)?.services.keys() ?? [])]
+        .flatMap((service) => this.#instances(service, query))
+        .filter(({ instance }) => instance.host.toLowerCase() === name.toLowerCase())
+        .flatMap(({ instance, preservedSince }) => checkRecords(instance, preservedSince))
+        .filter(passes);
+    return { subject: "health", read };
+  }
+
+  /** `self` is the name of this server's own node, which exists even without instances. */
+  node(name: string, query: URLSearchParams, self: string): Reading {
+    const passes = filterOf(query, serviceRecord(sampleInstance, this.#view));
+    const read = (): unknown => {
+      const empty = { name, zone: undefined, services: new Map<string, readonly Instance[]>() };
+      const node = this.#catalog.node(name) ?? (name === self ? empty : undefined);
+      if (node === undefined) return null;
+      const instances = [...node.services.values()]
+        .flat()
+        .filter((instance) => passes(serviceRecord(instance, this.#view)));
+      return {
+        Node: nodeRecord(node, this.#datacenter),
+        // Instance IDs are unique only within a service.
+        Services: Object.fromEntries(
+          instances.map((instance) => [`${instance.service}/${instance.id}`, serviceRecord(instance, this.#view)]),
+        ),
+      };
+    };
+    return { subject: nodeSubject(name), read };
+  }
+
+  #ofService(name: string, query: URLSearchParams, toRecords: (listed: Listed) => readonly object[]): Reading {
+    const passes = filterOf(query, toRecords({ instance: sampleInstance, preservedSince: undefined })[0]!);
+    const read = (): object =>
+      this.#catalog
+        .namesLike(name)
+        .flatMap((one) => this.#instances(one, query))
+        .flatMap(toRecords)
+        .filter(passes);
+    return { subject: serviceSubject(name), read };
+  }
+
+  #instances(name: string, query: URLSearchParams): readonly Listed[] {
+    const { all, preserved, preservedForMs = 0 } = this.#view.service(name);
+    const since = new Date(this.#clock.wallMs() - preservedForMs);
+    return nearestFirst(all, ({ host }) => host, query)
+      .filter((instance) => hasTags(instance, query) && hasNodeMeta(instance.zone, query))
+      .map((instance) => ({ instance, preservedSince: preserved.has(instance) ? since : undefined }));
+  }
+}
+
+export function filterOf(query: URLSearchParams, sample: object): Filter {
+  const filter = query.get("filter") ?? "";
+  return filter.trim() === "" ? everything : parseFilter(filter, sample);
+}
+
+/** Applies `near=NODE`. There are no network coordinates, so all other nodes are equally far. */
+function nearestFirst<T>(items: readonly T[], nodeOf: (item: T) => string, query: URLSearchParams): readonly T[] {
+  const near = query.get("near")?.toLowerCase();
+  if (near === undefined) return items;
+  const isFar = (item: T): number => Number(nodeOf(item).toLowerCase() !== near);
+  return items.toSorted((a, b) => isFar(a) - isFar(b));
+}
+
+/** Applies `node-meta=zone:eu-1`. The zone is the only node metadata. */
+const hasNodeMeta = (zone: string | undefined, query: URLSearchParams): boolean =>
+  query.getAll("node-meta").every((wanted) => zone !== undefined && wanted === `zone:${zone}`);

@@ -1,0 +1,173 @@
+// Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type.
+import type { CheckStatus } from "../../../../../recipes/index.ts";
+import type { Instance, TaggedAddresses } from "../../instance.ts";
+import { integerWeights } from "../../integer-weights.ts";
+import type { RegistryView } from "../../registry-view.ts";
+import { textsOfMetadata } from "../metadata-strings.ts";
+import type { Node } from "./catalog.ts";
+
+export interface Texts {
+  readonly [name: string]: string;
+}
+
+export interface NodeRecord {
+  readonly ID: string;
+  readonly Node: string;
+  readonly Address: string;
+  readonly Datacenter: string;
+  readonly TaggedAddresses: Texts;
+  readonly Meta: Texts;
+}
+
+export interface ServiceRecord {
+  readonly ID: string;
+  readonly Service: string;
+  readonly Tags: readonly string[];
+  readonly Address: string;
+  readonly TaggedAddresses: TaggedAddresses;
+  readonly Meta: Texts;
+  readonly Port: number;
+  readonly Weights: { readonly Passing: number; readonly Warning: number };
+}
+
+export interface CheckRecord {
+  readonly Node: string;
+  readonly CheckID: string;
+  readonly Name: string;
+  readonly Status: CheckStatus;
+  readonly Notes: string;
+  readonly Output: string;
+  readonly ServiceID: string;
+  readonly ServiceName: string;
+  readonly ServiceTags: readonly string[];
+  readonly Type: string;
+  /**
+   * Changes with every update of the instance. Traefik detects changes by comparing the list of checks, so without this
+   * field it would miss a port change.
+   */
+  readonly ModifyIndex: number;
+}
+
+export interface HealthRecord {
+  readonly Node: NodeRecord;
+  readonly Service: ServiceRecord;
+  readonly Checks: readonly CheckRecord[];
+}
+
+/** The conversion of weights for each list of instances. A service gets a new list with every change. */
+const weightConversions = new WeakMap<readonly Instance[], (instance: Instance) => number>();
+
+function weightOf(instance: Instance, view: RegistryView): number {
+  const instances = view.allInstances(instance.service);
+  const convert = weightConversions.get(instances) ?? integerWeights(instances, 1);
+  weightConversions.set(instances, convert);
+  return convert(instance);
+}
+
+const consulIdOf = ({ id, consul }: Instance): string => consul?.id ?? id;
+
+export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string): NodeRecord {
+  return {
+    ID: "",
+    Node: name,
+    Address: name,
+    Datacenter: datacenter,
+    TaggedAddresses: { lan: name, wan: name },
+    Meta: zone === undefined ? {} : { zone },
+  };
+}
+
+export function serviceRecord(instance: Instance, view: RegistryView): ServiceRecord {
+  const { service, host, port, ports, tags, consul } = instance;
+  return {
+    ID: consulIdOf(instance),
+    Service: service,
+    Tags: tags,
+    Address: host,
+    TaggedAddresses:
+      consul?.taggedAddresses ?? Object.fromEntries([...ports].map(([name, Port]) => [name, { Address: host, Port }])),
+    Meta: Object.fromEntries(textsOfMetadata(instance)),
+    Port: port ?? 0,
+    Weights: { Passing: weightOf(instance, view), Warning: consul?.warningWeight ?? 1 },
+  };
+}
+
+/**
+ * Builds an instance's checks, of which at least one is critical unless the instance receives traffic. `preservedSince` is
+ * set during self-preservation.
+ */
+export function checkRecords(instance: Instance, preservedSince: Date | undefined): readonly CheckRecord[] {
+  const { service, host, tags, revision, state, reason, checks, isCheckerMissing } = instance;
+  const id = consulIdOf(instance);
+  const lease: CheckRecord = {
+    Node: host,
+    CheckID: `service:${id}`,
+    Name: "Registration",
+    Status: state === "unhealthy" ? "critical" : "passing",
+    Notes: "",
+    Output: (state === "unhealthy" ? reason : undefined) ?? "The instance is registered.",
+    ServiceID: id,
+    ServiceName: service,
+    ServiceTags: tags,
+    Type: "ttl",
+    ModifyIndex: Number(revision),
+  };
+  const records = checks.map(
+    (check): CheckRecord => ({
+      ...lease,
+      // Consul's check IDs are unique per node, whereas the registry's are unique per instance.
+      CheckID: instance.consul === undefined ? `service:${id}:${check.id}` : check.id,
+      Name: check.name ?? `Service '${service}' check`,
+      Status: check.status,
+      Notes: isCheckerMissing && check.type !== "ttl" ? "No checker is running; see --check-allow." : "",
+      Output: check.output,
+      Type: check.type === "self" ? "ttl" : check.type,
+    }),
+  );
+  const isExplained = state !== "unhealthy" || records.some(({ Status }) => Status === "critical");
+  if (records.length === 0) records.push(lease);
+  else if (!isExplained) records.push({ ...lease, CheckID: `_registration:${id}` });
+  if (state === "drained" || state === "leaving") {
+    const Notes = reason ?? "The instance is drained.";
+    const maintenance = {
+      CheckID: `_service_maintenance:${id}`,
+      Name: "Service Maintenance Mode",
+      Type: "maintenance",
+    };
+    records.push({ ...lease, ...maintenance, Status: "critical", Notes, Output: Notes });
+  }
+  if (preservedSince === undefined) return records;
+  const Output = `The lease expired during a suspected outage; preserved since ${preservedSince.toISOString()}.`;
+  return records.map((record) => ({ ...record, Output }));
+}
+
+export function healthRecord(
+  instance: Instance,
+  preservedSince: Date | undefined,
+  view: RegistryView,
+  datacenter: string,
+): HealthRecord {
+  return {
+    Node: nodeRecord({ name: instance.host, zone: instance.zone }, datacenter),
+    Service: serviceRecord(instance, view),
+    Checks: checkRecords(instance, preservedSince),
+  };
+}
+
+/** Builds the flattened node and service record of `/v1/catalog/service/`. */
+export function catalogRecord(instance: Instance, view: RegistryView, datacenter: string) {
+  const { Meta, ...node } = nodeRecord({ name: instance.host, zone: instance.zone }, datacenter);
+  const service = serviceRecord(instance, view);
+  return {
+    ...node,
+    NodeMeta: Meta,
+    ServiceID: service.ID,
+    ServiceName: service.Service,
+    ServiceTags: service.Tags,
+    ServiceAddress: service.Address,
+    ServiceTaggedAddresses: service.TaggedAddresses,
+    ServiceMeta: service.Meta,
+    ServicePort: service.Port,
+    ServiceWeights: service.Weights,
+  };
+}

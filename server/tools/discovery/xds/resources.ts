@@ -1,0 +1,124 @@
+// Translates the registry into xDS resources. gRPC clients reject or ignore much that Envoy accepts; DESIGN.md lists the
+// rules that these resources follow.
+import type { JsonObject } from "@bufbuild/protobuf";
+import { byLocality } from "../../../../recipes/registry/resolver/locality.ts";
+import { integerWeights } from "../integer-weights.ts";
+import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
+import { type Backend, clusterNameOf } from "./selection.ts";
+
+/** Returns the listener of the gRPC target `xds:///NAME`. Its route is inline, which saves a round trip. */
+export function grpcListener(name: string): JsonObject {
+  const route = { match: { prefix: "" }, route: { cluster: clusterNameOf("grpc", name) } };
+  const routes = { route_config: { name, virtual_hosts: [{ name, domains: ["*"], routes: [route] }] } };
+  return { name, api_listener: { api_listener: connectionManager(routes) } };
+}
+
+/** Envoy does not avoid an instance that refuses connections. These retries are safe, because nothing was sent. */
+const retryPolicy = {
+  retry_on: "connect-failure",
+  num_retries: 4,
+  retry_host_predicate: [
+    {
+      name: "envoy.retry_host_predicates.previous_hosts",
+      typed_config: typed("retry.host.previous_hosts.v3.PreviousHostsPredicate"),
+    },
+  ],
+  // Envoy picks by weight until it finds an untried instance, which may have a small share.
+  host_selection_retry_max_attempts: 1000,
+  retry_priority: {
+    name: "envoy.retry_priorities.previous_priorities",
+    typed_config: typed("retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", { update_frequency: 2 }),
+  },
+};
+
+/** Returns Envoy's route to a service, for `HOST` and `HOST.DOMAIN`. */
+export function virtualHost(service: string, host: string, domain: string): JsonObject {
+  // Such a host belongs to the service that it denotes below the domain.
+  const domains = host.endsWith(`.${domain}`) ? [`${host}.${domain}`] : [`${host}.${domain}`, host];
+  // Envoy's default of 15 s would cut off downloads and event streams. Its idle timeout still applies.
+  const route = { cluster: clusterNameOf("http", service), timeout: "0s", retry_policy: retryPolicy };
+  return { name: service, domains, routes: [{ match: { prefix: "/" }, route }] };
+}
+
+/** Ejects an instance if half of its calls in a second fail. Envoy also ejects it after five errors in a row. */
+const outlierDetection = {
+  interval: "1s",
+  base_ejection_time: "5s",
+  max_ejection_time: "30s",
+  max_ejection_percent: 50,
+  enforcing_success_rate: 0,
+  enforcing_failure_percentage: 100,
+  failure_percentage_threshold: 50,
+  failure_percentage_minimum_hosts: 2,
+  failure_percentage_request_volume: 5,
+};
+
+const unlimited = 2 ** 31 - 1;
+/** By default, a client has at most 1,024 calls to a service at once, and Envoy three retries. The SDK has no such limit. */
+const circuitBreakers = {
+  thresholds: [
+    { max_connections: unlimited, max_pending_requests: unlimited, max_requests: unlimited, max_retries: unlimited },
+  ],
+};
+
+export function cluster(name: string, hasOutlierDetection: boolean): JsonObject {
+  return {
+    name,
+    type: "EDS",
+    eds_cluster_config: { eds_config: adsSource },
+    connect_timeout: "2s",
+    common_lb_config: { locality_weighted_lb_config: {} },
+    circuit_breakers: circuitBreakers,
+    ...(hasOutlierDetection ? { outlier_detection: outlierDetection } : {}),
+  };
+}
+
+/**
+ * Returns the endpoints of a cluster.
+ *
+ * @param backends Their hosts must be IP addresses in canonical form.
+ * @param zones The client's zones, in order of preference.
+ */
+export function loadAssignment(name: string, backends: readonly Backend[], zones: readonly string[]): JsonObject {
+  const seen = new Set<string>();
+  const priorities = byLocality(backends, { zone: zones })
+    .map((group) => mergeAddresses(group, seen))
+    .filter((group) => group.length > 0);
+  const endpoints = priorities.flatMap((group, priority) => {
+    const zone = zones.find((preferred) => group.every((backend) => backend.zone === preferred)) ?? "";
+    return localitiesOf(group, zone).map((locality) => ({ ...locality, priority }));
+  });
+  return { cluster_name: name, endpoints };
+}
+
+/** Adds up the weights of each address. Addresses in `seen` belong to an earlier priority, and the others join them. */
+function mergeAddresses(backends: readonly Backend[], seen: Set<string>): readonly Backend[] {
+  const merged = new Map<string, Backend>();
+  for (const backend of backends) {
+    const address = `${backend.host} ${backend.port}`;
+    // Weight 0 gets here only if all instances have it.
+    const weight = (merged.get(address)?.weight ?? 0) + (backend.weight || 1);
+    if (!seen.has(address)) merged.set(address, { ...backend, weight });
+  }
+  for (const address of merged.keys()) seen.add(address);
+  return [...merged.values()];
+}
+
+/** gRPC weighs only localities, so the instances of each weight form one, which has the sum of their weights. */
+function localitiesOf(backends: readonly Backend[], zone: string): JsonObject[] {
+  const byWeight = new Map<number, Backend[]>();
+  for (const backend of backends) {
+    const members = byWeight.get(backend.weight) ?? [];
+    byWeight.set(backend.weight, members);
+    members.push(backend);
+  }
+  const groups = [...byWeight].map(([each, members]) => {
+    return { each, members, weight: Math.min(each * members.length, Number.MAX_VALUE) };
+  });
+  const integerWeightOf = integerWeights(groups, 1);
+  return groups.map((group) => ({
+    locality: { zone, sub_zone: `weight ${group.each}` },
+    load_balancing_weight: integerWeightOf(group),
+    lb_endpoints: group.members.map((member) => ({ endpoint: { address: socketAddress(member) } })),
+  }));
+}

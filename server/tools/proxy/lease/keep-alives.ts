@@ -1,0 +1,210 @@
+// Multiplexes the keepalives of clients with the same credentials onto one upstream stream. Requests for the same lease
+// are coalesced, but never with one already in flight: a client measures the TTL from its own request, so an earlier
+// renewal would be unsafe.
+
+import { ServerError } from "nice-grpc-common";
+import type { CallFailure, Metadata, StreamCall } from "../../../../sdk/internal.ts";
+import { readInt64Field, WireReader } from "../../../lib/wire-reader.ts";
+import { RequestStream } from "../../../services/grpc/request-stream.ts";
+import { ResponseStream } from "../../../services/grpc/response-stream.ts";
+import type { CallContext } from "../../../transport/call-context.ts";
+import { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
+import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";
+
+const path = "/etcdserverpb.Lease/LeaseKeepAlive";
+const requestIdTag = 8;
+const responseIdTag = 16;
+const unavailable = 14;
+/** The proxy stops reading from a client that has this many pending responses. */
+const maxWaiting = 1_000;
+
+/** An encoded keepalive request and its lease ID. */
+export interface KeepAlive {
+  readonly id: bigint;
+  readonly request: Uint8Array;
+}
+
+export const readKeepAlive = (request: Uint8Array): KeepAlive => ({
+  id: readInt64Field(new WireReader(request), requestIdTag),
+  request,
+});
+
+/** A request that awaits its response. Responses are sent in request order. */
+interface PendingRenewal {
+  readonly client: ClientKeepAlives;
+  answer: EncodedMessage | undefined;
+}
+
+/**
+ * The requests for one lease: those in flight, and those waiting for the next renewal. A client may appear more than
+ * once.
+ */
+interface LeaseQueue {
+  readonly request: Uint8Array;
+  inFlight: readonly PendingRenewal[];
+  next: PendingRenewal[];
+}
+
+/** One client's keepalive stream. */
+class ClientKeepAlives {
+  readonly responseStream: ResponseStream<EncodedMessage>;
+  readonly #renewals: PendingRenewal[] = [];
+  readonly #requestStream: RequestStream<KeepAlive> | undefined;
+  #isHalfClosed = false;
+
+  constructor(requests: AsyncIterable<KeepAlive>, context: CallContext, shared: SharedKeepAlives) {
+    this.responseStream = new ResponseStream({
+      signal: context.signal,
+      next: () => (this.#renewals[0]?.answer === undefined ? undefined : this.#renewals.shift()!.answer),
+      onSent: () => {
+        if (this.#renewals.length < maxWaiting / 2) this.#requestStream?.resume();
+        this.#finishIfDone();
+      },
+      onEnd: () => {
+        this.#requestStream?.stop();
+        shared.leave(this);
+      },
+    });
+    this.#requestStream = new RequestStream(requests, {
+      take: (keepAlive) => {
+        const renewal: PendingRenewal = { client: this, answer: undefined };
+        this.#renewals.push(renewal);
+        shared.ask(keepAlive, renewal);
+        return this.#renewals.length < maxWaiting;
+      },
+      onEnd: (error) => {
+        this.#isHalfClosed = true;
+        if (error !== undefined) this.responseStream.end(error);
+        else this.#finishIfDone();
+      },
+    });
+  }
+
+  get isWaiting(): boolean {
+    return this.#renewals.length > 0;
+  }
+
+  #finishIfDone(): void {
+    if (this.#isHalfClosed && this.#renewals.length === 0) this.responseStream.finish();
+  }
+}
+
+/** The clients that have the same credentials, and their upstream stream. */
+class SharedKeepAlives {
+  readonly #upstream: Upstream;
+  readonly #metadata: Metadata;
+  readonly #onEmpty: () => void;
+  readonly #clients = new Set<ClientKeepAlives>();
+  readonly #leases = new Map<bigint, LeaseQueue>();
+  readonly #closing = new AbortController();
+  #call: StreamCall | undefined;
+  #isOpening = false;
+
+  constructor(upstream: Upstream, metadata: Metadata, onEmpty: () => void) {
+    this.#upstream = upstream;
+    this.#metadata = metadata;
+    this.#onEmpty = onEmpty;
+  }
+
+  join(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
+    const client = new ClientKeepAlives(requests, context, this);
+    this.#clients.add(client);
+    return client.responseStream;
+  }
+
+  leave(client: ClientKeepAlives): void {
+    this.#clients.delete(client);
+    if (this.#clients.size > 0) return;
+    this.close();
+    this.#onEmpty();
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#call?.cancel();
+  }
+
+  ask({ id, request }: KeepAlive, renewal: PendingRenewal): void {
+    const queue = this.#leases.get(id) ?? { request, inFlight: [], next: [] };
+    this.#leases.set(id, queue);
+    queue.next.push(renewal);
+    if (this.#call === undefined) this.#open();
+    else this.#send(queue);
+  }
+
+  #send(queue: LeaseQueue): void {
+    if (queue.inFlight.length > 0 || queue.next.length === 0) return;
+    queue.inFlight = queue.next;
+    queue.next = [];
+    this.#call?.write(queue.request);
+  }
+
+  #open(): void {
+    if (this.#isOpening) return;
+    this.#isOpening = true;
+    const handlers = {
+      onMessage: (message: Uint8Array) => this.#onMessage(message),
+      onEnd: (failure: CallFailure | undefined) => this.#onEnd(failure),
+    };
+    this.#upstream.stream(path, this.#metadata, handlers, this.#closing.signal).then(
+      (call) => {
+        this.#isOpening = false;
+        if (this.#closing.signal.aborted) return call.cancel();
+        this.#call = call;
+        for (const queue of this.#leases.values()) this.#send(queue);
+      },
+      (error: CallFailure) => {
+        this.#isOpening = false;
+        this.#onEnd(error);
+      },
+    );
+  }
+
+  #onMessage(message: Uint8Array): void {
+    const id = readInt64Field(new WireReader(message), responseIdTag);
+    const queue = this.#leases.get(id);
+    if (queue === undefined) return;
+    const { inFlight } = queue;
+    queue.inFlight = [];
+    if (queue.next.length === 0) this.#leases.delete(id);
+    else this.#send(queue);
+    const answer = new EncodedMessage([message]);
+    for (const renewal of inFlight) {
+      renewal.answer = answer;
+      renewal.client.responseStream.wake();
+    }
+  }
+
+  /** Fails the clients with pending requests. The outcome is unknown, but retrying a keepalive is safe. */
+  #onEnd(failure: CallFailure | undefined): void {
+    this.#call = undefined;
+    this.#leases.clear();
+    const error = new ServerError(failure?.status ?? unavailable, failure?.message ?? "upstream stream closed");
+    for (const client of [...this.#clients]) if (client.isWaiting) client.responseStream.end(error);
+  }
+}
+
+export class KeepAliveService {
+  readonly #upstream: Upstream;
+  readonly #shared = new Map<string, SharedKeepAlives>();
+
+  constructor(upstream: Upstream) {
+    this.#upstream = upstream;
+  }
+
+  keepAlive(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
+    const metadata = metadataOf(context);
+    const credentialsKey = credentialsKeyOf(metadata);
+    const shared =
+      this.#shared.get(credentialsKey) ??
+      new SharedKeepAlives(this.#upstream, metadata, () => {
+        if (this.#shared.get(credentialsKey) === shared) this.#shared.delete(credentialsKey);
+      });
+    this.#shared.set(credentialsKey, shared);
+    return shared.join(requests, context);
+  }
+
+  close(): void {
+    for (const shared of this.#shared.values()) shared.close();
+  }
+}

@@ -1,0 +1,165 @@
+// One upstream watch stream, for watches with the same credentials. After a failure, it reconnects to any member and
+// resumes each watch from its position.
+
+import { type WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { backoffMs } from "../../../../sdk/internal/backoff.ts";
+import type { CallFailure, Metadata, StreamCall } from "../../../../sdk/internal.ts";
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Logger } from "../../../lib/logger.ts";
+import type { Upstream } from "../grpc/upstream.ts";
+import { readResponse, type UpstreamResponse } from "./watch-message.ts";
+
+export interface UpstreamWatcher {
+  /** Returns the create request that resumes the watch from its current position. */
+  createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment">;
+  /** Receives every upstream response for this watch. */
+  onResponse(response: UpstreamResponse): void;
+}
+
+export interface UpstreamStreamOptions {
+  readonly upstream: Upstream;
+  readonly metadata: Metadata;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Transforms each encoded event, to remove the namespace. */
+  readonly rewrite?: (event: Uint8Array) => Uint8Array;
+  /** Called when no member has been usable for `downMs`, to notify clients that require a leader. */
+  readonly onDown: () => void;
+}
+
+const path = "/etcdserverpb.Watch/Watch";
+const everyWatch = -1n;
+const reconnectBackoff = { initialMs: 40, maxMs: 1_000 };
+/** Three election timeouts, the time after which a member reports that it has no leader. */
+const downMs = 3_000;
+
+export class UpstreamStream {
+  readonly #options: UpstreamStreamOptions;
+  readonly #watchers = new Map<bigint, UpstreamWatcher>();
+  readonly #ids = new Map<UpstreamWatcher, bigint>();
+  /** IDs of pending create requests, in order, because a rejection does not include the watch ID. */
+  #pendingCreates: bigint[] = [];
+  readonly #closing = new AbortController();
+  #call: StreamCall | undefined;
+  #isOpening = false;
+  #failures = 0;
+  #timer: Timer | undefined;
+  #brokenMs: number | undefined;
+  #nextId = 1n;
+  /** Callbacks of pending progress requests. */
+  #progressWaiters: ((revision: number) => void)[] = [];
+
+  constructor(options: UpstreamStreamOptions) {
+    this.#options = options;
+  }
+
+  add(watcher: UpstreamWatcher): void {
+    const id = this.#nextId++;
+    this.#watchers.set(id, watcher);
+    this.#ids.set(watcher, id);
+    if (this.#call === undefined) this.#open();
+    else this.#create(id, watcher);
+  }
+
+  /** Cancels the watch. The watcher receives no further responses. */
+  remove(watcher: UpstreamWatcher): void {
+    const id = this.#ids.get(watcher);
+    if (id === undefined) return;
+    this.#forget(id);
+    this.#send({ $case: "cancelRequest", value: { watchId: id } });
+  }
+
+  /** Calls back with a revision up to which all watches are synced. The member may never respond. */
+  requestProgress(onProgress: (revision: number) => void): void {
+    this.#progressWaiters.push(onProgress);
+    this.#send({ $case: "progressRequest", value: {} });
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#timer?.cancel();
+    this.#call?.cancel();
+    this.#call = undefined;
+    this.#watchers.clear();
+    this.#ids.clear();
+  }
+
+  #forget(id: bigint): void {
+    const watcher = this.#watchers.get(id);
+    if (watcher !== undefined) this.#ids.delete(watcher);
+    this.#watchers.delete(id);
+  }
+
+  #send(requestUnion: NonNullable<WatchRequest["requestUnion"]>): void {
+    this.#call?.write(WatchRequest.encode({ requestUnion }).finish());
+  }
+
+  #create(watchId: bigint, watcher: UpstreamWatcher): void {
+    this.#pendingCreates.push(watchId);
+    this.#send({ $case: "createRequest", value: { ...watcher.createRequest(), watchId, fragment: false } });
+  }
+
+  #open(): void {
+    if (this.#isOpening || this.#closing.signal.aborted) return;
+    this.#isOpening = true;
+    const { upstream, metadata } = this.#options;
+    let call: StreamCall | undefined;
+    let isEnded = false;
+    const handlers = {
+      onMessage: (message: Uint8Array) => this.#onMessage(message),
+      onEnd: (failure: CallFailure | undefined) => {
+        isEnded = true;
+        if (call !== undefined && this.#call === call) this.#onEnd(failure?.message ?? "upstream stream closed");
+      },
+    };
+    // Require a leader, so that a partitioned member ends the stream instead of stalling it.
+    upstream.stream(path, { ...metadata, hasleader: "true" }, handlers, this.#closing.signal).then(
+      (opened) => {
+        this.#isOpening = false;
+        call = opened;
+        if (this.#closing.signal.aborted) return opened.cancel();
+        this.#call = opened;
+        this.#pendingCreates = [];
+        if (isEnded) return this.#onEnd("upstream stream closed");
+        for (const [id, watcher] of this.#watchers) this.#create(id, watcher);
+      },
+      (error: Error) => {
+        this.#isOpening = false;
+        this.#onEnd(error.message);
+      },
+    );
+  }
+
+  #onEnd(reason: string): void {
+    this.#call = undefined;
+    this.#progressWaiters = [];
+    if (this.#closing.signal.aborted) return;
+    const { clock, logger, onDown } = this.#options;
+    this.#brokenMs ??= clock.nowMs();
+    if (clock.nowMs() - this.#brokenMs >= downMs) onDown();
+    this.#failures += 1;
+    logger.log("info", "upstream watch stream closed; reconnecting", { reason });
+    this.#timer = clock.setTimer(backoffMs(reconnectBackoff, this.#failures), () => this.#open());
+  }
+
+  #onMessage(message: Uint8Array): void {
+    const response = readResponse(message, this.#options.rewrite);
+    const { about } = response;
+    const revision = Number(about.header?.revision ?? 0n);
+    this.#options.upstream.recordRevision(revision, about.header);
+    this.#failures = 0;
+    this.#brokenMs = undefined;
+    if (about.watchId === everyWatch && !about.created && !about.canceled) {
+      const waiters = this.#progressWaiters;
+      this.#progressWaiters = [];
+      // Newest first, so that a client's latest request supersedes its earlier ones.
+      for (const waiter of waiters.reverse()) waiter(revision);
+      return;
+    }
+    const id = about.created ? this.#pendingCreates.shift() : about.watchId;
+    const watcher = id === undefined ? undefined : this.#watchers.get(id);
+    if (watcher === undefined) return;
+    if (about.canceled) this.#forget(id!);
+    watcher.onResponse(response);
+  }
+}

@@ -1,0 +1,190 @@
+// Coalesces watches: one upstream watch serves all clients with the same credentials and range. A client that needs
+// older events gets its own broadcast until it has caught up.
+
+import { byteStringFrom } from "../../../lib/byte-string.ts";
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import { repeat } from "../../../lib/sleep.ts";
+import { UpstreamStream, type UpstreamStreamOptions, type UpstreamWatcher } from "./upstream-stream.ts";
+import type { WatchSpec } from "./watch-broadcast.ts";
+import { type Receiver, WatchBroadcast } from "./watch-broadcast.ts";
+import type { UpstreamResponse } from "./watch-message.ts";
+
+/** The broadcasts of one range. */
+interface RangeBroadcasts {
+  /** Runs on the upstream stream that all ranges share. */
+  main: WatchBroadcast | undefined;
+  /**
+   * Broadcasts that are replaying history. Each has its own stream, so that it does not block progress notifications on
+   * the shared one.
+   */
+  readonly behind: Set<WatchBroadcast>;
+  /** When a member last authorized a watch of the range. */
+  allowedMs: number;
+  /** Watches that are waiting for the access check in progress. */
+  awaitingAccess: Receiver[] | undefined;
+}
+
+/** How long a successful access check is cached. */
+const allowedForMs = 1_000;
+/** Interval of progress requests for broadcasts that are catching up. */
+const progressIntervalMs = 250;
+/**
+ * Interval of progress requests on the shared stream. Without them, a compaction could pass the position of an idle
+ * watch, which would then fail to resume after a reconnect.
+ */
+const mainProgressIntervalMs = 30_000;
+
+export interface WatchCoalescerOptions extends UpstreamStreamOptions {
+  readonly onShared: (events: number) => void;
+}
+
+/** The watches of all clients that have the same credentials. */
+export class WatchCoalescer {
+  readonly #options: WatchCoalescerOptions;
+  readonly #clock: Clock;
+  readonly #groups = new Map<string, RangeBroadcasts>();
+  readonly #stream: UpstreamStream;
+  readonly #behind = new Set<WatchBroadcast>();
+  #timer: Timer | undefined;
+  readonly #mainTimer: Timer;
+
+  constructor(options: WatchCoalescerOptions) {
+    this.#options = options;
+    this.#clock = options.clock;
+    this.#stream = new UpstreamStream(options);
+    this.#mainTimer = repeat(options.clock, mainProgressIntervalMs, () => this.#requestMainProgress());
+  }
+
+  /** Number of client watches that share another client's upstream watch. */
+  get joinedCount(): number {
+    let joined = 0;
+    for (const { main, behind } of this.#groups.values()) {
+      for (const { receivers } of main === undefined ? behind : [main, ...behind])
+        joined += Math.max(0, receivers.size - 1);
+    }
+    return joined;
+  }
+
+  /** Serves a client's watch from revision `receiver.next`. */
+  attach(receiver: Receiver): void {
+    const name = nameOf(receiver.spec);
+    const group = this.#groups.get(name) ?? newGroup();
+    this.#groups.set(name, group);
+    const { next } = receiver;
+    const known = group.main === undefined ? [...group.behind] : [group.main, ...group.behind];
+    // A negative start revision gets its own broadcast, so that its error affects no other client.
+    const broadcast = known.find((candidate) => next >= 0 && candidate.canServe(next));
+    if (broadcast === undefined) this.#start(name, group, receiver).join(receiver);
+    else if (broadcast.isCreated && this.#clock.nowMs() - group.allowedMs > allowedForMs)
+      this.#attachAfterAccessCheck(group, receiver);
+    else broadcast.join(receiver);
+  }
+
+  /** Attaches the watch after an access check succeeds. */
+  #attachAfterAccessCheck(group: RangeBroadcasts, receiver: Receiver): void {
+    if (group.awaitingAccess !== undefined) {
+      group.awaitingAccess.push(receiver);
+      return;
+    }
+    group.awaitingAccess = [receiver];
+    checkAccess(receiver.spec, this.#stream, (rejection) => {
+      const awaitingAccess = group.awaitingAccess ?? [];
+      group.awaitingAccess = undefined;
+      if (rejection === undefined) group.allowedMs = this.#clock.nowMs();
+      for (const waiting of awaitingAccess) {
+        if (waiting.isOver) continue;
+        if (rejection === undefined) this.attach(waiting);
+        else waiting.onCanceled(rejection);
+      }
+    });
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.#mainTimer.cancel();
+    this.#stream.close();
+    for (const broadcast of this.#behind) broadcast.stream.close();
+  }
+
+  #start(name: string, group: RangeBroadcasts, { spec, next }: Receiver): WatchBroadcast {
+    const isMain = group.main === undefined && next >= 0;
+    const broadcast: WatchBroadcast = new WatchBroadcast({
+      spec,
+      stream: isMain ? this.#stream : new UpstreamStream(this.#options),
+      start: next,
+      onChange: () => this.#onChange(name, group, broadcast),
+      onLeft: (receiver) => this.attach(receiver),
+      onShared: this.#options.onShared,
+      onAllowed: () => {
+        group.allowedMs = this.#clock.nowMs();
+      },
+    });
+    if (isMain) group.main = broadcast;
+    else {
+      group.behind.add(broadcast);
+      this.#behind.add(broadcast);
+      this.#scheduleProgress();
+    }
+    return broadcast;
+  }
+
+  #onChange(name: string, group: RangeBroadcasts, broadcast: WatchBroadcast): void {
+    if (broadcast.isEnded) {
+      if (group.main === broadcast) group.main = undefined;
+      if (group.behind.delete(broadcast)) {
+        this.#behind.delete(broadcast);
+        broadcast.stream.close();
+      }
+      const isDone = group.main === undefined && group.behind.size === 0;
+      if (isDone && this.#groups.get(name) === group) this.#groups.delete(name);
+      return;
+    }
+    const { main } = group;
+    if (main === undefined || broadcast === main || !main.isCreated || !broadcast.isCreated) return;
+    if (broadcast.level! >= main.level!) broadcast.mergeInto(main);
+  }
+
+  #scheduleProgress(): void {
+    this.#timer ??= this.#clock.setTimer(progressIntervalMs, () => {
+      this.#timer = undefined;
+      for (const broadcast of this.#behind) broadcast.stream.requestProgress((revision) => broadcast.reach(revision));
+      if (this.#behind.size > 0) this.#scheduleProgress();
+    });
+  }
+
+  #requestMainProgress(): void {
+    const broadcasts = [...this.#groups.values()].flatMap(({ main }) => main ?? []);
+    this.#stream.requestProgress((revision) => {
+      for (const broadcast of broadcasts) broadcast.reach(revision);
+    });
+  }
+}
+
+const newGroup = (): RangeBroadcasts => ({
+  main: undefined,
+  behind: new Set(),
+  allowedMs: Number.NEGATIVE_INFINITY,
+  awaitingAccess: undefined,
+});
+
+const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
+  JSON.stringify([byteStringFrom(key), byteStringFrom(rangeEnd), [...filters].sort(), prevKv]);
+
+/**
+ * Checks that a range may still be watched, by creating a watch and cancelling it immediately. A client that joins an
+ * existing watch is thereby authorized against current permissions.
+ *
+ * @param onChecked Called once, with the member's rejection or `undefined`.
+ */
+function checkAccess(spec: WatchSpec, stream: UpstreamStream, onChecked: (rejection?: UpstreamResponse) => void): void {
+  const watcher: UpstreamWatcher = {
+    createRequest: () => ({ ...spec, startRevision: 0n, progressNotify: false }),
+    onResponse(response) {
+      const { created, canceled } = response.about;
+      if (!created && !canceled) return;
+      stream.remove(watcher);
+      onChecked(canceled ? response : undefined);
+    },
+  };
+  stream.add(watcher);
+}

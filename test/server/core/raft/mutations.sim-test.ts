@@ -1,0 +1,53 @@
+// Every Raft mutant must be killed by a rule or by one of the first simulation seeds.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { mutateEach } from "../../../robustness/mutation/mutate.ts";
+import { raftMutants } from "../../../robustness/mutation/raft.ts";
+import { rules } from "./rules.ts";
+
+const seedsMax = 40;
+
+/** Returns the first line of the error that `run` throws, if any. */
+function failureOf(run: () => void): string | undefined {
+  try {
+    run();
+    return undefined;
+  } catch (error) {
+    return String(error instanceof Error ? error.message : error).split("\n")[0];
+  }
+}
+
+function findByRules(tried: typeof rules): string | undefined {
+  for (const { title, run } of tried) {
+    const failure = failureOf(run);
+    if (failure !== undefined) return `${title}: ${failure}`;
+  }
+  return undefined;
+}
+
+async function findBySeeds(build: URL): Promise<string | undefined> {
+  const { Simulation }: typeof import("./simulation.ts") = await import(
+    new URL("test/server/core/raft/simulation.js", build).href
+  );
+  for (let seed = 1; seed <= seedsMax; seed++) {
+    const failure = failureOf(() => new Simulation(seed).run());
+    if (failure !== undefined) return failure;
+  }
+  return undefined;
+}
+
+const builds = mutateEach(raftMutants.map(({ name }) => name));
+
+for (const { name, description } of raftMutants) {
+  test(`mutant ${name} is killed`, async (t) => {
+    const build = builds.get(name) as URL;
+    const broken: typeof import("./rules.ts") = await import(new URL("test/server/core/raft/rules.js", build).href);
+    const found = findByRules(broken.rules) ?? (await findBySeeds(build));
+    assert(found !== undefined, `${description} Neither a rule nor ${seedsMax} seeds notice.`);
+    t.diagnostic(found);
+  });
+}
+
+test("the rules hold without a mutant", () => {
+  assert.equal(findByRules(rules), undefined);
+});

@@ -1,0 +1,54 @@
+// Browser tests of the lock, election and queue pages.
+import { test } from "node:test";
+import { Election, Mutex, Queue } from "../../../../../recipes/index.ts";
+import { connect } from "../../../../../sdk/index.ts";
+import { startTestServer } from "../../../../../server/testing/index.ts";
+import { startConsole } from "../console.ts";
+import { expectAccessible, openPage } from "./browser.ts";
+
+test("lists holders and waiters, and force-releases a lock after confirmation", async () => {
+  await using member = await startTestServer();
+  await using one = await connect(member.endpoint);
+  await using two = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using empty = await openPage(`${server.url}coordination`);
+  await empty.page.getByText("No locks or queues").waitFor();
+  await expectAccessible(empty.page);
+
+  await new Mutex(one, "l/invoices", { label: "<b>nightly</b>" }).acquire();
+  const next = new Mutex(two, "l/invoices", { label: "by hand" }).acquire();
+  next.catch(() => undefined);
+  await new Election(one, "e/leader").campaign("<i>10.0.0.1</i>");
+  await new Queue(one, "q/mails").add("a");
+  for (const colorScheme of ["light", "dark"] as const) {
+    await using browserPage = await openPage(`${server.url}coordination`, {
+      colorScheme,
+      viewport: { width: 390, height: 800 },
+    });
+    await browserPage.page.getByText("<i>10.0.0.1</i>").waitFor();
+    await expectAccessible(browserPage.page);
+  }
+
+  await using browserPage = await openPage(`${server.url}coordination`);
+  const { page } = browserPage;
+  await page.getByRole("link", { name: "q/mails" }).click();
+  await page.getByText(": 1 ready").waitFor();
+  await page.goBack();
+  await page.getByRole("link", { name: "l/invoices" }).click();
+  const holders = page.getByRole("table", { name: "Holders", exact: true });
+  await holders.getByText("<b>nightly</b>").waitFor();
+  await page.getByRole("region", { name: "Waiters" }).getByText("by hand").waitFor();
+  await expectAccessible(page);
+  await page.getByRole("button", { name: /^Release the lock/ }).click();
+  const dialog = page.getByRole("dialog");
+  // The dialog can change its size when the lease is loaded, which can make a click miss.
+  await dialog.getByText("Also deletes the other keys").waitFor();
+  await dialog.getByRole("radio", { name: "Revoke the holder's lease" }).click();
+  await dialog.getByText(/^e\/leader\//).waitFor();
+  await expectAccessible(page);
+  await dialog.getByRole("radio", { name: "Release only l/invoices" }).click();
+  await dialog.getByRole("button", { name: "Release" }).click();
+  await holders.getByText("by hand").waitFor();
+  await next;
+  await page.getByRole("region", { name: "Previous holders" }).getByText("<b>nightly</b>").waitFor();
+});

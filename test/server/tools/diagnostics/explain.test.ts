@@ -1,0 +1,271 @@
+// Tests every explainer with real holders, waiters and instances, including missing names and missing permissions.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import {
+  Election,
+  Mutex,
+  openSession,
+  Queue,
+  ReadWriteLock,
+  Registry,
+  Semaphore,
+  startSingleton,
+} from "../../../../recipes/index.ts";
+import { type Client, connect } from "../../../../sdk/index.ts";
+import { type Explanation, explain } from "../../../../server/tools/diagnostics/index.ts";
+import { lenientLiveness } from "../../../sdk/harness.ts";
+import { testEachStore } from "../../../support/each-store.ts";
+import { fill } from "../../../support/fill.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { goValue } from "../discovery/http-support.ts";
+import { eachServer } from "./each-server.ts";
+
+const codes = ({ findings }: Explanation): readonly string[] => findings.map(({ code }) => code);
+const adviceFor = ({ findings }: Explanation, code: string): string | undefined =>
+  findings.find((finding) => finding.code === code)?.advice;
+
+eachServer((world) => {
+  /** Waits until a lock has the given number of keys. */
+  const untilInLine = (client: Client, prefix: string, count: number): Promise<void> =>
+    waitFor(`${count} keys below ${prefix}`, async () => (await client.kv.count({ prefix })) === count);
+
+  test("explains a lock's holder, waiters and previous holder", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}orders/42`;
+    const sessions = await Promise.all([1, 2, 3].map(() => openSession(client, { ttl: "30s" })));
+    const [first, second, third] = sessions.map((session) => new Mutex(client, name, { session, label: "report" }));
+    const earlier = await first!.acquire();
+    await earlier.release();
+    const held = await second!.acquire();
+    const waiting = third!.acquire();
+    await untilInLine(client, `${name}/`, 2);
+
+    const explanation = await explain(client, "lock", name);
+    assert.deepEqual(codes(explanation), [
+      "lock.heldSince",
+      "holder.lease",
+      "lock.waitingSince",
+      "lock.revoke",
+      "lock.before",
+    ]);
+    const [holder, waiter, past] = explanation.parties;
+    assert.deepEqual([holder?.role, holder?.pid, holder?.token], ["present", process.pid, Number(held.token)]);
+    assert.deepEqual([waiter?.role, past?.role], ["waiting", "past"]);
+    assert.match(explanation.findings[0]!.text, new RegExp(`\\(pid ${process.pid}, report\\) holds .*orders/42`));
+    assert.equal(adviceFor(explanation, "lock.revoke"), `quorate lease revoke ${sessions[1]!.id.toString(16)}`);
+    assert.deepEqual(JSON.parse(JSON.stringify(explanation)), explanation);
+
+    await held.release();
+    await (await waiting).release();
+    assert.deepEqual(codes(await explain(client, "lock", name)).slice(0, 2), ["lock.none", "lock.before"]);
+    await Promise.all(sessions.map((session) => session.close()));
+  });
+
+  test("explains read-write locks and semaphores", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    await using session = await openSession(client, { ttl: "30s" });
+    const catalogue = new ReadWriteLock(client, `${prefix}catalogue`, { session });
+    const reading = await catalogue.read.acquire();
+    const writing = catalogue.write.acquire();
+    await untilInLine(client, `${prefix}catalogue/`, 2);
+    const readWrite = await explain(client, "lock", `${prefix}catalogue`);
+    assert.equal(readWrite.findings[0]?.code, "lock.readWrite");
+    assert.deepEqual(readWrite.findings[0]?.values, { name: `${prefix}catalogue`, readers: 1, writers: 0, waiters: 1 });
+    await reading.release();
+    await (await writing).release();
+
+    const exports = new Semaphore(client, `${prefix}exports`, { permits: 2, session });
+    const permit = await exports.acquire();
+    const semaphore = await explain(client, "lock", `${prefix}exports`);
+    assert.deepEqual(semaphore.findings[0]?.values, { name: `${prefix}exports`, taken: 1, permits: 2, waiters: 0 });
+    await permit.release();
+  });
+
+  test("names the active instance of a singleton, whose election has the values of a lock", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}job`;
+    await using job = startSingleton(client, name, async ({ signal }) => void (await once(signal, "abort")));
+    while (job.state !== "running") await once(job, "state");
+    const { isThere, parties } = await explain(client, "election", name);
+    assert.deepEqual([isThere, parties.map(({ role }) => role)], [true, ["present"]]);
+  });
+
+  test("explains an election's current and previous leader, and distinguishes it from a lock", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}scheduler`;
+    const sessions = await Promise.all([1, 2].map(() => openSession(client, { ttl: "30s" })));
+    const [first, second] = sessions.map((session) => new Election(client, name, { session }));
+    await (await first!.campaign("node-1")).resign();
+    const leadership = await second!.campaign("node-2");
+    const explanation = await explain(client, "election", name);
+    assert.deepEqual(codes(explanation), ["election.leader", "holder.lease", "election.before"]);
+    assert.deepEqual(
+      explanation.parties.map(({ role, who }) => [role, who]),
+      [
+        ["present", "node-2"],
+        ["past", "node-1"],
+      ],
+    );
+    const asLock = await explain(client, "lock", name);
+    assert.equal(asLock.isThere, false);
+    assert.equal(adviceFor(asLock, "near.election"), `quorate explain election ${name}`);
+    await leadership.resign();
+    assert.deepEqual((await explain(client, "lock", name)).parties, [], "who led has held no lock");
+    await Promise.all(sessions.map((session) => session.close()));
+  });
+
+  test("explains a queue's items, consumers and dead letters", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}mails`;
+    await using queue = new Queue(client, name, { maxAttempts: 1 });
+    await queue.addAll(["bad", "slow", "later"]);
+    const bad = await queue.take();
+    await bad.fail(new Error("no such recipient"));
+    const idle = await explain(client, "queue", name);
+    assert.deepEqual(codes(idle), ["queue.items", "queue.idle", "queue.deadLetter"]);
+    assert.match(idle.findings[2]!.text, /no such recipient/);
+    const slow = await queue.take();
+    const busy = await explain(client, "queue", name);
+    assert.deepEqual(busy.items, { ready: 1, claimed: 1, delayed: 0, deadLetters: 1 });
+    assert.equal(busy.parties[0]?.pid, process.pid);
+    await slow.done();
+  });
+
+  test("explains a service's registered, deregistered and expired instances", async () => {
+    const client = await world.connect();
+    const service = `${world.prefix()}billing`;
+    const registry = new Registry(client);
+    const [stays, leaves] = await Promise.all(
+      ["10.0.0.1:80", "10.0.0.2:80"].map((address) => registry.register({ service, address })),
+    );
+    await using lost = await openSession(client, { ttl: "30s" });
+    await client.kv.put(`${service}/10.0.0.3:80`, JSON.stringify({ Op: 0, Addr: "10.0.0.3:80" }), { leaseId: lost.id });
+    await lost.close();
+    await leaves!.close();
+    const explanation = await explain(client, "service", service);
+    assert.deepEqual(codes(explanation), [
+      "service.instanceSince",
+      "service.left",
+      "service.lost",
+      "xds.grpc",
+      "xds.envoy",
+    ]);
+    await stays!.close();
+    assert.equal((await explain(client, "service", service)).findings[0]?.code, "service.none");
+  });
+
+  test("explains what xDS clients get, and why an instance is left out", async () => {
+    const client = await world.connect();
+    const service = `${world.prefix()}billing`;
+    const { persistent } = new Registry(client);
+    for (const instance of [
+      { address: "10.0.0.1:80", weight: 3, zone: "eu-1", metadata: { ports: { grpc: 81 } } },
+      { address: "10.0.0.2:80", weight: 0 },
+      { address: "10.0.0.3" },
+      { address: "unix:/run/billing", id: "socket" },
+      { address: "web.test:80" },
+    ])
+      await persistent.add({ service, ...instance });
+    const findings = (await explain(client, "service", service)).findings.filter(({ code }) => code.startsWith("xds."));
+    assert.deepEqual(
+      findings.map(({ code, values }) => `${code} ${values["shares"] ?? values["address"]}`),
+      [
+        "xds.grpc 10.0.0.1:81 (75%, eu-1), web.test:80 (25%)",
+        "xds.envoy 10.0.0.1:80 (75%, eu-1), web.test:80 (25%)",
+        "xds.noWeight 10.0.0.2:80",
+        "xds.noPort 10.0.0.3",
+        "xds.local unix:/run/billing",
+        "xds.hostName web.test:80",
+      ],
+    );
+  });
+
+  test("a lease and its key refer to each other and to their recipe", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}nightly run`;
+    await using session = await openSession(client, { ttl: "30s" });
+    const lock = await new Mutex(client, name, { session }).acquire();
+    const id = session.id.toString(16);
+    const lease = await explain(client, "lease", id);
+    assert.deepEqual(codes(lease), ["lease.left", "lease.key", "lease.end"]);
+    assert.equal(adviceFor(lease, "lease.key"), `quorate explain lock '${name}'`);
+    assert.equal(adviceFor(await explain(client, "lease", `0x${id}`), "lease.end"), `quorate lease revoke ${id}`);
+    const key = await explain(client, "key", lock.key);
+    assert.deepEqual(codes(key), ["key.value", "key.lease", "near.lock"]);
+    assert.equal(adviceFor(key, "key.lease"), `quorate explain lease ${id}`);
+    await lock.release();
+    assert.deepEqual(codes(await explain(client, "key", lock.key)), ["key.none", "key.deleted", "key.before"]);
+    assert.deepEqual(codes(await explain(client, "lease", "123456")).slice(0, 1), ["lease.none"]);
+    assert.deepEqual(codes(await explain(client, "lease", "orders")).slice(0, 1), ["lease.badName"]);
+  });
+
+  test("suggests similar names for an unknown name", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    await using session = await openSession(client, { ttl: "30s" });
+    const lock = await new Mutex(client, `${prefix}locks/invoices`, { session }).acquire();
+    const misspelt = await explain(client, "lock", `${prefix}locks/invoises`);
+    assert.deepEqual(codes(misspelt), ["lock.none", "near.lock"]);
+    assert.equal(misspelt.isThere, false);
+    assert.equal(adviceFor(misspelt, "near.lock"), `quorate explain lock ${prefix}locks/invoices`);
+    const short = await explain(client, "service", "invoices");
+    assert.deepEqual(codes(short), ["service.none", "near.lock"]);
+    await lock.release();
+    assert.deepEqual(codes(await explain(client, "queue", "zebra")), ["queue.none", "near.nothing"]);
+  });
+
+  test("reports an unrelated key under a lock's prefix", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}orders`;
+    await using session = await openSession(client, { ttl: "30s" });
+    await using other = await openSession(client, { ttl: "30s" });
+    await client.kv.put(`${name}/note`, "not part of the lock");
+    const held = await new Mutex(client, name, { session }).acquire();
+    const waiting = new Mutex(client, name, { session: other }).acquire();
+    await untilInLine(client, `${name}/`, 3);
+    const explanation = await explain(client, "lock", name);
+    assert.equal(adviceFor(explanation, "lock.foreignKey"), `quorate get ${name}/note`);
+    await held.release();
+    await (await waiting).release();
+  });
+});
+
+testEachStore("suggests the missing permission", async (server) => {
+  await using root = await connect({ endpoints: server.endpoint });
+  await root.auth.users.add("root", "secret");
+  await root.auth.users.grantRole("root", "root");
+  await root.auth.users.add("ann", "secret");
+  await root.auth.roles.add("reports");
+  await root.auth.users.grantRole("ann", "reports");
+  const { id } = await root.lease.grant({ ttl: "10m" });
+  await root.kv.put("secret", "x", { leaseId: id });
+  await root.auth.enable();
+  const credentials = { username: "ann", password: "secret" };
+  await using client = await connect({ endpoints: server.endpoint, credentials });
+  const explanation = await explain(client, "lock", "orders/42", { user: "ann" });
+  assert.deepEqual(codes(explanation), ["name.denied"]);
+  assert.equal(adviceFor(explanation, "name.denied"), "quorate role grant-permission reports read orders/42/ --prefix");
+  assert.deepEqual(codes(await explain(client, "lease", id.toString(16))), ["lease.left", "lease.hidden"]);
+});
+
+testEachStore("counts the instances beyond the listing limit", async (server) => {
+  await using client = await connect(server.endpoint);
+  for (let port = 1; port <= 23; port++) {
+    await client.kv.put(`billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
+  }
+  const [more, grpc] = (await explain(client, "service", "billing")).findings.slice(20);
+  assert.deepEqual([more?.values, more?.advice], [{ count: 3 }, "quorate service show billing"]);
+  assert.match(grpc!.text, /127\.0\.0\.1:13 \(4\.35%\), \+18\.$/);
+});
+
+testEachStore("a truncated listing is not reported as a free lock or a vacant election", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
+  await fill(client, "orders/!", 100_000);
+  for (const kind of ["lock", "election"] as const) {
+    const found = codes(await explain(client, kind, "orders"));
+    assert.deepEqual([found.includes("name.truncated"), found.includes(`${kind}.none`)], [true, false]);
+  }
+});

@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runInProcess } from "../../../e2e/cli/run-program.ts";
+import { TestPki } from "../../transport/support/certificates.ts";
+
+test("`discovery` rejects invalid flags before it starts", async () => {
+  using pki = new TestPki();
+  const { certFile, keyFile } = pki.authority("authority").issue({ commonName: "client", usage: "client" });
+  const nothing = ["--dns-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0"];
+  for (const [flags, words] of [
+    [
+      ["--cert-file=/nonexistent/a.pem", "--key-file=/nonexistent/a.key"],
+      /^Error: failed to read \/nonexistent\/a\.pem: /,
+    ],
+    [[`--cert-file=${certFile}`, `--key-file=${keyFile}`], /it is not for servers/],
+    [["--domain=a..b"], /^Error: invalid --domain: expected a domain name such as quorate, got "a\.\.b"/],
+    [["--max-udp-payload-bytes=100"], /expected 512 to 65507/],
+    [["--check-allow=10.0.0.0/8"], /invalid --check-allow/],
+    [["--consul-register"], /--consul-register requires --check-allow/],
+    [["--consul-register", "--check-allow=none", "--consul-id-scope=host"], /expected address or global/],
+    [["--consul-kv-prefix=config/", "--http-addr="], /require --http-addr/],
+    [["--consul-advertise-addr=0.0.0.0"], /expected an IP address of this host/],
+    [["--domain="], /--domain: .* got ""/],
+    [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
+  ] as const) {
+    const { status, stderr } = await runInProcess(["discovery", ...nothing, ...flags]);
+    assert.notEqual(status, 0);
+    assert.match(stderr, words);
+    assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
+  }
+});
+
+test("`discovery bootstrap` prints a file for each client, and rejects flags that cannot take effect", async () => {
+  const bootstrap = (...flags: string[]) => runInProcess(["discovery", "bootstrap", ...flags]);
+  const grpc = JSON.parse((await bootstrap("--for=grpc", "--xds-addr=[::1]:1", "--zone=a,b")).stdout.toString());
+  assert.deepEqual([grpc.xds_servers[0].server_uri, grpc.node.locality.zone], ["[::1]:1", "a,b"]);
+  const envoy = (await bootstrap("--for", "envoy", "--domain", "Example.com.")).stdout.toString();
+  assert.match(envoy, /"route_config_name": "example.com"/);
+  for (const [flags, words] of [
+    [[], /invalid --for: expected grpc or envoy/],
+    [["--for=grpc", "--xds-addr=0.0.0.0:8502"], /expected an address to connect to/],
+    [["--for=grpc", "--domain=example.com"], /require --for envoy/],
+    [["--for=envoy", "--listen-addr=localhost:80"], /expected an IP address/],
+    [["--for=envoy", "--domain=*.example.com"], /invalid --domain/],
+  ] as const) {
+    const { status, stderr } = await bootstrap(...flags);
+    assert.notEqual(status, 0);
+    assert.match(stderr, words);
+  }
+});

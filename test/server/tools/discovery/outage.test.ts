@@ -1,0 +1,82 @@
+// Self-preservation needs evidence of an outage, and yields to everything that the registry learns afterwards.
+import assert from "node:assert/strict";
+import { Registry } from "../../../../recipes/index.ts";
+import { connect } from "../../../../sdk/index.ts";
+import { lenientLiveness } from "../../../sdk/harness.ts";
+import { type Store, testEachStore } from "../../../support/each-store.ts";
+import { outage } from "../../../support/outage.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { connectWithProxy, goValue, startDiscovery } from "./http-support.ts";
+
+async function setUp({ endpoint }: Store) {
+  const client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  const cut = await connectWithProxy(endpoint);
+  const discovery = await startDiscovery(cut.client, { losses: { share: 0.5, keepMs: 600_000 } });
+  const { view } = discovery;
+  const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+  let markers = 0;
+  return {
+    client,
+    view,
+    proxy: cut.proxy,
+    /** Registers an instance on the lease that `expire` revokes. */
+    mortal: (service: string, host: string) => client.kv.put(`${service}/${host}`, goValue(`${host}:80`), { leaseId }),
+    lasting: (service: string, host: string) => client.kv.put(`${service}/${host}`, goValue(`${host}:80`)),
+    expire: async () => {
+      for (const id of await client.lease.list()) await client.lease.revoke(id);
+    },
+    /** Returns the hosts of each service that receive traffic, once the view reflects all earlier writes. */
+    async hosts(...services: readonly string[]): Promise<string[]> {
+      const marker = `marker${++markers}`;
+      await client.kv.put(`${marker}/x`, goValue(`${marker}:80`));
+      await waitFor("the view is current", () => view.has(marker));
+      return services.map((service) => view.instances(service).reduce((all, { host }) => all + host, ""));
+    },
+    async [Symbol.asyncDispose]() {
+      for (const resource of [discovery, cut, client]) await resource[Symbol.asyncDispose]();
+    },
+  };
+}
+
+testEachStore("instances that expire on a healthy cluster are removed, however many they are", async (store) => {
+  await using world = await setUp(store);
+  await Promise.all([world.mortal("web", "a"), world.mortal("web", "b"), world.lasting("web", "c")]);
+  await Promise.all([world.mortal("db", "d"), world.mortal("db", "e")]);
+  assert.deepEqual(await world.hosts("web", "db"), ["abc", "de"]);
+  await world.expire();
+  assert.deepEqual(await world.hosts("web", "db"), ["c", ""]);
+});
+
+testEachStore("a preserved instance is dropped when its address is reused or it is replaced", async (store) => {
+  await using world = await setUp(store);
+  for (const host of "abcd") await world.mortal("billing", host);
+  await world.mortal("db", "x");
+  await world.hosts();
+  await outage(world.proxy, world.view, () => world.lasting("mailer", "a"));
+  await world.hosts();
+  await world.expire();
+  assert.deepEqual(await world.hosts("billing", "db"), ["bcd", "x"]);
+  const index = world.view.indexOf("billing");
+  await world.lasting("mailer", "b");
+  assert.deepEqual([await world.hosts("billing"), world.view.indexOf("billing") > index], [["cd"], true]);
+  await world.lasting("billing", "c");
+  assert.deepEqual(await world.hosts("billing"), ["cd"], "an instance that returns replaces no other");
+  await world.lasting("billing", "e");
+  assert.deepEqual(await world.hosts("billing", "db"), ["ce", "x"]);
+});
+
+testEachStore("self-preservation covers expired TTLs, but not a failed check or a removal", async (store) => {
+  await using world = await setUp(store);
+  const { persistent } = new Registry(world.client);
+  for (const id of "abc") {
+    await persistent.add({ service: "web", id, address: `${id}:80`, checks: [{ ttl: "1m" }] });
+    await persistent.heartbeat({ service: "web", id });
+  }
+  await world.hosts();
+  await outage(world.proxy, world.view, world.expire);
+  assert.deepEqual(await world.hosts("web"), ["abc"]);
+  await persistent.remove({ service: "web", id: "a" });
+  assert.deepEqual(await world.hosts("web"), ["bc"]);
+  await persistent.heartbeat({ service: "web", id: "b" }, { status: "critical" });
+  assert.deepEqual(await world.hosts("web"), ["c"]);
+});

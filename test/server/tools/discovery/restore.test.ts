@@ -1,0 +1,87 @@
+// Discovery across a snapshot restore, which rolls values back and raises the revision to trillions.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Registry } from "../../../../recipes/index.ts";
+import { connect } from "../../../../sdk/index.ts";
+import { quorate, startLocalSite } from "../../../robustness/disaster/local-site.ts";
+import { lenientLiveness } from "../../../sdk/harness.ts";
+import type { Store } from "../../../support/each-store.ts";
+import { outage } from "../../../support/outage.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { startConsul } from "./consul-support.ts";
+import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-support.ts";
+
+const path = "/v1/kv/config/color";
+const indexOf = ({ headers }: Reply): bigint => BigInt(headers.get("x-consul-index")!);
+
+test("instances that a restore loses stay listed, together with older ones that it brings back", async (t) => {
+  await using site = await startLocalSite(tempDir(t));
+  await using client = await connect({ ...site.clientOptions, ...lenientLiveness });
+  await client.kv.put("web/old", goValue("old:80"));
+  await quorate("snapshot", "save", site.snapshot, `--endpoints=${site.endpoint}`, "--user=root:secret");
+  await client.kv.delete("web/old");
+  const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+  for (const key of ["web/a", "web/b", "db/c"]) await client.kv.put(key, goValue(`${key.at(-1)}:80`), { leaseId });
+  await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
+  await using resolver = await new Registry(client).resolve("db");
+  const { revision } = resolver;
+  const hosts = (service: string): string[] => discovery.view.instances(service).map(({ host }) => host);
+  await site.destroy();
+  await site.restore(["--max-session-ttl=0s"]);
+  await waitFor("both read the restored store", () => hosts("web").includes("old") && resolver.revision > revision);
+  assert.deepEqual([hosts("web"), hosts("db"), resolver.endpoints.length], [["a", "b", "old"], ["c"], 1]);
+});
+
+test("Consul indexes across a restore", async (t) => {
+  await using site = await startLocalSite(tempDir(t));
+  await quorate("auth", "disable", `--endpoints=${site.endpoint}`, "--user=root:secret");
+  const store = { endpoint: site.endpoint } as Store;
+  let oldIndex: bigint;
+  {
+    await using world = await startConsul(store);
+    await world.client.kv.put("config/color", "blue");
+    await quorate("snapshot", "save", site.snapshot, `--endpoints=${site.endpoint}`);
+    await world.client.kv.put("config/color", "red");
+    oldIndex = indexOf(await world.discovery.get(path));
+  }
+  await site.destroy();
+  // The revision of a restore in 2041.
+  await site.restore(["--max-session-ttl=0s", "--bump-revision=20000000000000", "--mark-compacted"]);
+  await using world = await startConsul(store);
+  const { client, discovery } = world;
+
+  await t.test("a KV index from before the restore does not hide a value that was rolled back", async () => {
+    const reply = await discovery.get(`${path}?raw&index=${oldIndex}&wait=1ms`);
+    assert.deepEqual([reply.text, indexOf(reply) > oldIndex], ["blue", true]);
+  });
+
+  await t.test("a KV query blocks until the key changes", async () => {
+    await client.kv.put("config/color", "green");
+    const first = await discovery.get(path);
+    assert(first.text.includes(`"ModifyIndex":${indexOf(first)}}`), first.text);
+    let hasReturned = false;
+    const blocked = discovery.get(`${path}?raw&index=${indexOf(first)}`).finally(() => (hasReturned = true));
+    const isBlocked = async () => (await discovery.get("/metrics")).text.includes("_blocking_queries 1\n");
+    await waitFor("the query blocks or returns", async () => hasReturned || (await isBlocked()));
+    await client.kv.put("config/color", "yellow");
+    const next = await blocked;
+    assert.deepEqual([next.text, indexOf(next) > indexOf(first)], ["yellow", true]);
+  });
+
+  await t.test("the end of self-preservation raises the index of a service", async () => {
+    const clock = new VirtualClock();
+    await using cut = await connectWithProxy(site.endpoint);
+    const own = cut.client;
+    const { id: leaseId } = await own.lease.grant({ ttl: "1h" });
+    for (const host of [1, 2, 3, 4]) await own.kv.put(`web/${host}`, goValue(`10.0.0.${host}:80`), { leaseId });
+    await using preserving = await startDiscovery(own, { clock, losses: { share: 0.5, keepMs: 60_000 } });
+    const { view } = preserving;
+    await outage(cut.proxy, view, () => client.lease.revoke(leaseId));
+    await waitFor("the instances are preserved", () => view.service("web").preserved.size === 4);
+    const before = view.indexOf("web");
+    await clock.advance(61_000);
+    assert.deepEqual([view.instances("web"), view.indexOf("web") > before], [[], true]);
+  });
+});

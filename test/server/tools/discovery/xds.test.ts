@@ -1,0 +1,391 @@
+// The xDS protocol and the translation of registrations. test/compat/interop runs real clients.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { status } from "@grpc/grpc-js";
+import { Registry } from "../../../../recipes/index.ts";
+import { connect } from "../../../../sdk/index.ts";
+import { createDeferred } from "../../../../server/lib/deferred.ts";
+import { type LogFields, type Logger, silentLogger } from "../../../../server/lib/logger.ts";
+import { discoveryDescriptions } from "../../../../server/services/metric-descriptions.ts";
+import { PrometheusMetrics } from "../../../../server/services/metrics.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { RegistryView } from "../../../../server/tools/discovery/registry-view.ts";
+import {
+  coalesceMs,
+  lookupIntervalMs,
+  maxLookupWaitMs,
+} from "../../../../server/tools/discovery/xds/resource-cache.ts";
+import { XdsServer, type XdsServerOptions } from "../../../../server/tools/discovery/xds/xds-server.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { goValue } from "./http-support.ts";
+import { type Json, localitiesOf, XdsClient } from "./xds-support.ts";
+
+async function start(settings: Partial<XdsServerOptions> & { readonly prefix?: string } = {}) {
+  const store = await startTestServer();
+  const client = await connect(store.endpoint);
+  // The tests control the timers, but not the turns in which responses are sent.
+  const clock = Object.assign(new VirtualClock(), { nextTurn: (callback: () => void) => void setImmediate(callback) });
+  const logged: (LogFields & { message: string })[] = [];
+  const logger: Logger = { log: (_, message, fields) => logged.push({ ...fields, message }), child: () => logger };
+  const view = new RegistryView(client, { prefix: "", losses: { share: 1, keepMs: 0 }, clock, logger, ...settings });
+  await view.ready;
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions });
+  const address = { host: "127.0.0.1", port: 0 };
+  const server = await XdsServer.start({ view, address, metrics, clock, logger, ...settings });
+  const { persistent } = new Registry(client);
+  /** Waits until the view shows a change. The cache may still be collecting it. */
+  const seen = async (service: string, write: () => Promise<unknown>): Promise<void> => {
+    const before = view.indexOf(service);
+    await write();
+    await waitFor(`the view shows the change of ${service}`, () => view.indexOf(service) > before);
+  };
+  const change = async (service: string, write: () => Promise<unknown>): Promise<void> => {
+    await seen(service, write);
+    await clock.advance(coalesceMs);
+  };
+  const clients: XdsClient[] = [];
+  return {
+    ...{ store, client, clock, view, server, metrics, logged, persistent, seen, change },
+    add: (service: string, address: string, options: object = {}) =>
+      change(service, () => persistent.add({ service, address, ...options })),
+    remove: (service: string, id: string) => change(service, () => persistent.remove({ service, id })),
+    connect: (node?: Json) => clients[clients.push(new XdsClient(`127.0.0.1:${server.port}`, node)) - 1]!,
+    async [Symbol.asyncDispose]() {
+      for (const each of clients) each[Symbol.dispose]();
+      await server.close(1000);
+      await view.close();
+      await client.close();
+      metrics.close();
+      await store[Symbol.asyncDispose]();
+    },
+  };
+}
+
+const endpointsOf = async (xds: XdsClient, name?: string): Promise<string[]> =>
+  (await xds.fetch("endpoints", name === undefined ? undefined : [name])).flatMap(localitiesOf);
+
+test("any name leads from a listener to endpoints, which follow the registry", async () => {
+  await using world = await start();
+  const xds = world.connect();
+  const [listener] = await xds.fetch("listener", ["shop/billing"]);
+  const name = listener.apiListener.apiListener.routeConfig.virtualHosts[0].routes[0].route.cluster;
+  const [cluster] = await xds.fetch("cluster", [name]);
+  assert.deepEqual([cluster.name, cluster.type, cluster.outlierDetection], [name, "EDS", undefined]);
+  assert.deepEqual(await xds.fetch("endpoints", [name]), [{ clusterName: name }]);
+  xds.request("listener");
+  xds.request("cluster");
+  await world.add("shop/billing", "10.0.0.1:80");
+  assert.deepEqual(await endpointsOf(xds), ["0 x1 10.0.0.1:80"]);
+  // The cluster stays, because some clients never recover from its removal.
+  await world.remove("shop/billing", "10.0.0.1:80");
+  assert.deepEqual(await endpointsOf(xds), []);
+  await xds.expectSilence();
+  const [ejecting] = await world.connect({ metadata: { "quorate.outlier_detection": true } }).fetch("cluster", [name]);
+  assert.equal(ejecting.outlierDetection.enforcingFailurePercentage, 100);
+});
+
+test("grpc-java gets an unreachable endpoint instead of an empty list", async () => {
+  await using world = await start();
+  assert.deepEqual(await endpointsOf(world.connect(), "grpc/web"), []);
+  const java = world.connect({ user_agent_name: "gRPC Java" });
+  assert.deepEqual(await endpointsOf(java, "grpc/web"), ["0 x1 127.0.0.1:0"]);
+  await world.add("web", "10.0.0.1:80");
+  assert.deepEqual(await endpointsOf(java), ["0 x1 10.0.0.1:80"]);
+});
+
+test("weights become localities, and each address appears once", async () => {
+  await using world = await start();
+  const served = (name: string) => endpointsOf(world.connect(), `grpc/${name}`);
+  await world.add("web", "10.0.0.1:80", { weight: 0.5 });
+  await world.add("web", "10.0.0.2:80", { weight: 0.5 });
+  await world.add("web", "10.0.0.3:80", { weight: 0 });
+  await world.add("web", "[2001:db8::1]:80", { id: "a", weight: 0.1 });
+  await world.add("web", "[2001:DB8:0::1]:80", { id: "b", weight: 0.1 });
+  assert.deepEqual(await served("web"), ["0 x10 10.0.0.1:80 10.0.0.2:80", "0 x2 2001:db8::1:80"]);
+  for (const host of ["10.0.0.1", "10.0.0.2"]) {
+    await world.add("idle", `${host}:80`, { weight: 0 });
+    await world.add("huge", `${host}:80`, { weight: Number.MAX_VALUE });
+  }
+  assert.deepEqual(await served("idle"), ["0 x2 10.0.0.1:80 10.0.0.2:80"]);
+  assert.deepEqual(await served("huge"), ["0 x65535 10.0.0.1:80 10.0.0.2:80"]);
+});
+
+test("a client's zones become priorities without gaps", async () => {
+  await using world = await start();
+  const served = (zone: string) => endpointsOf(world.connect({ locality: { zone } }), "grpc/web");
+  await world.add("web", "10.0.0.1:80", { zone: "a" });
+  await world.add("web", "10.0.0.2:80", { zone: "b" });
+  await world.add("web", "10.0.0.3:80");
+  await world.add("web", "10.0.0.4:80", { zone: "c", weight: 0 });
+  await world.add("web", "10.0.0.1:80", { id: "again", zone: "d" });
+  assert.deepEqual(await served("c,b,none,a,d"), ["0 x1 10.0.0.2:80", "1 x1 10.0.0.1:80", "2 x1 10.0.0.3:80"]);
+  assert.deepEqual(await served("c"), ["0 x2 10.0.0.1:80", "0 x2 10.0.0.2:80 10.0.0.3:80"]);
+});
+
+test("named ports are selected, and instances that cannot take calls are left out", async () => {
+  await using world = await start();
+  const served = (name: string) => endpointsOf(world.connect(), name);
+  await world.add("web", "10.0.0.1:80", { metadata: { ports: { grpc: 81, http: 82, admin: 83 } } });
+  await world.add("web", "10.0.0.2:80");
+  await world.add("web", "10.0.0.3");
+  await world.add("web", "unix:/run/web", { id: "socket" });
+  await world.add("web", "10.0.0.4:80", { checks: [{ ttl: "1h" }] });
+  await world.add("web", "10.0.0.5:80");
+  const registry = new Registry(world.client);
+  const drained = (await registry.inspect("web")).find(({ id }) => id === "10.0.0.5:80")!;
+  await world.change("web", () => registry.drain(drained));
+  await world.add("a~b", "10.0.0.6:80");
+  assert.deepEqual(await served("grpc/web"), ["0 x2 10.0.0.1:81 10.0.0.2:80"]);
+  assert.deepEqual(await served("http/web"), ["0 x2 10.0.0.1:82 10.0.0.2:80"]);
+  assert.deepEqual(await served("grpc/web~admin"), ["0 x1 10.0.0.1:83"]);
+  assert.deepEqual(await served("grpc/a~b~"), ["0 x1 10.0.0.6:80"]);
+});
+
+test("Envoy gets a cluster and a route for each service, and no host twice", async () => {
+  await using world = await start();
+  const xds = world.connect();
+  assert.deepEqual(await xds.fetch("cluster"), []);
+  assert.deepEqual(await xds.fetch("listener"), []);
+  const services = ["Shop/billing", "billing.shop", "shop/billing", "user.rpc", "web", "web.example.com", "a b", "*"];
+  services.push("shop/Cart", "cart.shop");
+  for (const service of services) await world.add(service, "10.0.0.1:80");
+  const [{ virtualHosts }] = await xds.fetch("route", ["example.com"]);
+  assert.deepEqual(
+    virtualHosts.map(({ domains, routes }: Json) => `${domains} ${routes[0].route.cluster}`),
+    [
+      "billing.shop.example.com,billing.shop http/shop/billing",
+      "user.rpc.example.com,user.rpc http/user.rpc",
+      "web.example.com,web http/web",
+      "web.example.com.example.com http/web.example.com",
+    ],
+  );
+  const clusters = async () => (await xds.fetch("cluster")).map(({ name }) => name);
+  assert.deepEqual(await clusters(), ["http/shop/billing", "http/user.rpc", "http/web", "http/web.example.com"]);
+  xds.request("cluster");
+  xds.request("route");
+  await world.add("web", "10.0.0.2:80");
+  await xds.expectSilence();
+  await world.remove("user.rpc", "10.0.0.1:80");
+  assert.equal((await xds.next("cluster")).length, 3);
+  assert.equal((await xds.next("route"))[0].virtualHosts.length, 3);
+});
+
+test("a client that has named its clusters and then drops them does not get all", async () => {
+  await using world = await start();
+  const xds = world.connect();
+  await xds.fetch("cluster", ["grpc/web"]);
+  xds.request("cluster", []);
+  await world.add("web", "10.0.0.1:80");
+  await xds.expectSilence();
+  assert.equal((await xds.fetch("cluster", ["grpc/web"])).length, 1);
+});
+
+test("a slow client skips to the latest state, and delays no other", async () => {
+  await using world = await start();
+  const [slow, fast] = [world.connect(), world.connect()];
+  for (const xds of [slow, fast]) await xds.fetch("endpoints", ["grpc/web", "grpc/other"]);
+  for (let port = 1; port <= 5; port++) {
+    await world.add("web", `10.0.0.1:${port}`, { id: "a" });
+    assert.deepEqual(await endpointsOf(fast), [`0 x1 10.0.0.1:${port}`]);
+  }
+  await slow.expectSilence();
+  const latest = await slow.fetch("endpoints");
+  assert.deepEqual(latest.map(localitiesOf), [["0 x1 10.0.0.1:5"]]);
+  slow.request("endpoints");
+  await world.add("web", "10.0.0.1:5", { id: "a", metadata: { version: 2 } });
+  await slow.expectSilence();
+});
+
+test("a change is sent at once, and those that follow it are coalesced", async () => {
+  await using world = await start();
+  const xds = world.connect();
+  await endpointsOf(xds, "grpc/web");
+  const put = (port: number) => world.seen("web", () => world.client.kv.put("web/a", goValue(`10.0.0.1:${port}`)));
+  await put(1);
+  assert.deepEqual(await endpointsOf(xds), ["0 x1 10.0.0.1:1"]);
+  xds.request("endpoints");
+  for (const port of [2, 3]) await put(port);
+  await xds.expectSilence();
+  await world.clock.advance(coalesceMs);
+  assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:3"]);
+});
+
+test("a rejected update is counted, logged once and not sent again", async () => {
+  await using world = await start();
+  const clients = [world.connect({ id: "first" }), world.connect({ id: "second" })];
+  for (const xds of clients) {
+    await endpointsOf(xds, "grpc/web");
+    for (let count = 0; count < 2; count++) xds.request("endpoints", undefined, { errorDetail: { message: "no" } });
+    await xds.expectSilence();
+  }
+  assert.deepEqual(
+    world.logged.map(({ type, reason, node }) => [type, reason, node]),
+    [["endpoints", "no", "first"]],
+  );
+  assert.match(await world.metrics.scrape(), /^quorate_discovery_xds_nacks_total\{type="endpoints"\} 2$/m);
+  assert.match(await world.metrics.scrape(), /^quorate_discovery_xds_responses_total\{type="endpoints"\} 2$/m);
+  await world.add("web", "10.0.0.1:80");
+  assert.deepEqual((await clients[0]!.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
+});
+
+test("host names are resolved, and a pending or failed lookup empties no list", async () => {
+  const first = createDeferred<readonly string[]>();
+  let answer = first.promise;
+  let lookups = 0;
+  await using world = await start({
+    async lookup(host) {
+      if (host !== "web.test") throw new Error("not found");
+      lookups++;
+      return answer;
+    },
+  });
+  await world.add("web", "web.test:80");
+  await world.add("web", "missing.test:80");
+  const xds = world.connect();
+  xds.request("endpoints", ["grpc/web"]);
+  await xds.expectSilence();
+  await world.clock.advance(coalesceMs);
+  first.resolve(["2001:db8::1", "10.0.0.2", "10.0.0.1"]);
+  await world.clock.advance(coalesceMs);
+  assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
+  xds.request("endpoints");
+
+  answer = Promise.reject(new Error("timeout"));
+  answer.catch(() => undefined);
+  await world.clock.advance(lookupIntervalMs);
+  await xds.expectSilence();
+  answer = Promise.resolve(["10.0.0.3"]);
+  await world.clock.advance(lookupIntervalMs);
+  assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.3:80"]);
+  assert.deepEqual(
+    world.logged.map(({ host }) => host),
+    ["missing.test"],
+  );
+
+  xds.request("endpoints", []);
+  await xds.expectSilence();
+  await world.clock.advance(2 * lookupIntervalMs);
+  assert.equal(lookups, 3);
+});
+
+test("a slow lookup delays the first list only briefly, and its repetition delays no new name", async () => {
+  let slow = createDeferred<readonly string[]>();
+  await using world = await start({ lookup: async (host) => (host.startsWith("slow") ? slow.promise : ["10.0.0.2"]) });
+  for (const address of ["10.0.0.1:80", "slow1.test:80", "slow2.test:80"]) await world.add("web", address);
+  const xds = world.connect();
+  xds.request("endpoints", ["grpc/web"]);
+  await xds.expectSilence();
+  await world.clock.advance(maxLookupWaitMs);
+  assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
+  slow.reject(new Error("timeout"));
+  await world.clock.settle();
+  slow = createDeferred();
+  await world.clock.advance(lookupIntervalMs);
+  await world.add("other", "fast.test:80");
+  assert.deepEqual(await endpointsOf(world.connect(), "grpc/other"), ["0 x1 10.0.0.2:80"]);
+});
+
+test("unacknowledged responses count towards the memory limit", async () => {
+  await using world = await start({ maxCacheBytes: 1_000_000 });
+  for (let index = 0; index < 100; index++) await world.add(`${index}`.padEnd(200, "x"), "10.0.0.1:80");
+  const subscribe = async (): Promise<XdsClient> => {
+    const xds = world.connect();
+    xds.request("route", ["localhost"]);
+    await waitFor("the server reacts", () => xds.error !== undefined || xds.responses.length > 0);
+    return xds;
+  };
+  const stalled: XdsClient[] = [];
+  for (let count = 0; count < 10; count++) stalled.push(await subscribe());
+  assert.deepEqual([stalled[0]!.error, stalled[9]!.error?.code], [undefined, status.RESOURCE_EXHAUSTED]);
+  assert.deepEqual(
+    world.logged.map(({ message }) => message),
+    ["an xDS stream failed"],
+  );
+  for (const xds of stalled.slice(0, 3)) {
+    await xds.next("route");
+    xds.request("route");
+  }
+  await waitFor("the memory is released", async () => (await subscribe()).error === undefined);
+});
+
+test("without access to the registry, streams fail instead of getting an empty list", async () => {
+  await using world = await start();
+  await world.add("web", "10.0.0.1:80");
+  const xds = world.connect();
+  await endpointsOf(xds, "grpc/web");
+  xds.request("endpoints");
+  await world.client.auth.users.add("root", "root");
+  await world.client.auth.users.grantRole("root", "root");
+  await world.client.auth.enable();
+  await waitFor("the view is withdrawn", () => !world.view.isReady);
+  const late = world.connect();
+  late.request("endpoints", ["grpc/web"]);
+  for (const each of [xds, late]) {
+    await waitFor("the server reacts", () => each.error !== undefined || each.responses.length > 0);
+    assert.deepEqual(each.responses, []);
+    assert.equal(each.error?.code, status.UNAVAILABLE);
+  }
+
+  await using root = await connect({
+    endpoints: world.store.endpoint,
+    credentials: { username: "root", password: "root" },
+  });
+  await root.kv.delete({ prefix: "web/" });
+  await root.auth.disable();
+  await waitFor("access returns", () => world.clock.advance(10_000).then(() => world.view.isReady));
+  assert.deepEqual(await world.connect().fetch("cluster"), []);
+});
+
+test("one connection can have a stream for each of many targets", async () => {
+  await using world = await start();
+  // The clients share a connection.
+  await Promise.all(Array.from({ length: 150 }, (_, index) => world.connect().fetch("listener", [`web${index}`])));
+});
+
+test("services outside the prefix are not served", async () => {
+  await using world = await start({ prefix: "public/" });
+  await world.persistent.add({ service: "private", address: "10.0.0.1:80" });
+  await world.add("public/web", "10.0.0.2:80");
+  assert.deepEqual(await endpointsOf(world.connect(), "grpc/private"), []);
+  assert.equal((await world.connect().fetch("cluster")).length, 1);
+});
+
+test("streams, names and memory are limited, and a stream that ends releases them", async () => {
+  await using world = await start({ maxStreams: 2, maxCacheBytes: 20_000 });
+  const names = (count: number): string[] => Array.from({ length: count }, (_, index) => `grpc/${index}`);
+  const streams = (count: number) =>
+    waitFor(`${count} streams`, async () =>
+      (await world.metrics.scrape()).includes(`quorate_discovery_xds_streams ${count}\n`),
+    );
+  const failureOf = async (type: "endpoints" | "route", requested: string[]): Promise<string> => {
+    const xds = world.connect();
+    xds.request(type, requested);
+    return (await xds.failure()).details;
+  };
+  assert.match(await failureOf("endpoints", names(1001)), /more than 1000 endpoints names/);
+  assert.match(await failureOf("route", names(5)), /more than 4 route names/);
+  assert.match(await failureOf("endpoints", ["a".repeat(1025)]), /more than 1024 characters/);
+  assert.match(await failureOf("endpoints", names(100)), /memory limit/);
+  for (const zone of ["a", "b", "c"]) {
+    using first = world.connect({ locality: { zone } });
+    using second = world.connect({ locality: { zone } });
+    for (const xds of [first, second]) await xds.fetch("endpoints", names(12));
+    assert.match(await failureOf("endpoints", names(1)), /the limit of 2 is reached/);
+    for (const xds of [first, second]) xds[Symbol.dispose]();
+    await streams(0);
+  }
+});
+
+test("a shutdown ends the streams with UNAVAILABLE, and an address in use is a named error", async () => {
+  await using world = await start();
+  const { view, metrics, clock } = world;
+  const address = { host: "127.0.0.1", port: world.server.port };
+  await assert.rejects(XdsServer.start({ view, address, metrics, clock, logger: silentLogger }), {
+    code: "EADDRINUSE",
+  });
+  const xds = world.connect();
+  await endpointsOf(xds, "grpc/web");
+  await world.server.close(1000);
+  assert.equal((await xds.failure()).code, status.UNAVAILABLE);
+});
