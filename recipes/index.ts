@@ -12,7 +12,6 @@ export type {
   ConfigOrigin,
   ConfigRejection,
 } from "./config/config-options.ts";
-export { ConfigReleases } from "./config/config-releases.ts";
 export { ConfigSlice, type ConfigSliceEvents } from "./config/config-slice.ts";
 export {
   type ConfigSource,
@@ -26,10 +25,11 @@ export {
   type StaticConfigSource,
 } from "./config/config-sources.ts";
 export type { ConfigTree, DeepReadonly } from "./config/config-tree.ts";
-export { listConfigs } from "./config/list-configs.ts";
 export { loadConfig } from "./config/load-config.ts";
-export { generateConfigKey } from "./config/release-secrets.ts";
-export { type ReleaseSourceOptions, releaseSource } from "./config/release-source.ts";
+export { ConfigReleases } from "./config/releases/config-releases.ts";
+export { listConfigs } from "./config/releases/list-configs.ts";
+export { generateConfigKey } from "./config/releases/release-secrets.ts";
+export { type ReleaseSourceOptions, releaseSource } from "./config/releases/release-source.ts";
 export type {
   CanarySelector,
   CompareOptions,
@@ -52,7 +52,7 @@ export type {
   RollbackOptions,
   Rollout,
   WidenOptions,
-} from "./config/release-types.ts";
+} from "./config/releases/release-types.ts";
 export type {
   ConfigDiagnostics,
   OwnershipDiagnostics,
@@ -85,8 +85,6 @@ export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
 export type { RemovalResult } from "./internal/leased-key/presence.ts";
-export type { HolderInfo, LockContender } from "./internal/ownership/contenders.ts";
-export { Ownership, type OwnershipState, type ReleaseResult } from "./internal/ownership/ownership.ts";
 export type { WaitOptions } from "./internal/waiting.ts";
 export { type RunOnceContext, runOnce } from "./jobs/once.ts";
 export {
@@ -111,6 +109,8 @@ export { acquireLocks, HeldLocks, runWithLocks } from "./lock/multi-lock.ts";
 export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
 export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
 export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
+export type { HolderInfo, LockContender } from "./ownership/contenders.ts";
+export { Ownership, type OwnershipState, type ReleaseResult } from "./ownership/ownership.ts";
 export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/consumer.ts";
 export type { DeadLetter, DeadLetterListOptions, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
 export { type FailOptions, QueueItem } from "./queue/item.ts";

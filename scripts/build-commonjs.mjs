@@ -156,7 +156,7 @@ export async function buildCommonjs() {
     banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
   };
   await bundle(entries.index, "index.js", { external, ...ownUrl });
-  await bundle("recipes/config/schema-check-worker", "schema-check-worker.js", {});
+  await bundle("recipes/config/releases/schema-check-worker", "schema-check-worker.js", {});
   await bundle(testing, `${testing}.js`, { packages: "external", plugins: [testServerPlugin] });
   for (const [name, module] of Object.entries(frameworkEntries)) {
     await bundle(module, `${name}.js`, { packages: "external", plugins: [frameworkPlugin] });

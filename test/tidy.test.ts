@@ -24,11 +24,12 @@ type Rule = { readonly prefix: string; readonly may: readonly string[] };
 // The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
 // "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
-  { prefix: "server/lib/system-", may: ["server/lib/", "node:"] },
+  { prefix: "server/lib/system/", may: ["server/lib/", "node:"] },
   // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
   { prefix: "server/lib/foreign-requests.ts", may: ["node:net"] },
+  { prefix: "server/lib/metrics/prometheus-metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
   { prefix: "server/core/raft/", may: ["server/lib/"] },
   { prefix: "server/core/storage/lmdb-", may: ["server/core/storage/", "server/lib/", "node:", "package:lmdb"] },
@@ -109,7 +110,6 @@ const rules: readonly Rule[] = [
   },
   { prefix: "server/transport/", may: ["server/lib/", "node:", "package:nice-grpc-common", "package:nice-grpc"] },
   { prefix: "server/services/debug/pprof-format.ts", may: ["node:", "package:pprof-format"] },
-  { prefix: "server/services/metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },
   {
     prefix: "server/services/grpc/",
     may: [
@@ -170,8 +170,6 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/tools/proxy/",
     may: [
-      "server/services/metrics.ts",
-      "server/services/metric-descriptions.ts",
       "server/services/auth/rpc-path.ts",
       "server/services/grpc/request-stream.ts",
       "server/services/grpc/response-stream.ts",
@@ -349,9 +347,9 @@ const rules: readonly Rule[] = [
 /** Packages that only the listed files may import. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
-  jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/release-secrets.ts"],
+  jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/releases/release-secrets.ts"],
   lmdb: ["server/core/storage/lmdb-"],
-  "prom-client": ["server/services/metrics.ts"],
+  "prom-client": ["server/lib/metrics/prometheus-metrics.ts"],
   yargs: ["server/cli/"],
   yaml: ["server/cli/", "server/tools/console/", "recipes/config/config-value.ts"],
 };
@@ -527,7 +525,7 @@ test("pure modules use no clocks, promises or randomness", () => {
 
 test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
-  const others = ["server/lib/system-timer.ts", "server/tools/console/app/"];
+  const others = ["server/lib/system/system-timer.ts", "server/tools/console/app/"];
   const files = sources.filter((name) => name.startsWith("server/") && !others.some((other) => name.startsWith(other)));
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
@@ -548,7 +546,11 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   assert.deepEqual(clientFilesWith(timers), ["sdk/internal/clock.ts"]);
   assert.deepEqual(clientFilesWith(time), ["sdk/internal/clock.ts"]);
   // Encryption keys must be unpredictable even in a test. The backoff formula has a default for the server and the CLI.
-  const randomFiles = ["sdk/internal/backoff.ts", "sdk/internal/random.ts", "recipes/config/release-secrets.ts"];
+  const randomFiles = [
+    "sdk/internal/backoff.ts",
+    "sdk/internal/random.ts",
+    "recipes/config/releases/release-secrets.ts",
+  ];
   assert.deepEqual(clientFilesWith(random), randomFiles);
 });
 
@@ -562,7 +564,7 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/registry/calls/": "times real connections to other services",
   "recipes/service/graceful-shutdown.ts": "races the process manager's kill timeout",
   "recipes/service/stoppable.ts": "waits for the application's real connections",
-  "recipes/config/schema-threads.ts": "limits the CPU time of a worker thread",
+  "recipes/config/releases/schema-threads.ts": "limits the CPU time of a worker thread",
   "recipes/config/last-good.ts": "dates a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
   "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",

@@ -4,9 +4,6 @@ import { type Client, compare, op } from "../../sdk/index.ts";
 import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
-import { checkedName, lenientText } from "../internal/ownership/contenders.ts";
-import { OrphanKeyCleaner } from "../internal/ownership/orphan-key-cleaner.ts";
-import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
   awaitWatch,
   retry,
@@ -16,6 +13,9 @@ import {
   waitForCluster,
   waitForOthers,
 } from "../internal/waiting.ts";
+import { checkedName, lenientText } from "../ownership/contenders.ts";
+import { OrphanKeyCleaner } from "../ownership/orphan-key-cleaner.ts";
+import { waitDelete } from "../ownership/wait-delete.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 
 /** How long a request can be delayed. Linux stops retransmitting after about 15 minutes. */

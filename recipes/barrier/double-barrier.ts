@@ -5,12 +5,6 @@
 import { bytesCodec, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
-import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
-import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../internal/ownership/contenders.ts";
-import { Ownership } from "../internal/ownership/ownership.ts";
-import type { QueueEntry } from "../internal/ownership/queue-entry.ts";
-import { retryInSession } from "../internal/ownership/session-retry.ts";
-import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
   anySignal,
   awaitWatch,
@@ -21,6 +15,12 @@ import {
   waitForOthers,
 } from "../internal/waiting.ts";
 import type { MutexOptions } from "../lock/mutex.ts";
+import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
+import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../ownership/contenders.ts";
+import { Ownership } from "../ownership/ownership.ts";
+import type { QueueEntry } from "../ownership/queue-entry.ts";
+import { retryInSession } from "../ownership/session-retry.ts";
+import { waitDelete } from "../ownership/wait-delete.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 
 /** Options of {@link DoubleBarrier}. */

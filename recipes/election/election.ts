@@ -3,12 +3,12 @@
 import { type Client, compare, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
-import { type Contender, checkedName, listContenders, waiterSpecOf } from "../internal/ownership/contenders.ts";
-import { Ownership, type ReleaseResult } from "../internal/ownership/ownership.ts";
-import { runOwning } from "../internal/ownership/run-owning.ts";
-import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
 import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
+import { type Contender, checkedName, listContenders, waiterSpecOf } from "../ownership/contenders.ts";
+import { Ownership, type ReleaseResult } from "../ownership/ownership.ts";
+import { runOwning } from "../ownership/run-owning.ts";
+import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 

@@ -1,7 +1,7 @@
 // Watches an election. It tracks the candidates and determines the leader after each revision, so that every change is
 // reported once and in order unless it was compacted.
 import type { Client, Watch, WatchBatch, WatchEvent } from "../../sdk/index.ts";
-import { isContender, lenientText, queuePrefix } from "../internal/ownership/contenders.ts";
+import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
 
 interface Candidate {
   readonly key: string;

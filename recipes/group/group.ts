@@ -3,8 +3,8 @@
 import type { Client, Codec, SchemaInput, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { validate } from "../../sdk/internal.ts";
-import { checkedName } from "../internal/ownership/contenders.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
+import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { GroupMemberList } from "./member-list.ts";
 import { type MemberRecord, memberCodec } from "./member-record.ts";

@@ -4,11 +4,11 @@
 import { type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
-import { describeHolder, lenientText } from "../internal/ownership/contenders.ts";
-import { runOwning } from "../internal/ownership/run-owning.ts";
 import { backoff, isRetryable, readFromCluster, type WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { Mutex, type MutexOptions } from "../lock/mutex.ts";
+import { describeHolder, lenientText } from "../ownership/contenders.ts";
+import { runOwning } from "../ownership/run-owning.ts";
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 

@@ -13,9 +13,9 @@ import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
-import { lenientText } from "../internal/ownership/contenders.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { readFromCluster, retry, WaitDeadline, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { lenientText } from "../ownership/contenders.ts";
 import { decodeRecord, encodeRecord, type ScheduleRecord, type ScheduleRun } from "./schedule-record.ts";
 import {
   isCausedByAbort,

@@ -10,9 +10,9 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
-import { describeHolder } from "../internal/ownership/contenders.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { describeHolder } from "../ownership/contenders.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
 

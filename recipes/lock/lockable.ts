@@ -1,11 +1,11 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import type { Client } from "../../sdk/index.ts";
-import { acquire, type Claim, tryAcquire } from "../internal/ownership/acquire.ts";
-import { checkedName } from "../internal/ownership/contenders.ts";
-import { Ownership } from "../internal/ownership/ownership.ts";
-import { runOwning } from "../internal/ownership/run-owning.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
+import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
+import { checkedName } from "../ownership/contenders.ts";
+import { Ownership } from "../ownership/ownership.ts";
+import { runOwning } from "../ownership/run-owning.ts";
 
 /**
  * A held lock or semaphore permit. Pass `token` with writes to external resources and `signal` to long-running work.

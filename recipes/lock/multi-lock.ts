@@ -2,9 +2,9 @@
 import { type CallOptions, type Client, type Compare, type Op, op, type Txn, type TxnResult } from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { type OwnershipLostError, RecipeError } from "../errors.ts";
-import type { ReleaseResult } from "../internal/ownership/ownership.ts";
-import { runOwning } from "../internal/ownership/run-owning.ts";
 import { anySignal, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import type { ReleaseResult } from "../ownership/ownership.ts";
+import { runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 type Ops = readonly Op<unknown>[];

@@ -2,15 +2,15 @@
 
 import type { Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { Claim } from "../internal/ownership/acquire.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
+import type { Claim } from "../ownership/acquire.ts";
 import {
   describeHolder,
   type LockContender,
   listContenders,
   toLockContender,
   waiterSpecOf,
-} from "../internal/ownership/contenders.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
+} from "../ownership/contenders.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 

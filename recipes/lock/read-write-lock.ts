@@ -5,7 +5,8 @@
 
 import type { Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { Claim } from "../internal/ownership/acquire.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
+import type { Claim } from "../ownership/acquire.ts";
 import {
   checkedName,
   describeHolder,
@@ -13,9 +14,8 @@ import {
   type LockContender,
   listKeys,
   uniquePart,
-} from "../internal/ownership/contenders.ts";
-import type { KeyWithLease, WaiterSpec } from "../internal/ownership/waiter-spec.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
+} from "../ownership/contenders.ts";
+import type { KeyWithLease, WaiterSpec } from "../ownership/waiter-spec.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";

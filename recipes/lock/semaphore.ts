@@ -5,7 +5,8 @@
 import { type Client, type Codec, compare, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
-import type { Claim } from "../internal/ownership/acquire.ts";
+import type { WaitDeadline, WaitOptions } from "../internal/waiting.ts";
+import type { Claim } from "../ownership/acquire.ts";
 import {
   describeHolder,
   isChildKey,
@@ -13,11 +14,10 @@ import {
   type LockContender,
   listKeys,
   uniquePart,
-} from "../internal/ownership/contenders.ts";
-import { agreedIn, type LocalLock } from "../internal/ownership/local-queue.ts";
-import { retryInSession } from "../internal/ownership/session-retry.ts";
-import type { KeyWithLease } from "../internal/ownership/waiter-spec.ts";
-import type { WaitDeadline, WaitOptions } from "../internal/waiting.ts";
+} from "../ownership/contenders.ts";
+import { agreedIn, type LocalLock } from "../ownership/local-queue.ts";
+import { retryInSession } from "../ownership/session-retry.ts";
+import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";

@@ -2,8 +2,8 @@
 
 import { bytesCodec, type Client, type Codec, op } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
-import { lenientText } from "../internal/ownership/contenders.ts";
 import { retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { lenientText } from "../ownership/contenders.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";

@@ -3,10 +3,10 @@
 
 import { type Client, ClientError, ClosedError, compare, op, QuotaExceededError } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
-import { describeHolder, uniquePart } from "../internal/ownership/contenders.ts";
-import { retryInSession } from "../internal/ownership/session-retry.ts";
 import { connectionError, isRetryable, retry, retryDelayMs, WaitDeadline } from "../internal/waiting.ts";
 import { type ChangedKey, follow } from "../internal/watch-changes.ts";
+import { describeHolder, uniquePart } from "../ownership/contenders.ts";
+import { retryInSession } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
 import type { QueueContext } from "./context.ts";
 import { type Candidate, Finder } from "./finder.ts";

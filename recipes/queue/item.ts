@@ -4,8 +4,8 @@ import { ClientError, type Compare, compare, type Op, op, type Txn } from "../..
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
 import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
-import { lenientText } from "../internal/ownership/contenders.ts";
 import { anySignal, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { lenientText } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";

@@ -4,7 +4,6 @@ import { type Compare, compare, type Op, op } from "../../sdk/index.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
 import { type Batch, Batcher } from "../internal/batcher.ts";
-import { lenientText } from "../internal/ownership/contenders.ts";
 import {
   backoff,
   defaultTimeoutMs,
@@ -14,6 +13,7 @@ import {
   type WaitDeadline,
   type WaitOptions,
 } from "../internal/waiting.ts";
+import { lenientText } from "../ownership/contenders.ts";
 import type { IdempotentWriter } from "../values/idempotent-writer.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
 import type { ItemRecord, QueueLayout } from "./layout.ts";

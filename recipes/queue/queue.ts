@@ -16,8 +16,8 @@ import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/
 import { encodeValue, toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { SharedWriters } from "../internal/batcher.ts";
-import { checkedName } from "../internal/ownership/contenders.ts";
 import { retryRead, type WaitDeadline, type WaitOptions, waitForCluster, waitForOthers } from "../internal/waiting.ts";
+import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";

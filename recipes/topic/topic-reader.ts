@@ -17,7 +17,6 @@ import {
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
-import { isChildKey, lenientText } from "../internal/ownership/contenders.ts";
 import {
   backoff,
   isRetryable,
@@ -28,6 +27,7 @@ import {
   waitForCluster,
   waitForOthers,
 } from "../internal/waiting.ts";
+import { isChildKey, lenientText } from "../ownership/contenders.ts";
 
 /** Options of {@link Topic.read}. */
 export interface ReadOptions {

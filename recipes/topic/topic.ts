@@ -17,8 +17,8 @@ import {
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { encodeValue } from "../../sdk/internal.ts";
-import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
 import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
 import { countedPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
 

@@ -4,7 +4,6 @@
 
 import { bytesCodec, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { checkedName } from "../internal/ownership/contenders.ts";
 import {
   backoff,
   connectionError,
@@ -14,6 +13,7 @@ import {
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
+import { checkedName } from "../ownership/contenders.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { IdempotentWriter } from "./idempotent-writer.ts";
 

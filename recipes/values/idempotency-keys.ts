@@ -3,7 +3,7 @@
 // creating many `Counter` or `Queue` objects leaks nothing.
 
 import type { Timer } from "../../sdk/internal/clock.ts";
-import { uniquePart } from "../internal/ownership/contenders.ts";
+import { uniquePart } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 
 export interface IdempotencyKey {

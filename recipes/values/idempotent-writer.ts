@@ -6,9 +6,9 @@
 import { type Client, ClientError, type Compare, compare, type Op, type OpResults, op } from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
 import { SessionLostError, UnconfirmedError } from "../errors.ts";
-import { lenientText } from "../internal/ownership/contenders.ts";
-import { retryInSession } from "../internal/ownership/session-retry.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
+import { lenientText } from "../ownership/contenders.ts";
+import { retryInSession } from "../ownership/session-retry.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { acquireIdempotencyKey, type IdempotencyKey, releaseIdempotencyKey } from "./idempotency-keys.ts";
 

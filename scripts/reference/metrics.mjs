@@ -13,11 +13,11 @@ function table(descriptions) {
 /** Returns the page as Markdown. */
 export async function render() {
   const { descriptions, proxyDescriptions, discoveryDescriptions } = await import(
-    "../../dist/server/services/metric-descriptions.js"
+    "../../dist/server/lib/metrics/metric-descriptions.js"
   );
   return `# Metrics
 
-<!-- Generated from server/services/metric-descriptions.ts. Do not edit. -->
+<!-- Generated from server/lib/metrics/metric-descriptions.ts. Do not edit. -->
 
 Metrics are served in the Prometheus text format at \`/metrics\`. Metrics that have an equivalent in etcd use etcd's name.
 Each process also exports prom-client's default \`process_*\` and \`nodejs_*\` metrics. They vary by platform and Node.js

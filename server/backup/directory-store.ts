@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { mkdir, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { systemDisk } from "../lib/system-disk.ts";
+import { systemDisk } from "../lib/system/system-disk.ts";
 import { type ByteRange, type Chunks, type ObjectStore, partSuffix, type Verify } from "./object-store.ts";
 
 export class DirectoryStore implements ObjectStore {

@@ -4,7 +4,7 @@ import type { Worker } from "node:worker_threads";
 import type { TableDump } from "../core/storage/backend.ts";
 import { CodedError } from "../lib/coded-error.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
-import { startThread } from "../lib/system-thread.ts";
+import { startThread } from "../lib/system/system-thread.ts";
 import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
 
 type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;

@@ -7,7 +7,7 @@ import { type DumpPages, StorageError } from "../core/storage/backend.ts";
 import { BatchEncoder } from "../core/storage/batch-codec.ts";
 import { LmdbDump } from "../core/storage/lmdb-dump.ts";
 import { assert } from "../lib/assert.ts";
-import { lowerThreadPriority } from "../lib/system-thread.ts";
+import { lowerThreadPriority } from "../lib/system/system-thread.ts";
 import { BboltWriter } from "./bbolt/file-writer.ts";
 import { BucketHasher } from "./bbolt/hashes.ts";
 import { SnapshotExporter } from "./snapshot-export.ts";

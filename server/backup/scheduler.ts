@@ -2,7 +2,7 @@
 // See "Scheduled backups" in DESIGN.md.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
+import type { Metrics } from "../lib/metrics/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
 import { type BackupLedger, isSame } from "./ledger.ts";
 import {

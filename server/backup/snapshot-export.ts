@@ -21,7 +21,7 @@ import { revisionLogPrefix } from "../core/state/mvcc/revision-log.ts";
 import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../core/storage/batch-codec.ts";
 import { type TableName, tableNames } from "../core/storage/tables.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
-import { readUint32, readUint48 } from "../lib/wire-get.ts";
+import { readUint32, readUint48 } from "../lib/wire/wire-get.ts";
 import type { BucketsWriter, BucketWriter } from "./bbolt/file-writer.ts";
 import {
   bucketNames,

@@ -10,7 +10,7 @@ import { AbortError } from "../lib/abort.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { Spool } from "../lib/spool.ts";
-import { systemDisk } from "../lib/system-disk.ts";
+import { systemDisk } from "../lib/system/system-disk.ts";
 import { ExportError, ExportThread } from "./export-thread.ts";
 import type { ExportWorkerData } from "./export-worker.ts";
 import { exportedTables } from "./snapshot-export.ts";

@@ -21,9 +21,9 @@ import {
   unfinishedName,
   writeOriginalIdentity,
 } from "../datadir/identity.ts";
-import { noMetrics } from "../lib/metrics.ts";
-import { systemDisk } from "../lib/system-disk.ts";
-import { openForReading } from "../lib/system-read-file.ts";
+import { noMetrics } from "../lib/metrics/metrics.ts";
+import { systemDisk } from "../lib/system/system-disk.ts";
+import { openForReading } from "../lib/system/system-read-file.ts";
 import { PkiDir } from "../pki/pki-dir.ts";
 import { caNames } from "../pki/pki-paths.ts";
 import { openCas } from "../pki/recovery.ts";

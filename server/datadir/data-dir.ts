@@ -1,7 +1,7 @@
 // Creates the data and WAL directories, and fsyncs their parents before anything is written to them.
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { systemDisk } from "../lib/system-disk.ts";
+import { systemDisk } from "../lib/system/system-disk.ts";
 import { StartError, unfinishedName } from "./identity.ts";
 
 /**

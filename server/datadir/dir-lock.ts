@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { LmdbLock } from "../core/storage/lmdb-lock.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { sleep } from "../lib/sleep.ts";
-import { keepProcessAlive } from "../lib/system-clock.ts";
+import { keepProcessAlive } from "../lib/system/system-clock.ts";
 
 /** The data directory or WAL directory is locked by another member, in this process or another one. */
 export class DataDirLockedError extends Error {

@@ -2,8 +2,8 @@
 import type { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { TlsConfig } from "../config.ts";
+import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { expiryMsOf, parseCertificates } from "../pki/pki-dir.ts";
-import type { PrometheusMetrics } from "../services/metrics.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 
 /** Reports what the listener has loaded, which is not what the files contain while a reload fails. */

@@ -1,7 +1,7 @@
 import type { MemberConfig } from "../config.ts";
 import type { Logger } from "../lib/logger.ts";
+import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import type { Random } from "../lib/random.ts";
-import type { PrometheusMetrics } from "../services/metrics.ts";
 import type { DisposableStack } from "./disposable-stack.ts";
 import type { Env } from "./env.ts";
 

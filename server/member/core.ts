@@ -30,11 +30,11 @@ import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
+import type { Metrics } from "../lib/metrics/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
-import { WatchDriver } from "../services/watch-driver.ts";
 import type { MemberMemory } from "./memory.ts";
+import { WatchDriver } from "./watch-driver.ts";
 
 /** Interval for polling whether WAL replay has finished. */
 const replayPollMs = 5;

@@ -7,7 +7,7 @@ import type { WalOptions } from "../core/wal/wal.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
+import type { Metrics } from "../lib/metrics/metrics.ts";
 
 export interface Env {
   /** The member's clock. Timeouts shared with clients, such as call deadlines, always use the system clock. */

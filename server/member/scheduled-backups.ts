@@ -7,7 +7,7 @@ import { recoverySetting } from "../core/state/cluster/settings-table.ts";
 import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { PrometheusMetrics } from "../services/metrics.ts";
+import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import type { MemberCore } from "./core.ts";
 import type { MemberDirs } from "./env.ts";
 

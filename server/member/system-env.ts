@@ -11,8 +11,8 @@ import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
 import { outdatedDirError, replacementAdvice, StartError, wasRestored } from "../datadir/identity.ts";
-import { systemClock as clock } from "../lib/system-clock.ts";
-import { systemDisk as disk } from "../lib/system-disk.ts";
+import { systemClock as clock } from "../lib/system/system-clock.ts";
+import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { Env } from "./env.ts";
 

@@ -26,7 +26,7 @@ import {
   StartError,
 } from "../datadir/identity.ts";
 import { sleep } from "../lib/sleep.ts";
-import { isLocalHost } from "../lib/system-hosts.ts";
+import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";

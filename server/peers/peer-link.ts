@@ -11,7 +11,7 @@ import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
 import type { Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics.ts";
+import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";

@@ -8,7 +8,7 @@ import type { PeerAddress, PeerHandler } from "../core/replica/transport.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Counter, Metrics } from "../lib/metrics.ts";
+import type { Counter, Metrics } from "../lib/metrics/metrics.ts";
 import { boundUrl, listenOptionsOf, parseListenUrl, peerOf } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";

@@ -4,7 +4,7 @@ import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { systemDisk } from "../lib/system-disk.ts";
+import { systemDisk } from "../lib/system/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";

@@ -5,7 +5,7 @@
 
 import { Heap } from "../../sdk/internal/heap.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { keepProcessAlive, systemClock } from "../lib/system-clock.ts";
+import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
 
 interface PendingTimer {
   readonly callback: () => void;

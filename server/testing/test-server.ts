@@ -7,7 +7,7 @@ import { systemUser } from "../core/state/auth/auth-command.ts";
 import { encodeCompaction } from "../core/state/request-codec.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { nextTurn } from "../lib/sleep.ts";
-import { systemClock } from "../lib/system-clock.ts";
+import { systemClock } from "../lib/system/system-clock.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";

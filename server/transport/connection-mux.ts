@@ -8,7 +8,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
-import { systemClock } from "../lib/system-clock.ts";
+import { systemClock } from "../lib/system/system-clock.ts";
 import { addressOf, type ClientCertificate, type ConnectionInfo } from "./call-context.ts";
 import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";

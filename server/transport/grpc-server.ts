@@ -4,7 +4,7 @@ import type { Clock, Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
-import { systemClock } from "../lib/system-clock.ts";
+import { systemClock } from "../lib/system/system-clock.ts";
 import { BacklogGate } from "./backlog-gate.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";

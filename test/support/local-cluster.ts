@@ -7,7 +7,7 @@ import { type Client, connect } from "../../sdk/index.ts";
 import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
 import type { Clock, Timer } from "../../server/lib/clock.ts";
 import type { LogFields, Logger } from "../../server/lib/logger.ts";
-import { systemClock } from "../../server/lib/system-clock.ts";
+import { systemClock } from "../../server/lib/system/system-clock.ts";
 import type { Env } from "../../server/member/env.ts";
 import { systemEnv } from "../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../server/server.ts";

@@ -15,11 +15,11 @@ import {
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { RecipeError, SessionLostError } from "../../errors.ts";
+import { type LocalLock, tryAcquireLocalLock } from "../../ownership/local-queue.ts";
+import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { Condition } from "../condition.ts";
-import { type LocalLock, tryAcquireLocalLock } from "../ownership/local-queue.ts";
-import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { anySignal, backoff, isFull, isRetryable } from "../waiting.ts";
 import { DesiredValue, isPermanent } from "./desired-value.ts";
 

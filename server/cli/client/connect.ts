@@ -4,12 +4,12 @@ import { readFileSync, statSync } from "node:fs";
 import { checkNamespace, readContext } from "../../../sdk/context.ts";
 import type { Logger } from "../../../sdk/index.ts";
 import { type Client, type ClientOptions, type Credentials, connect, type TlsOptions } from "../../../sdk/index.ts";
+import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { promptPassword } from "./prompt.ts";
 import { toBytes } from "./raw-text.ts";
-import { type Side, withTlsFlags } from "./tls-advice.ts";
 
 /** Returns --endpoints, or the endpoints in the SRV records of --discovery-srv if that flag is set. */
 export async function findEndpoints(flags: FlagValues): Promise<readonly string[]> {

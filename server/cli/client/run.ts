@@ -1,5 +1,7 @@
 // Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
 import { AuthError, ClientError } from "../../../sdk/index.ts";
+import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
+import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { withNpxPrefix } from "../program-name.ts";
 import type { Command } from "./command.ts";
@@ -9,11 +11,9 @@ import { CommandContext } from "./context.ts";
 import { FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
-import { localCredentials, needsSudo, pkiDirOf } from "./local-credentials.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
-import { withTlsFlags } from "./tls-advice.ts";
 
 /** Resolves with the exit status. */
 export async function runClient(args: readonly string[], io: Io): Promise<number> {

@@ -1,8 +1,8 @@
 // Logging and graceful shutdown for long-running server commands: console, discovery, gateway and grpc-proxy.
 
 import type { Logger } from "../../lib/logger.ts";
-import { createSystemLogger } from "../../lib/system-logger.ts";
-import { SystemTimer } from "../../lib/system-timer.ts";
+import { createSystemLogger } from "../../lib/system/system-logger.ts";
+import { SystemTimer } from "../../lib/system/system-timer.ts";
 import { notifyReady } from "../serve/notify.ts";
 import { exitBySignal, onStopSignal } from "../serve/signals.ts";
 import { CommandError } from "./command-error.ts";

@@ -12,13 +12,13 @@ import { caFileOf } from "../../pki/pki-paths.ts";
 import { ignoreCodes } from "../../tools/diagnostics/client-errors.ts";
 import { certificateList } from "../../tools/diagnostics/credentials.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
-import { issueCertificate } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readTls, withScheme } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { pkiDirOf } from "../client/local-credentials.ts";
+import { issueCertificate } from "../credentials/certificates.ts";
+import { pkiDirOf } from "../credentials/local-credentials.ts";
 import { isJsonOutput, lines, print, table } from "../printers/report.ts";
 
 interface Grant {

@@ -10,14 +10,26 @@ import { sharedSourceOf } from "../../pki/shared-cas.ts";
 import { ignoreCodes } from "../../tools/diagnostics/client-errors.ts";
 import { certificateList, tokenList } from "../../tools/diagnostics/credentials.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
-import { asOwnerOf, createRecoveryKey, expiryOf, issueCertificate, recoveryKeyText } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { connectAsRoot, describeToken, type TokenDescription, tokenRevoke, usesTable } from "../client/join-tokens.ts";
-import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
+import {
+  asOwnerOf,
+  createRecoveryKey,
+  expiryOf,
+  issueCertificate,
+  recoveryKeyText,
+} from "../credentials/certificates.ts";
+import {
+  connectAsRoot,
+  describeToken,
+  type TokenDescription,
+  tokenRevoke,
+  usesTable,
+} from "../credentials/join-tokens.ts";
+import { pkiDirOf, readEndpoints } from "../credentials/local-credentials.ts";
 import { lines, print, table, timeOf } from "../printers/report.ts";
 
 function openDir(path: string | undefined): PkiDir {

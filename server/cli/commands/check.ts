@@ -3,7 +3,7 @@
 import { type Client, rpcMethods } from "../../../sdk/index.ts";
 import { readTls as loadTls } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
-import { httpGetText } from "../../lib/system-http-get.ts";
+import { httpGetText } from "../../lib/system/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";

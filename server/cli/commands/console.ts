@@ -4,8 +4,8 @@ import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseHost } from "../../lib/foreign-requests.ts";
-import { systemClock } from "../../lib/system-clock.ts";
-import type { KeyPairSource } from "../../lib/system-https.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
+import type { KeyPairSource } from "../../lib/system/system-https.ts";
 import { isLoopback } from "../../pki/pki-dir.ts";
 import { productVersion } from "../../version.ts";
 import { readSites } from "../client/allowed-sites.ts";
@@ -15,8 +15,8 @@ import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseHostPort } from "../client/host-port.ts";
-import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
+import { readListenerTls } from "../credentials/listener-tls.ts";
 
 /** The build writes the console's static assets here. */
 const assetsDir = fileURLToPath(new URL("../../tools/console/assets", import.meta.url));

@@ -1,8 +1,8 @@
 // `discovery`: serves the service registry over DNS, HTTP and xDS (server/tools/discovery).
 
 import { isIP } from "node:net";
-import { systemClock } from "../../lib/system-clock.ts";
-import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
+import { discoveryDescriptions } from "../../lib/metrics/metric-descriptions.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
 import type { CheckerSettings } from "../../tools/discovery/checker-runner.ts";
 import type { DnsOptions } from "../../tools/discovery/discovery-server.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../tools/discovery/dns/records.ts";
@@ -18,8 +18,8 @@ import { connectTo, findEndpoints, readClientOptions } from "../client/connect.t
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
-import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
+import { readListenerTls } from "../credentials/listener-tls.ts";
 import { bootstrapCommand } from "./discovery-bootstrap.ts";
 
 const dnsPort = 53;
@@ -122,7 +122,7 @@ async function run(context: CommandContext): Promise<void> {
   const { credentials: _credentials, token: _token, ...shared } = options;
   const { DiscoveryServer } = await import("../../tools/discovery/discovery-server.ts");
   const { createLocalHost } = await import("../../tools/discovery/local-host.ts");
-  const { PrometheusMetrics } = await import("../../services/metrics.ts");
+  const { PrometheusMetrics } = await import("../../lib/metrics/prometheus-metrics.ts");
   await runService(context, async (logger) => {
     // The server may start before the cluster, and keeps working if the cluster is restored or replaced.
     const connect = (identity: CallerOptions) =>

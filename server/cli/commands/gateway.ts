@@ -2,9 +2,9 @@
 
 import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
-import { systemClock } from "../../lib/system-clock.ts";
-import { descriptorsInUse, maxDescriptors } from "../../lib/system-descriptors.ts";
-import { SystemTimer } from "../../lib/system-timer.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
+import { descriptorsInUse, maxDescriptors } from "../../lib/system/system-descriptors.ts";
+import { SystemTimer } from "../../lib/system/system-timer.ts";
 import { TcpGateway } from "../../tools/proxy/tcp/tcp-gateway.ts";
 import { allowedHostsFlag, readAllowedHosts } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync } from "node:fs";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { systemClock } from "../../lib/system-clock.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
 import { certificatesOf } from "../../member/certificates.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { TlsContext } from "../../transport/tls/tls-context.ts";

@@ -1,12 +1,12 @@
 // `install` and `uninstall`: a member as a systemd service.
 import { existsSync, rmSync } from "node:fs";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { ensureRecoveryKey } from "../client/certificates.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { connectAsRoot, tokenCreate } from "../client/join-tokens.ts";
+import { ensureRecoveryKey } from "../credentials/certificates.ts";
+import { connectAsRoot, tokenCreate } from "../credentials/join-tokens.ts";
 import type { Plan } from "../install/plan.ts";
 import { droppedFlags, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
 import { type UnitState, unitState, waitForUnit } from "../install/systemd.ts";

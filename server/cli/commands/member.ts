@@ -10,7 +10,7 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { parseMemberId } from "../client/ids.ts";
-import { describeToken } from "../client/join-tokens.ts";
+import { describeToken } from "../credentials/join-tokens.ts";
 import { print } from "../printers/report.ts";
 
 const onlyId = (context: CommandContext): bigint =>

@@ -6,8 +6,8 @@ import { BboltReader, CorruptFileError } from "../../backup/bbolt/file-reader.ts
 import { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { systemClock } from "../../lib/system-clock.ts";
-import { openForReading } from "../../lib/system-read-file.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
+import { openForReading } from "../../lib/system/system-read-file.ts";
 import { PkiDir } from "../../pki/pki-dir.ts";
 import { caDirOf } from "../../pki/pki-paths.ts";
 import type { Command } from "../client/command.ts";

@@ -3,7 +3,7 @@ import { type FileHandle, open, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isS3Url } from "../../backup/location.ts";
 import { digestBytes, readDigest } from "../../backup/snapshot-file.ts";
-import { systemDisk } from "../../lib/system-disk.ts";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -6,7 +6,7 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { describeToken, tokenCreate, tokenRevoke, usesTable } from "../client/join-tokens.ts";
+import { describeToken, tokenCreate, tokenRevoke, usesTable } from "../credentials/join-tokens.ts";
 import { lines, print, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
 

@@ -2,7 +2,7 @@
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { bytesCodec, rpcMethods } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
+import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import { rangeOf, spanOf } from "../../tools/console/keys/key-span.ts";
 import { hasCode, isDenied } from "../../tools/diagnostics/client-errors.ts";
 import { size } from "../../tools/diagnostics/finding.ts";

@@ -14,7 +14,7 @@ import {
 import { dirname } from "node:path";
 import { writePrivateFile } from "../../pki/pki-dir.ts";
 import { CommandError } from "../client/command-error.ts";
-import { systemPkiLink } from "../client/local-credentials.ts";
+import { systemPkiLink } from "../credentials/local-credentials.ts";
 import type { Plan } from "./plan.ts";
 import { runTool, type UnitState } from "./systemd.ts";
 import {

@@ -1,7 +1,7 @@
 // Runs systemd's tools, and waits for the unit to become ready.
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { SystemTimer } from "../../lib/system-timer.ts";
+import { SystemTimer } from "../../lib/system/system-timer.ts";
 import { CommandError } from "../client/command-error.ts";
 import { unitName } from "./unit.ts";
 

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { constants } from "node:os";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
-import { SystemTimer } from "../../lib/system-timer.ts";
+import { SystemTimer } from "../../lib/system/system-timer.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { aborted } from "../client/until-signal.ts";

@@ -3,7 +3,7 @@ import { fstatSync } from "node:fs";
 import { resolve } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { linkPkiDir } from "../client/local-credentials.ts";
+import { linkPkiDir } from "../credentials/local-credentials.ts";
 import { programName } from "../program-name.ts";
 import { flagsByName } from "./flags-table.ts";
 
@@ -20,7 +20,7 @@ export async function announcePki(
   if (joinToken === undefined) return { clientCommand, banner: undefined };
   if (isJournal()) return { clientCommand, banner: "Initialized the cluster, with mutual TLS and RBAC.\n" };
   // Imported lazily, because it depends on the SDK.
-  const { ensureRecoveryKey } = await import("../client/certificates.ts");
+  const { ensureRecoveryKey } = await import("../credentials/certificates.ts");
   const { text } = await ensureRecoveryKey(dir);
   return { clientCommand, banner: `${initializedText(config, joinToken, program, clientCommand)}${text}\n\n` };
 }

@@ -1,7 +1,7 @@
 // Log outputs: stderr, stdout and files, with optional size-based rotation.
 
 import type { LogLevel } from "../../lib/logger.ts";
-import { type LogRotation, openLogFile, standardStream } from "../../lib/system-log-file.ts";
+import { type LogRotation, openLogFile, standardStream } from "../../lib/system/system-log-file.ts";
 
 export interface LogSettings {
   readonly level: LogLevel;

@@ -1,6 +1,6 @@
 // Resolves the logging flags: outputs, level, format and rotation.
 import type { LogLevel } from "../../lib/logger.ts";
-import type { LogRotation } from "../../lib/system-log-file.ts";
+import type { LogRotation } from "../../lib/system/system-log-file.ts";
 import type { LogSettings } from "./log-output.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";

@@ -1,7 +1,7 @@
 // Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's APIs.
 import { bytesCodec, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
-import { batchesOf } from "../../lib/batches.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
+import { batchesOf } from "../../lib/collections/batches.ts";
 import { hasCode } from "../../tools/diagnostics/client-errors.ts";
 import { replayEvents, withOwnClient } from "../../tools/diagnostics/deleted-keys.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -6,7 +6,7 @@ import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import type { LogFields, Logger } from "../../lib/logger.ts";
-import type { Counter, Metrics } from "../../lib/metrics.ts";
+import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
 import type { Command } from "../state/command.ts";
 import { decodeEnvelope, type ProposalId } from "../state/command-codec.ts";

@@ -6,7 +6,7 @@
 // a live client then binds again, and the TTL covers a dead one.
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Counter, Metrics } from "../../lib/metrics.ts";
+import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import type { Principal } from "../state/auth/auth-command.ts";

@@ -8,7 +8,7 @@
 import { Heap } from "../../../sdk/internal/heap.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Counter, Metrics } from "../../lib/metrics.ts";
+import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 import type { RoleState } from "../raft/types.ts";
 import type { LeaseCheckpoint } from "../state/command.ts";
 import type { Lease, LeaseStore } from "../state/lease/lease-store.ts";

@@ -3,7 +3,7 @@
 // DESIGN.md.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Gauge, Metrics } from "../../lib/metrics.ts";
+import type { Gauge, Metrics } from "../../lib/metrics/metrics.ts";
 import { raceTimeout } from "../../lib/sleep.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { Status } from "../raft/status.ts";

@@ -2,7 +2,7 @@
 // started (Raft dissertation §6.4). Reads in the same event loop turn share one round trip to a quorum.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
-import type { Counter, Metrics } from "../../lib/metrics.ts";
+import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { ReadState } from "../raft/ready.ts";
 import { ReplicaError } from "./errors.ts";

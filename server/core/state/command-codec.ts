@@ -26,9 +26,9 @@ import {
 } from "../../../proto/gen/quoratepb/command.ts";
 import { assert } from "../../lib/assert.ts";
 import { asBuffer, byteStringFrom, bytesOf, writeByteString } from "../../lib/byte-string.ts";
-import { readUint48 } from "../../lib/wire-get.ts";
-import { putUint48 } from "../../lib/wire-put.ts";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { readUint48 } from "../../lib/wire/wire-get.ts";
+import { putUint48 } from "../../lib/wire/wire-put.ts";
+import { WireReader } from "../../lib/wire/wire-reader.ts";
 import { type AuthCommand, authCommandKinds, type Principal } from "./auth/auth-command.ts";
 import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
 import type { AlarmType, Command } from "./command.ts";

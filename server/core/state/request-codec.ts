@@ -3,8 +3,8 @@
 // singular field wins.
 
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
-import { WireError, type WireReader } from "../../lib/wire-reader.ts";
-import { WireWriter } from "../../lib/wire-writer.ts";
+import { WireError, type WireReader } from "../../lib/wire/wire-reader.ts";
+import { WireWriter } from "../../lib/wire/wire-writer.ts";
 import {
   type CompactCommand,
   type Compare,

@@ -5,7 +5,7 @@
 //               key length (2 bytes), value length (4 bytes), key, value
 import { assert } from "../../lib/assert.ts";
 import { type ByteString, byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
-import { putBytes } from "../../lib/wire-put.ts";
+import { putBytes } from "../../lib/wire/wire-put.ts";
 import type { TableChange } from "./backend.ts";
 import { type TableName, tableNames } from "./tables.ts";
 

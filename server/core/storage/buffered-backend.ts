@@ -9,7 +9,7 @@ import { assert, InvariantError } from "../../lib/assert.ts";
 import { type ByteString, compareKeys } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { nextTurn } from "../../lib/sleep.ts";
-import { putBytes } from "../../lib/wire-put.ts";
+import { putBytes } from "../../lib/wire/wire-put.ts";
 import type { TableChange, TableDump } from "./backend.ts";
 import {
   type Backend,

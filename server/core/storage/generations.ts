@@ -9,7 +9,7 @@ import { readdirSync, statSync } from "node:fs";
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { isNoSpaceError } from "../../lib/disk.ts";
-import { systemDisk } from "../../lib/system-disk.ts";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
 const generationName = /^gen-(\d+)$/;

@@ -1,7 +1,7 @@
 // The worker thread of lmdb-copy.ts. It runs at normal priority, because flushes wait for the copy.
 
 import { parentPort, workerData } from "node:worker_threads";
-import { systemDisk } from "../../lib/system-disk.ts";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import {

@@ -2,7 +2,7 @@
 // not usable in this version; see decision 6 of DESIGN.md.
 import { once } from "node:events";
 import type { Logger } from "../../lib/logger.ts";
-import { startThread } from "../../lib/system-thread.ts";
+import { startThread } from "../../lib/system/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { CopyMessage, CopyWorkerData } from "./lmdb-copy-worker.ts";
 

@@ -8,7 +8,7 @@ import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import { type Logger, silentLogger } from "../../lib/logger.ts";
-import type { Histogram, Metrics } from "../../lib/metrics.ts";
+import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import {
   type Row,

@@ -3,7 +3,7 @@
 import type { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
-import { startThread } from "../../lib/system-thread.ts";
+import { startThread } from "../../lib/system/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
 

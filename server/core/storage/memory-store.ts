@@ -1,8 +1,8 @@
 // An in-memory TableStore for tests and the simulator. A batch commits asynchronously and becomes visible and "durable"
 // at the same moment, unless an injected fault fails it.
 import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
+import { OrderedMap } from "../../lib/collections/ordered-map.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
-import { OrderedMap } from "../../lib/ordered-map.ts";
 import {
   type Row,
   type RowCount,

@@ -7,7 +7,7 @@ import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Counter, Histogram, Metrics } from "../../lib/metrics.ts";
+import type { Counter, Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import type { LogGap, LogReader } from "../raft/log-reader.ts";
 import type { Save } from "../raft/ready.ts";

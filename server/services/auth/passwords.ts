@@ -6,7 +6,7 @@ import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Deferred } from "../../lib/deferred.ts";
 import { createDeferred } from "../../lib/deferred.ts";
-import { startThread } from "../../lib/system-thread.ts";
+import { startThread } from "../../lib/system/system-thread.ts";
 import { addressOf } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";

@@ -13,7 +13,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { raceTimeout, sleep } from "../../lib/sleep.ts";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { WireReader } from "../../lib/wire/wire-reader.ts";
 import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";

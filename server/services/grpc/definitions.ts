@@ -16,7 +16,7 @@ import {
   decodeRange,
   decodeTxn,
 } from "../../core/state/request-codec.ts";
-import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../lib/wire/wire-reader.ts";
 
 /** A decoded request together with its raw bytes. */
 export interface WireRequest<Operation> {

@@ -7,7 +7,7 @@
 
 import type { Operation, TxnOperation } from "../../core/state/command.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
-import { lowerBound } from "../../lib/lower-bound.ts";
+import { lowerBound } from "../../lib/collections/lower-bound.ts";
 
 /** The writes of one list of operations. */
 interface Branch {

@@ -2,7 +2,7 @@
 // decoded, so the size limit alone lets one request allocate a million objects, before its sender is authenticated.
 import { ServerError } from "nice-grpc-common";
 import { messageShapes, methodShapes } from "../../../proto/gen/descriptors.ts";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { WireReader } from "../../lib/wire/wire-reader.ts";
 import { definitionsOf, type ServiceDefinition } from "../../transport/grpc/grpc-method.ts";
 import { type WireStatus, wireStatusOfRequest } from "./errors.ts";
 

@@ -1,6 +1,6 @@
 // Builds the ResponseHeader of every response: cluster ID, member ID, revision and Raft term.
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { WireWriter } from "../../lib/wire-writer.ts";
+import { WireWriter } from "../../lib/wire/wire-writer.ts";
 
 export interface HeaderSource {
   readonly clusterId: bigint;

@@ -11,7 +11,7 @@ import { textOfName } from "../../core/state/auth/user-role-codec.ts";
 import type { MvccStore } from "../../core/state/mvcc/mvcc-store.ts";
 import type { RevisionCause } from "../../core/state/mvcc/revision-block.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
-import { clampToSafeInteger } from "../../lib/wire-reader.ts";
+import { clampToSafeInteger } from "../../lib/wire/wire-reader.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { RequestError } from "./checks.ts";
 import type { ServiceOptions } from "./service-options.ts";

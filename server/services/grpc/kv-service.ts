@@ -22,7 +22,7 @@ import { keyValuesField, type RangeResult } from "../../core/state/range-read.ts
 import { assert } from "../../lib/assert.ts";
 import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { type Metrics, OutcomeDurations } from "../../lib/metrics.ts";
+import { type Metrics, OutcomeDurations } from "../../lib/metrics/metrics.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Caller } from "../auth/caller.ts";

@@ -9,7 +9,7 @@ import { visitPage } from "../../core/state/quota/measure.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
+import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";

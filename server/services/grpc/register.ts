@@ -4,7 +4,7 @@ import type { ReplicaConfig } from "../../core/replica/options.ts";
 import type { WatchHub } from "../../core/watch/watch-hub.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import type { Metrics } from "../../lib/metrics.ts";
+import type { Metrics } from "../../lib/metrics/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import type { AuthComponents } from "../auth/auth-components.ts";
 import { WaitQueues } from "../concurrency/wait-queues.ts";

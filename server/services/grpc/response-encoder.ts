@@ -6,7 +6,7 @@ import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../core/state
 import type { DeleteRangeResult, OperationResult, PutResult, TxnResult } from "../../core/state/outcome.ts";
 import type { RangeResult } from "../../core/state/range-read.ts";
 import type { EventsMessage, WatchMessage } from "../../core/watch/watch-stream.ts";
-import { WireWriter } from "../../lib/wire-writer.ts";
+import { WireWriter } from "../../lib/wire/wire-writer.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Header } from "./header.ts";
 

@@ -2,7 +2,7 @@
 
 import type { WatchMessage } from "../../core/watch/watch-stream.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { Histogram, Metrics } from "../../lib/metrics.ts";
+import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 
 export class WatchSendMetrics {
   readonly #clock: Clock;

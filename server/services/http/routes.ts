@@ -3,6 +3,7 @@
 import type { Replica } from "../../core/replica/replica.ts";
 import type { AlarmType } from "../../core/state/command.ts";
 import { StateError } from "../../core/state/errors.ts";
+import type { PrometheusMetrics } from "../../lib/metrics/prometheus-metrics.ts";
 import {
   discardBody,
   type HttpHandler,
@@ -12,7 +13,6 @@ import {
 } from "../../transport/http/http-handler.ts";
 import { clusterVersionOf, minorVersionOf } from "../grpc/downgrade.ts";
 import { wireStatusOf } from "../grpc/errors.ts";
-import type { PrometheusMetrics } from "../metrics.ts";
 
 export interface HttpRoutesOptions {
   readonly replica: Replica;

@@ -10,7 +10,7 @@ import { QuotaExceededError, StateError } from "../../core/state/errors.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Gauge, Metrics } from "../../lib/metrics.ts";
+import type { Gauge, Metrics } from "../../lib/metrics/metrics.ts";
 import { repeat } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { WireRequest } from "../grpc/definitions.ts";

@@ -8,7 +8,7 @@ import { secureHeaders } from "hono/secure-headers";
 import type { Client, TlsSource } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { createHttpsServer, type KeyPairSource } from "../../lib/system-https.ts";
+import { createHttpsServer, type KeyPairSource } from "../../lib/system/system-https.ts";
 import { Authenticator, type Identity } from "./auth.ts";
 import { HealthMonitor } from "./health/health-monitor.ts";
 import { ConsoleApi } from "./http/api.ts";

@@ -10,7 +10,7 @@ import {
   type WatchEvent,
 } from "../../../sdk/index.ts";
 import { sleep } from "../../lib/sleep.ts";
-import { systemClock } from "../../lib/system-clock.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
 
 /** A key that was deleted, directly or by lease expiry. */
 export interface Departure {

@@ -1,7 +1,7 @@
 // Lists keys with their lease IDs. etcd 3.7 omits leases from keys-only reads, and a full read of an arbitrary prefix can
 // transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
 
-import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
+import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
 import {
   bytesCodec,
   type Client,

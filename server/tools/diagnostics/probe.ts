@@ -3,7 +3,7 @@
 // login, or expect other TLS settings.
 import { X509Certificate } from "node:crypto";
 import { type Client, ClientError, type MemberStatus, type TlsOptions } from "../../../sdk/index.ts";
-import { HttpStatusError, httpGet } from "../../lib/system-http-get.ts";
+import { HttpStatusError, httpGet } from "../../lib/system/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
 import { connectFailureOf, type Failure, isTlsFailure, withOtherScheme } from "./port.ts";
 import { readCertificate } from "./read-certificate.ts";

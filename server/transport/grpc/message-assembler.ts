@@ -3,7 +3,7 @@
 // length.
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { readUint32 } from "../../lib/wire-get.ts";
+import { readUint32 } from "../../lib/wire/wire-get.ts";
 
 export interface MessageSink {
   /** Receives one message, not yet decompressed. `bytes` is never overwritten. Return false to stop parsing. */

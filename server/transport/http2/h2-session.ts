@@ -4,7 +4,7 @@
 
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { readUint32 } from "../../lib/wire-get.ts";
+import { readUint32 } from "../../lib/wire/wire-get.ts";
 import { writeGoaway, writePing, writeSettings, writeSettingsAck, writeWindowUpdate } from "../frame-writer.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import {

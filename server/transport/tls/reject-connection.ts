@@ -2,7 +2,7 @@
 // after the handshake.
 import type { TLSSocket } from "node:tls";
 import type { Clock } from "../../lib/clock.ts";
-import { putUint32 } from "../../lib/wire-put.ts";
+import { putUint32 } from "../../lib/wire/wire-put.ts";
 import { putFrameHeader } from "../frame-writer.ts";
 import { errorCode, frameHeaderBytes, frameType } from "../http2-constants.ts";
 

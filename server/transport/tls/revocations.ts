@@ -1,6 +1,6 @@
 // The certificates that a CRL file revokes, directly or through the CA that issued them.
 import { X509Certificate } from "node:crypto";
-import { startThread } from "../../lib/system-thread.ts";
+import { startThread } from "../../lib/system/system-thread.ts";
 import { issuerKey, normalizeSerial, pemBlocks } from "./certificate.ts";
 import type { CrlResult, ParsedCrl } from "./crl-worker.ts";
 import type { CertificateProblem } from "./rejection.ts";

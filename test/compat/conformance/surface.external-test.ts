@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { descriptions, proxyDescriptions } from "../../../server/services/metric-descriptions.ts";
-import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { descriptions, proxyDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
+import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { etcdFlags } from "../../e2e/cli/etcd-flags.ts";
 import { externalPath } from "../../support/external-data.ts";
 import { missingMetrics } from "./surface-metrics.ts";

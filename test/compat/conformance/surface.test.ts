@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { loadCommands } from "../../../server/cli/client/command-description.ts";
 import { commandTable } from "../../../server/cli/client/commands-table.ts";
 import { globalFlags } from "../../../server/cli/client/global-flags.ts";
-import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { commandFlags, globalFlagNames, missingCommands } from "./surface-commands.ts";
 import { etcdMethods } from "./surface-methods.ts";
 import { missingMetrics } from "./surface-metrics.ts";

@@ -25,7 +25,7 @@ import { gunzipSync } from "node:zlib";
 import { connect } from "../../../sdk/index.ts";
 import { type LogSettings, openLogOutputs } from "../../../server/cli/serve/log-output.ts";
 import { chooseFormat, minLevel, welcome } from "../../../server/cli/serve/serve.ts";
-import { createSystemLogger } from "../../../server/lib/system-logger.ts";
+import { createSystemLogger } from "../../../server/lib/system/system-logger.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram, unbundledProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";

@@ -3,8 +3,8 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { type TableName, tableNames } from "../../../server/core/storage/tables.ts";
-import { noMetrics } from "../../../server/lib/metrics.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 
 /** Tables with member-specific rows, which may differ. */

@@ -5,14 +5,14 @@ import { lstatSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { DataDirLockedError, type LockPlatform, lockDir } from "../../../server/datadir/dir-lock.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const program = `
   import { lockDir } from ${JSON.stringify(new URL("../../../server/datadir/dir-lock.js", import.meta.url).href)};
-  import { systemClock } from ${JSON.stringify(new URL("../../../server/lib/system-clock.js", import.meta.url).href)};
+  import { systemClock } from ${JSON.stringify(new URL("../../../server/lib/system/system-clock.js", import.meta.url).href)};
   setInterval(() => undefined, 1000);
   try {
     await lockDir(process.argv[1], { clock: systemClock, onLost: () => process.exit(5) });

@@ -70,7 +70,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/lease-from-keys-only-read",
     description: "Waiters are identified without lease IDs, as in etcd 3.7 keys-only reads, so a lock has two holders.",
-    file: "recipes/internal/ownership/waiter-spec.ts",
+    file: "recipes/ownership/waiter-spec.ts",
     line: "place.isWaiter(info));",
     broken: "place.isWaiter({ ...info, leaseId: 0n }));",
     killedBy: ["exclusion", "a mutex has one holder"],
@@ -78,7 +78,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/missing-leases-go-unnoticed",
     description: "A lock is acquired although the server returns no lease IDs.",
-    file: "recipes/internal/ownership/queue-entry.ts",
+    file: "recipes/ownership/queue-entry.ts",
     line: "this.#checkOwnKey(keys);",
     broken: "",
     killedBy: ["exclusion", "a mutex is not acquired if responses omit leases"],
@@ -86,7 +86,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/page-skips-revision",
     description: "The scan for waiters skips the remaining keys of the revision at which a page ends.",
-    file: "recipes/internal/ownership/queue-entry.ts",
+    file: "recipes/ownership/queue-entry.ts",
     line: "this.#readWaiters(pageSize, last.createRevision)",
     broken: "this.#readWaiters(pageSize, last.createRevision - 1n)",
     killedBy: ["exclusion", "a holder is found among keys created at the same revision"],
@@ -94,7 +94,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/any-name-contends",
     description: "An unrelated key under a lock's prefix is treated as a holder.",
-    file: "recipes/internal/ownership/contenders.ts",
+    file: "recipes/ownership/contenders.ts",
     line: "return version > 1n && key.startsWith(prefix) && generatedLeaseId.test(key.slice(prefix.length));",
     broken: "return /^-?[0-9a-f]+$/.test(key.slice(prefix.length));",
     killedBy: ["neighbours", "data below an election's name"],
@@ -110,7 +110,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/guard-checks-nothing",
     description: "A guarded transaction is applied after the lock was lost.",
-    file: "recipes/internal/ownership/ownership.ts",
+    file: "recipes/ownership/ownership.ts",
     line: "return txn.if(this.ifOwner());",
     broken: "return txn;",
     killedBy: "locks",
@@ -118,7 +118,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/commit-checks-nothing",
     description: "A former leader can still commit.",
-    file: "recipes/internal/ownership/ownership.ts",
+    file: "recipes/ownership/ownership.ts",
     line: ".txn().if(this.ifOwner()).then(txn.asOp())",
     broken: ".txn().then(txn.asOp())",
     killedBy: "jobs",
@@ -126,7 +126,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/lock-outlives-session",
     description: "A holder believes that it holds a lock after its session has expired.",
-    file: "recipes/internal/ownership/ownership.ts",
+    file: "recipes/ownership/ownership.ts",
     line: 'this.session.lost !== undefined) this.markLost("session"',
     broken: 'false) this.markLost("session"',
     killedBy: "locks",
@@ -374,7 +374,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/canary-is-merged-into-stable",
     description: "A canary is applied on top of the stable release, so an instance sees a mix of both.",
-    file: "recipes/config/release-source.ts",
+    file: "recipes/config/releases/release-source.ts",
     line: "decode(own.version, own.values, revision)",
     broken: "decode(own.version, { ...current.stable?.values, ...own.values }, revision)",
     killedBy: "config",
@@ -382,7 +382,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/silent-canary-passes",
     description: "A canary is promoted on the first good report, before another instance has reported its rejection.",
-    file: "recipes/config/release-status.ts",
+    file: "recipes/config/releases/release-status.ts",
     line: "if (waiting.length > 0) return",
     broken: "if (waiting.length === instances.length) return",
     killedBy: "config",
@@ -390,7 +390,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/canary-reaches-every-instance",
     description: "Instances that were not selected apply the canary.",
-    file: "recipes/config/release-source.ts",
+    file: "recipes/config/releases/release-source.ts",
     line: "report ? releaseFor(current, id) : current.stable",
     broken: "current.canary?.release ?? current.stable",
     killedBy: "config",
@@ -398,7 +398,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/promotion-ignores-late-failure",
     description: "A failure that is reported between the verdict and the promotion is ignored.",
-    file: "recipes/config/release-store.ts",
+    file: "recipes/config/releases/release-store.ts",
     line: "options.isForced ? [] : this.#verdictHolds(snapshot)",
     broken: "[]",
     killedBy: ["releases", "a failure that is reported during promotion"],
@@ -406,7 +406,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/promotion-ignores-late-join",
     description: "A canary is promoted although an instance has joined it since the verdict.",
-    file: "recipes/config/release-store.ts",
+    file: "recipes/config/releases/release-store.ts",
     line: "[this.#hasNotFailed(version), hasNoNewJoin]",
     broken: "[this.#hasNotFailed(version)]",
     killedBy: ["releases-canary", "an instance that joins during"],
@@ -414,7 +414,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/widening-ignores-late-verdict",
     description: "A canary is widened although an instance has failed or joined since the verdict.",
-    file: "recipes/config/release-store.ts",
+    file: "recipes/config/releases/release-store.ts",
     line: "canary }, this.#verdictHolds(snapshot), []",
     broken: "canary }, [], []",
     killedBy: ["releases-canary", "an instance that joins during"],
@@ -422,7 +422,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/joined-canary-is-not-awaited",
     description: "Publishers do not await the verdict of an instance that has joined the canary by its labels.",
-    file: "recipes/config/release-store.ts",
+    file: "recipes/config/releases/release-store.ts",
     line: "joins.map(({ id }) => id)",
     broken: "[]",
     killedBy: ["releases-canary", "a joined instance that rejects"],
@@ -430,7 +430,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/rejected-canary-is-widened",
     description: "A canary is widened although one of its instances has not applied it.",
-    file: "recipes/config/config-releases.ts",
+    file: "recipes/config/releases/config-releases.ts",
     line: 'await this.#checkCanary("widen", store, snapshot);',
     broken: "",
     killedBy: "config",
@@ -438,7 +438,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/closed-instance-reappears",
     description: "A delayed write recreates the report of a closed instance, which then blocks every rollout.",
-    file: "recipes/config/release-reporter.ts",
+    file: "recipes/config/releases/release-reporter.ts",
     line: ".then(...ops, ...fence)",
     broken: ".then(...ops)",
     killedBy: ["releases-canary", "a join or first report"],
@@ -446,7 +446,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/copy-takes-source-secret",
     description: "A copy replaces the target's secrets by those of the source.",
-    file: "recipes/config/release-copy.ts",
+    file: "recipes/config/releases/release-copy.ts",
     line: "if (copied.has(path)) {",
     broken: "if (true) {",
     killedBy: ["releases-environments", "copy keeps the target's secrets"],

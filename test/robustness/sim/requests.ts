@@ -20,7 +20,7 @@ import {
   decodeRange,
   decodeTxn,
 } from "../../../server/core/state/request-codec.ts";
-import { WireReader } from "../../../server/lib/wire-reader.ts";
+import { WireReader } from "../../../server/lib/wire/wire-reader.ts";
 import type {
   Compare,
   Keys,

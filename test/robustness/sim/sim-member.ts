@@ -13,7 +13,7 @@ import { WalError } from "../../../server/core/wal/wal-error.ts";
 import { type Identity, type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import type { LogFields, Logger, LogLevel } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { type MemberCore, openMemberCore } from "../../../server/member/core.ts";
 import { DataDirMismatchError } from "../../../server/peers/peer-verifier.ts";

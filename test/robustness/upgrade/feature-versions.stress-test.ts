@@ -8,7 +8,7 @@ import { Status } from "nice-grpc";
 import { DowngradeRequest_DowngradeAction } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
-import { systemDisk } from "../../../server/lib/system-disk.ts";
+import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { productVersion } from "../../../server/version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { contentOf } from "../../support/local-member.ts";

@@ -8,7 +8,7 @@ import { encodeChangeKey } from "../../../server/backup/bbolt/rows.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
 import { encodeKeyValue } from "../../../server/core/state/mvcc/key-value.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf, writtenFile } from "./bbolt/memory-file.ts";

@@ -8,8 +8,8 @@ import { type RestoreOptions, restoreMember } from "../../../server/bootstrap/re
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
-import { noMetrics } from "../../../server/lib/metrics.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 
 const peerUrls = ["http://127.0.0.1:2380"];
 

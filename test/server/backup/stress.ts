@@ -12,7 +12,7 @@ import { CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";

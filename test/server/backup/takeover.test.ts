@@ -14,8 +14,8 @@ import { findListening, openRestoreFence, writeRestoreRecord } from "../../../se
 import { scrub } from "../../../server/core/state/scrub.ts";
 import { readCheckedJson } from "../../../server/lib/checked-json.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
-import { systemDisk as disk } from "../../../server/lib/system-disk.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { systemDisk as disk } from "../../../server/lib/system/system-disk.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { startLocalMember } from "../../support/local-member.ts";

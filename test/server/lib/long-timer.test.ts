@@ -6,7 +6,7 @@ const dayMs = 24 * 60 * 60 * 1000;
 
 test("a long timer fires once after its full delay, and not if it is cancelled", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const { SystemTimer } = await import("../../../server/lib/system-timer.ts");
+  const { SystemTimer } = await import("../../../server/lib/system/system-timer.ts");
   let fired = 0;
   let cancelledFired = 0;
   new SystemTimer(60 * dayMs, () => fired++, { keepsProcessAlive: false });

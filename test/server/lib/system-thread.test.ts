@@ -8,8 +8,8 @@ import { mustRun } from "../../support/process.ts";
 
 const program = `
   const { LmdbStore } = await import(process.env.SERVER + "core/storage/lmdb-store.js");
-  const { systemClock } = await import(process.env.SERVER + "lib/system-clock.js");
-  const { noMetrics } = await import(process.env.SERVER + "lib/metrics.js");
+  const { systemClock } = await import(process.env.SERVER + "lib/system/system-clock.js");
+  const { noMetrics } = await import(process.env.SERVER + "lib/metrics/metrics.js");
   const store = new LmdbStore({ dir: process.env.FOLDER, clock: systemClock, metrics: noMetrics });
   await store.write([], () => undefined);
   await store.close();

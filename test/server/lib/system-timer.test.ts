@@ -1,7 +1,7 @@
 // Delays beyond the 31-bit limit of Node's timers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { sleep } from "../../support/wait.ts";
 
 const dayMs = 24 * 60 * 60 * 1000;

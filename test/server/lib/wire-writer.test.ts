@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { RangeResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { createRandom } from "../../../server/lib/random.ts";
-import { putVarint64, varint64Length, varintLength } from "../../../server/lib/wire-put.ts";
-import { WireWriter } from "../../../server/lib/wire-writer.ts";
+import { putVarint64, varint64Length, varintLength } from "../../../server/lib/wire/wire-put.ts";
+import { WireWriter } from "../../../server/lib/wire/wire-writer.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
 const edges = [0, 1, 0x7f, 0x80, 0x3fff, 0x4000, 2 ** 21, 2 ** 28, 2 ** 31 - 1, 2 ** 31, 2 ** 32, 2 ** 35, 2 ** 53 - 1];

@@ -8,7 +8,7 @@ import { formatProblems } from "../../../server/cli/serve/setting.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { memberIdOf } from "../../../server/core/state/cluster/member-id.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { sendNewMemberRequest } from "../../../server/peers/join-exchange.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";

@@ -8,7 +8,7 @@ import {
   descriptions,
   discoveryDescriptions,
   proxyDescriptions,
-} from "../../../server/services/metric-descriptions.ts";
+} from "../../../server/lib/metrics/metric-descriptions.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { cluster, singleMember } from "./member-cases.ts";
 import { metricOf } from "./samples.ts";

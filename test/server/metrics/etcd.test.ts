@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { descriptions, proxyDescriptions } from "../../../server/services/metric-descriptions.ts";
+import { descriptions, proxyDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
 import { etcdSeries, targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { scrape } from "./samples.ts";

@@ -1,8 +1,8 @@
 // The event that moves each metric of the gRPC proxy and of the discovery server.
 import type { TestContext } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { discoveryDescriptions } from "../../../server/services/metric-descriptions.ts";
-import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
+import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { ask, startDns } from "../tools/discovery/dns-support.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { KnownDirectories } from "../../../server/peers/known-directories.ts";
 import { DataDirMismatchError, PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createDeferred } from "../../../server/lib/deferred.ts";
-import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
-import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { type Metrics, noMetrics } from "../../../server/lib/metrics/metrics.ts";
+import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openEnd } from "./end.ts";
 

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { certificatesOf } from "../../../server/member/certificates.ts";
 import { enrolledName } from "../../../server/pki/join-token.ts";
 import { expiryMsOf, PkiDir, writePrivateFile } from "../../../server/pki/pki-dir.ts";

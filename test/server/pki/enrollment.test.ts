@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { createServer } from "node:tls";
-import { linkPkiDir } from "../../../server/cli/client/local-credentials.ts";
+import { linkPkiDir } from "../../../server/cli/credentials/local-credentials.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";

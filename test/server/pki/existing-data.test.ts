@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename } from "node:path";
 import { test } from "node:test";
-import { readEndpoints } from "../../../server/cli/client/local-credentials.ts";
+import { readEndpoints } from "../../../server/cli/credentials/local-credentials.ts";
 import { caDirOf } from "../../../server/pki/pki-paths.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";

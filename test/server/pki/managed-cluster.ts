@@ -13,7 +13,7 @@ import { connect } from "node:tls";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { renewalCheckIntervalMs } from "../../../server/member/managed-pki.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";

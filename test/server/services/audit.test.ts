@@ -9,7 +9,7 @@ import { methodShapes } from "../../../proto/gen/descriptors.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { compare, connect, op } from "../../../sdk/index.ts";
 import type { LogFields } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { formatJoinToken, generateJoinToken } from "../../../server/pki/join-token.ts";
 import { auditCalls } from "../../../server/services/audit/audit-calls.ts";
 import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-log.ts";

@@ -8,7 +8,7 @@ import { BufferedBackend } from "../../../server/core/storage/buffered-backend.t
 import { MemoryStore } from "../../../server/core/storage/memory-store.ts";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { Access } from "../../../server/services/auth/access.ts";
 import { noTokens } from "../../../server/services/auth/auth-components.ts";

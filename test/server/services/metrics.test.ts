@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import type { BoundService } from "../../../server/services/grpc/bound-service.ts";
 import { type LocalCaller, LocalCalls } from "../../../server/services/local-calls.ts";
-import { PrometheusMetrics } from "../../../server/services/metrics.ts";
 import { createCallMetrics } from "../../../server/transport/grpc/call-metrics.ts";
 import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
 

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 import { ChannelCredentials, createChannel, createClient } from "nice-grpc";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext, type TlsOptions } from "../../../server/transport/tls/tls-context.ts";
 import { waitFor } from "../../support/wait.ts";

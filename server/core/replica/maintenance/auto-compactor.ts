@@ -2,7 +2,7 @@
 // every member samples revisions and saves the samples, so that a new leader or a restarted member can continue.
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import type { Metrics } from "../../../lib/metrics.ts";
+import type { Metrics } from "../../../lib/metrics/metrics.ts";
 
 export type AutoCompaction =
   /**

@@ -5,7 +5,7 @@
 // members be compared at a revision that each of them reached at a different time and that is no longer readable.
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { createDeferred, type Deferred } from "../../../lib/deferred.ts";
-import type { Histogram, Metrics } from "../../../lib/metrics.ts";
+import type { Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
 import { CorruptRecordError, StateError, StateReplacedError } from "../../state/errors.ts";
 import { type HashPoint, hashKeys } from "../../state/mvcc/key-hash.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";

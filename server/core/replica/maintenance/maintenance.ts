@@ -2,7 +2,7 @@
 import type { Clock } from "../../../lib/clock.ts";
 import type { Disk } from "../../../lib/disk.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import type { Metrics } from "../../../lib/metrics.ts";
+import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { Alarm, CompactCommand } from "../../state/command.ts";
 import type { CorruptRecordError } from "../../state/errors.ts";

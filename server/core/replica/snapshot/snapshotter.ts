@@ -7,7 +7,7 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { createDeferred, type Deferred } from "../../../lib/deferred.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import type { Counter, Histogram, Metrics } from "../../../lib/metrics.ts";
+import type { Counter, Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
 import { sleep } from "../../../lib/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";

@@ -11,7 +11,7 @@
 
 import type { ByteString } from "../../../lib/byte-string.ts";
 import { crc32c } from "../../../lib/crc32c.ts";
-import { putUint32, putUint48, varintLength } from "../../../lib/wire-put.ts";
+import { putUint32, putUint48, varintLength } from "../../../lib/wire/wire-put.ts";
 import type { RowCursor, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";

@@ -2,8 +2,8 @@
 // decoding. The encoding is canonical (ascending field order, zero values omitted), so every member produces the same
 // bytes.
 import { type ByteString, byteStringFrom, writeByteString } from "../../../lib/byte-string.ts";
-import { putBytes, putVarint, putVarint64, varint64Length, varintLength } from "../../../lib/wire-put.ts";
-import { WireReader } from "../../../lib/wire-reader.ts";
+import { putBytes, putVarint, putVarint64, varint64Length, varintLength } from "../../../lib/wire/wire-put.ts";
+import { WireReader } from "../../../lib/wire/wire-reader.ts";
 import type { RowSpan } from "../../storage/backend.ts";
 
 export interface KeyValue {

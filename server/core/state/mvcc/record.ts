@@ -8,8 +8,8 @@
 // row also covers the table key, and is little-endian so that the row can be verified in one pass (see `crc32Residue`).
 import { asBuffer, type ByteString, byteStringFrom, uint48ToByteString } from "../../../lib/byte-string.ts";
 import { crc32, crc32OfByteString, crc32Residue } from "../../../lib/crc32.ts";
-import { readUint32, readUint48 } from "../../../lib/wire-get.ts";
-import { putUint32, putUint48 } from "../../../lib/wire-put.ts";
+import { readUint32, readUint48 } from "../../../lib/wire/wire-get.ts";
+import { putUint32, putUint48 } from "../../../lib/wire/wire-put.ts";
 import type { RowSpace, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";

@@ -1,8 +1,8 @@
 // Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
 // being unchanged since the preview.
 import { bytesCodec, type Client, type Compare, compare, type KeyInfo, op } from "../../../../sdk/index.ts";
-import { batchesOf } from "../../../lib/batches.ts";
 import { bytesOf } from "../../../lib/byte-string.ts";
+import { batchesOf } from "../../../lib/collections/batches.ts";
 import { named } from "../keys/key-id.ts";
 import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
 import type { Entry } from "./entries.ts";

@@ -1,5 +1,5 @@
 // Explains an election: its leader, candidates and previous leaders.
-import { isContender, parseHolder } from "../../../../recipes/internal/ownership/contenders.ts";
+import { isContender, parseHolder } from "../../../../recipes/ownership/contenders.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { finding } from "../finding.ts";
 import {

@@ -1,5 +1,5 @@
 // Types and helpers shared by all explainers.
-import { type HolderInfo, parseHolder } from "../../../../recipes/internal/ownership/contenders.ts";
+import { type HolderInfo, parseHolder } from "../../../../recipes/ownership/contenders.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";

@@ -5,8 +5,8 @@ import {
   isSessionKey,
   type LockContender,
   toLockContender,
-} from "../../../../recipes/internal/ownership/contenders.ts";
-import type { KeyWithLease } from "../../../../recipes/internal/ownership/waiter-spec.ts";
+} from "../../../../recipes/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../../recipes/ownership/waiter-spec.ts";
 import { bytesCodec } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";

@@ -1,7 +1,7 @@
 // Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
 
-import { isContender, parseHolder } from "../../../../recipes/internal/ownership/contenders.ts";
-import type { KeyWithLease } from "../../../../recipes/internal/ownership/waiter-spec.ts";
+import { isContender, parseHolder } from "../../../../recipes/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../../recipes/ownership/waiter-spec.ts";
 import { isRegistration, toEntry } from "../../../../recipes/registry/records/registry-entry.ts";
 import { bytesCodec, type Client, type KeyRange } from "../../../../sdk/index.ts";
 import { editDistance } from "../../../lib/edit-distance.ts";

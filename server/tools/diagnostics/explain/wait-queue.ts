@@ -1,11 +1,6 @@
 // Reads the wait queue of a lock or election, with bounded work even if many unrelated keys share its prefix.
-import {
-  type Contender,
-  isContender,
-  lenientText,
-  toContender,
-} from "../../../../recipes/internal/ownership/contenders.ts";
-import type { KeyWithLease } from "../../../../recipes/internal/ownership/waiter-spec.ts";
+import { type Contender, isContender, lenientText, toContender } from "../../../../recipes/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../../recipes/ownership/waiter-spec.ts";
 import type { Key } from "../../../../sdk/index.ts";
 import { prefixEnd } from "../../../../sdk/internal.ts";
 import { type Finding, finding } from "../finding.ts";

@@ -4,7 +4,7 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { createServer, isIPv6, type Server, type Socket } from "node:net";
 import type { Logger } from "../../../lib/logger.ts";
-import type { Metrics } from "../../../lib/metrics.ts";
+import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import type { Responder } from "./responder.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 

@@ -1,7 +1,7 @@
 // Consul-style blocking queries. Each ends on a change, a timeout, a client disconnect or shutdown.
 import type { Clock } from "../../../lib/clock.ts";
 import { createDeferred } from "../../../lib/deferred.ts";
-import type { Gauge, Metrics } from "../../../lib/metrics.ts";
+import type { Gauge, Metrics } from "../../../lib/metrics/metrics.ts";
 import { HttpError, unavailable } from "./response.ts";
 
 export interface BlockingQueriesOptions {

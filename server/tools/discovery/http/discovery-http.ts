@@ -13,7 +13,7 @@ import {
 } from "../../../lib/foreign-requests.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { createRandom } from "../../../lib/random.ts";
-import { createHttpsServer, type KeyPairSource } from "../../../lib/system-https.ts";
+import { createHttpsServer, type KeyPairSource } from "../../../lib/system/system-https.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";

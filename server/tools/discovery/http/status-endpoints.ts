@@ -1,5 +1,5 @@
 // The index, health, readiness and metrics endpoints.
-import type { Metrics } from "../../../lib/metrics.ts";
+import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { showView } from "../view-gauges.ts";
 import type { HttpRequest } from "./request.ts";

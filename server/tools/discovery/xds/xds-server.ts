@@ -4,8 +4,8 @@ import { type CallContext, createServer, type Server, ServerError, Status } from
 import { formatDestination } from "../../../../recipes/registry/calls/destination.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { LogFields, Logger } from "../../../lib/logger.ts";
-import type { Metrics } from "../../../lib/metrics.ts";
-import type { KeyPair, KeyPairSource } from "../../../lib/system-https.ts";
+import type { Metrics } from "../../../lib/metrics/metrics.ts";
+import type { KeyPair, KeyPairSource } from "../../../lib/system/system-https.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { AdsStream } from "./ads-stream.ts";
 import { type DiscoveryRequest, decodeRequest } from "./envoy-types.ts";

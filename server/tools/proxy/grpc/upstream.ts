@@ -5,7 +5,7 @@ import { ServerError, Status } from "nice-grpc-common";
 import type { ResponseHeader } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { CallFailure, type Metadata, type StreamCall, type StreamHandlers } from "../../../../sdk/internal.ts";
-import { readInt64Field, WireReader } from "../../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../../lib/wire/wire-reader.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import { isTransportContext } from "../../../transport/call-context.ts";
 

@@ -4,7 +4,7 @@
 
 import { ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../../sdk/internal.ts";
-import { readInt64Field, WireReader } from "../../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../../lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";

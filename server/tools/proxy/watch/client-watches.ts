@@ -5,7 +5,7 @@
 import { ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { MemoryBudget } from "../../../lib/memory-budget.ts";
-import { clampToSafeInteger } from "../../../lib/wire-reader.ts";
+import { clampToSafeInteger } from "../../../lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";

@@ -3,9 +3,9 @@
 
 import { type ResponseHeader, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { MemoryBudget } from "../../../lib/memory-budget.ts";
-import { maxVarintBytes } from "../../../lib/wire-put.ts";
-import { WireReader } from "../../../lib/wire-reader.ts";
-import { WireWriter } from "../../../lib/wire-writer.ts";
+import { maxVarintBytes } from "../../../lib/wire/wire-put.ts";
+import { WireReader } from "../../../lib/wire/wire-reader.ts";
+import { WireWriter } from "../../../lib/wire/wire-writer.ts";
 import { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
 
 /** An encoded event, including its protobuf tag and length. */

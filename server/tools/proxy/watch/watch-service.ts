@@ -4,7 +4,7 @@ import type { WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { MemoryBudget } from "../../../lib/memory-budget.ts";
-import type { Metrics } from "../../../lib/metrics.ts";
+import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
 import type { Namespace } from "../grpc/namespace.ts";

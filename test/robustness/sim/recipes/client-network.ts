@@ -9,7 +9,7 @@ import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { beginHistory } from "../../../../server/bootstrap/publish.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { silentLogger as logger } from "../../../../server/lib/logger.ts";
-import { noMetrics as metrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics as metrics } from "../../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";

@@ -8,7 +8,7 @@ import {
   type CompactorState,
 } from "../../../../server/core/replica/maintenance/auto-compactor.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 const minuteMs = 60_000;

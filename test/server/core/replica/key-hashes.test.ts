@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { KeyHashes } from "../../../../server/core/replica/maintenance/key-hashes.ts";
 import { isAbortError } from "../../../../server/lib/abort.ts";
 import type { Clock } from "../../../../server/lib/clock.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { ManualClock } from "../../transport/support/memory-link.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 

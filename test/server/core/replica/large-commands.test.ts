@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CompactionRequest, DeleteRangeRequest, TxnRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { decodeDeleteRange, decodeTxn } from "../../../../server/core/state/request-codec.ts";
-import { WireReader } from "../../../../server/lib/wire-reader.ts";
+import { WireReader } from "../../../../server/lib/wire/wire-reader.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 
 const keys = 400;

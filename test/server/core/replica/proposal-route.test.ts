@@ -8,7 +8,7 @@ import { ProposalRoute } from "../../../../server/core/replica/proposals/route.t
 import { ProposalTable } from "../../../../server/core/replica/proposals/table.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import type { ProposalId } from "../../../../server/core/state/command-codec.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 const command: Command = { kind: "compact", revision: 5, isPhysical: false };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReadIndex } from "../../../../server/core/replica/read-index.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 /** A ReadIndex with a fake Raft node. */

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { TxnRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { decodeTxn } from "../../../../server/core/state/request-codec.ts";
 import { StorageError } from "../../../../server/core/storage/backend.ts";
-import { WireReader } from "../../../../server/lib/wire-reader.ts";
+import { WireReader } from "../../../../server/lib/wire/wire-reader.ts";
 import { World, type WorldMember } from "./world.ts";
 
 async function alone(settings: Parameters<typeof World.start>[1] = {}) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SpaceAlarm } from "../../../../server/core/replica/space-alarm.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemDisk } from "../../../../server/lib/system-disk.ts";
+import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
 test("the alarm for a full disk is proposed only after its marker is durable", async (t) => {

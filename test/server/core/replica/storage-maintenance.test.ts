@@ -5,7 +5,7 @@ import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
-import { systemDisk } from "../../../../server/lib/system-disk.ts";
+import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { LocalCluster } from "../../../support/local-cluster.ts";

@@ -13,9 +13,9 @@ import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/
 import { toInitialMember } from "../../../../server/datadir/identity.ts";
 import type { Clock, Timer } from "../../../../server/lib/clock.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
-import { WireReader } from "../../../../server/lib/wire-reader.ts";
+import { WireReader } from "../../../../server/lib/wire/wire-reader.ts";
 import { type MemberCore, type MemberCoreOptions, openMemberCore } from "../../../../server/member/core.ts";
 import type { PeerVerifier } from "../../../../server/peers/peer-verifier.ts";
 import { type DiskFault, type DiskOperation, MemoryDisk } from "../../../../server/testing/memory-disk.ts";

@@ -11,9 +11,9 @@ import { removeObsoleteGenerations } from "../../../../server/core/storage/gener
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { maxTableKeyBytes, tableNames } from "../../../../server/core/storage/tables.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { encodeChanges } from "./stores.ts";
 

@@ -10,8 +10,8 @@ import { BatchEncoder, changeHeadBytes } from "../../../../server/core/storage/b
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { writeByteString } from "../../../../server/lib/byte-string.ts";
 import type { Clock } from "../../../../server/lib/clock.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { encodeChanges } from "./stores.ts";
 
 function openStore(t: TestContext, clock: Clock = systemClock): LmdbStore {

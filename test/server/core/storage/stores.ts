@@ -7,8 +7,8 @@ import type { StorageErrorCode, TableChange, TableStore } from "../../../../serv
 import { BatchEncoder, changeHeadBytes } from "../../../../server/core/storage/batch-codec.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 
 /** The location of a store that can be reopened. */
 export interface StoreLocation {

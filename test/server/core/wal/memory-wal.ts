@@ -11,7 +11,7 @@ import {
 import { Wal, type WalOptions } from "../../../../server/core/wal/wal.ts";
 import type { WalError } from "../../../../server/core/wal/wal-error.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import {
   type DiskFault,

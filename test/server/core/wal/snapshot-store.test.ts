@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SnapshotStore } from "../../../../server/core/wal/snapshot-store.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 
 const id = { index: 9, term: 2 };

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { WatchHub } from "../../../../server/core/watch/watch-hub.ts";
 import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../../../server/core/watch/watch-stream.ts";
 import { MemoryBudget } from "../../../../server/lib/memory-budget.ts";
-import { WireWriter } from "../../../../server/lib/wire-writer.ts";
+import { WireWriter } from "../../../../server/lib/wire/wire-writer.ts";
 import { StoreBench } from "../state/store-bench.ts";
 
 class Scene {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { watchChanges } from "../../../../server/tools/console/keys/changes.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";

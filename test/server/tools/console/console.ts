@@ -1,7 +1,7 @@
 // Starts an in-process console for a test.
 import { join } from "node:path";
 import { connect, type TlsSource } from "../../../../sdk/index.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { ConsoleServer } from "../../../../server/tools/console/console-server.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { silentLogger as logger } from "../../../../server/lib/logger.ts";
-import { systemClock as clock } from "../../../../server/lib/system-clock.ts";
+import { systemClock as clock } from "../../../../server/lib/system/system-clock.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import type { Authenticator, Principal } from "../../../../server/tools/console/auth.ts";
 import { HealthMonitor } from "../../../../server/tools/console/health/health-monitor.ts";

@@ -3,7 +3,7 @@ import { after, before, test } from "node:test";
 import { Election, Mutex, openSession, Registry } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../../server/testing/index.ts";
 import type { ConsoleServer } from "../../../../server/tools/console/console-server.ts";
 import { LeaseReader } from "../../../../server/tools/console/leases/lease-reader.ts";

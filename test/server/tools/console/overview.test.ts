@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../../server/lib/clock.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../../server/testing/index.ts";
 import {
   type HealthIntervals,

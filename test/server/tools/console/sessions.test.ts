@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { StatusResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import { type Client, type ClientOptions, connect } from "../../../../sdk/index.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../../server/testing/index.ts";
 import { Authenticator } from "../../../../server/tools/console/auth.ts";
 import { ApiError } from "../../../../server/tools/console/http/api-error.ts";

@@ -7,7 +7,7 @@ import type { AddressInfo, Server } from "node:net";
 import { type TestContext, test } from "node:test";
 import { createServer as createTlsServer } from "node:tls";
 import { connect, type TlsOptions } from "../../../../sdk/index.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { runDoctor } from "../../../../server/tools/diagnostics/index.ts";
 import { rejectConnection } from "../../../../server/transport/tls/reject-connection.ts";
 import { createSelfSigned } from "../../../../server/transport/tls/self-signed.ts";

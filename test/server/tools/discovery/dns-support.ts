@@ -6,9 +6,9 @@ import { type DecodedPacket, decode, encode, type Packet, RECURSION_DESIRED, typ
 import type { Client } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../../server/lib/clock.ts";
 import { type Logger, silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
-import { discoveryDescriptions } from "../../../../server/services/metric-descriptions.ts";
-import { PrometheusMetrics } from "../../../../server/services/metrics.ts";
+import { discoveryDescriptions } from "../../../../server/lib/metrics/metric-descriptions.ts";
+import { PrometheusMetrics } from "../../../../server/lib/metrics/prometheus-metrics.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { DiscoveryServer } from "../../../../server/tools/discovery/discovery-server.ts";
 import { MessageReader, prefixed } from "../../../../server/tools/discovery/dns/tcp-messages.ts";
 import type { RegistryView } from "../../../../server/tools/discovery/registry-view.ts";

@@ -1,9 +1,9 @@
 // An in-process discovery server, and helpers that write registrations.
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
-import { discoveryDescriptions } from "../../../../server/services/metric-descriptions.ts";
-import { PrometheusMetrics } from "../../../../server/services/metrics.ts";
+import { discoveryDescriptions } from "../../../../server/lib/metrics/metric-descriptions.ts";
+import { PrometheusMetrics } from "../../../../server/lib/metrics/prometheus-metrics.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { DiscoveryHttp, type DiscoveryHttpOptions } from "../../../../server/tools/discovery/http/discovery-http.ts";
 import { RegistryView, type RegistryViewOptions } from "../../../../server/tools/discovery/registry-view.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";

@@ -6,8 +6,8 @@ import { Registry } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { type LogFields, type Logger, silentLogger } from "../../../../server/lib/logger.ts";
-import { discoveryDescriptions } from "../../../../server/services/metric-descriptions.ts";
-import { PrometheusMetrics } from "../../../../server/services/metrics.ts";
+import { discoveryDescriptions } from "../../../../server/lib/metrics/metric-descriptions.ts";
+import { PrometheusMetrics } from "../../../../server/lib/metrics/prometheus-metrics.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { RegistryView } from "../../../../server/tools/discovery/registry-view.ts";
 import {

@@ -2,7 +2,7 @@
 import type { TestContext } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { GrpcProxy, type GrpcProxyOptions } from "../../../../server/tools/proxy/grpc-proxy.ts";
 
 export async function startProxy(

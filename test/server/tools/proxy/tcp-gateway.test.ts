@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../../server/lib/clock.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { TcpGateway } from "../../../../server/tools/proxy/tcp/tcp-gateway.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { startLocalMember } from "../../../support/local-member.ts";

@@ -2,7 +2,7 @@
 // and runs until terminated.
 
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { ConnectionMux } from "../../../../server/transport/connection-mux.ts";
 import { GrpcServer } from "../../../../server/transport/grpc-server.ts";
 import { type HttpHandler, readBody } from "../../../../server/transport/http/http-handler.ts";

@@ -4,7 +4,7 @@ import { decode, encode, type RecordType } from "dns-packet";
 import { connect } from "../../../../../sdk/index.ts";
 import { silentLogger } from "../../../../../server/lib/logger.ts";
 import { createRandom, type Random } from "../../../../../server/lib/random.ts";
-import { systemClock } from "../../../../../server/lib/system-clock.ts";
+import { systemClock } from "../../../../../server/lib/system/system-clock.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
 import { Responder } from "../../../../../server/tools/discovery/dns/responder.ts";
 import { ReverseZone } from "../../../../../server/tools/discovery/dns/reverse-zone.ts";

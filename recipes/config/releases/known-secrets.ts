@@ -1,0 +1,147 @@
+// What has been a secret in a configuration, and how a secret is recognized at another path.
+import {
+  type ConfigTree,
+  findPaths,
+  masked,
+  type Path,
+  PathPatterns,
+  pathId,
+  pathText,
+  quotesAny,
+  textsOf,
+  valueAt,
+  withValueAt,
+} from "../config-tree.ts";
+import type { KnownSecret, SecretRecord, StoredRelease } from "./release-layout.ts";
+import { encryptedPaths, isEncrypted, type Keyring } from "./release-secrets.ts";
+
+export const noSecrets: SecretRecord = { version: 0, patterns: [], secrets: [] };
+
+const maxValuesPerPath = 3;
+/** Beyond this size, the record keeps only the paths of older secrets. */
+const maxValueBytes = 128 * 1024;
+
+export const patternsOf = ({ patterns, secrets }: SecretRecord): readonly (string | Path)[] => [
+  ...patterns,
+  ...secrets.map(({ path }) => path),
+];
+
+/** Adds the secrets of a release. */
+export function remember(
+  record: SecretRecord,
+  { version, values, secretPatterns = [] }: Pick<StoredRelease, "version" | "values" | "secretPatterns">,
+): SecretRecord {
+  const added = encryptedPaths(values).map((path) => ({ path, version, value: valueAt(values, path) }));
+  const seen = new Map<string, Set<string | undefined>>();
+  const isNew = ({ path, value }: KnownSecret): boolean => {
+    const texts = seen.get(pathId(path)) ?? new Set();
+    const text = JSON.stringify(value);
+    if (texts.has(text) || texts.size >= maxValuesPerPath) return false;
+    seen.set(pathId(path), texts.add(text));
+    return true;
+  };
+  return {
+    version: Math.max(version, record.version),
+    patterns: [...new Set([...record.patterns, ...secretPatterns])],
+    secrets: [...added, ...record.secrets].sort((a, b) => b.version - a.version).filter(isNew),
+  };
+}
+
+/** Removes the paths and patterns that `plainText` covers. */
+export const forget = (record: SecretRecord, plainText: PathPatterns): SecretRecord => ({
+  version: record.version,
+  patterns: record.patterns.filter((pattern) => !plainText.has(pattern.split("."))),
+  secrets: record.secrets.filter(({ path }) => !plainText.has(path)),
+});
+
+/** Drops the oldest values of a large record. Every path remains covered. */
+export function trim(record: SecretRecord): SecretRecord {
+  const covered = new PathPatterns(record.patterns);
+  let bytes = 0;
+  const secrets = record.secrets.flatMap((secret) => {
+    const isCovered = covered.has(secret.path);
+    covered.add(secret.path);
+    bytes += JSON.stringify(secret).length;
+    if (bytes <= maxValueBytes) return [secret];
+    return isCovered ? [] : [{ path: secret.path, version: secret.version }];
+  });
+  return { ...record, secrets };
+}
+
+export interface RevealedSecret {
+  readonly path: Path;
+  readonly version: number;
+  /** `undefined` if it cannot be decrypted. */
+  readonly texts: readonly string[] | undefined;
+}
+
+export async function reveal(keyring: Keyring, { secrets }: SecretRecord): Promise<readonly RevealedSecret[]> {
+  const revealed: RevealedSecret[] = [];
+  for (const { path, version, value } of secrets) {
+    const plain = valueAt((await keyring.decrypt(withValueAt({}, path, value))).tree, path);
+    revealed.push({ path, version, texts: plain === undefined || isEncrypted(plain) ? undefined : textsOf(plain) });
+  }
+  return revealed;
+}
+
+/** A plain-text value that is, or may be, the secret at `from`. */
+export interface MovedSecret {
+  readonly path: Path;
+  readonly from: Path;
+}
+
+const isIndex = (name: string | undefined): boolean => /^\d+$/.test(name ?? "");
+const simplify = (text: string): string => text.toLowerCase().replace(/[\s._-]/g, "");
+const lastName = (path: Path): string => simplify(pathText(path).split(".").at(-1)!);
+/** Equal for `dbs.0.password` and `dbs.1.password`, and for `db.password` and `DB_PASSWORD`. */
+const shapeOf = (path: Path): string =>
+  simplify(pathText(path.map((name, index) => (isIndex(name) && index < path.length - 1 ? "*" : name))));
+
+/**
+ * Finds the plain-text values that would disclose a known secret. A value that `base` has at the same path discloses
+ * nothing new. Any other one is suspect if it contains a secret, or if it has a new path that is named like a secret's.
+ *
+ * With `sinceVersion`, a secret that a release had since then, and that `values` lacks, may also have been renamed. A
+ * new string next to it is then suspect, and so is a changed string with its name. If the secret cannot be decrypted for
+ * a comparison, any new or changed string is.
+ */
+export function findMoved(
+  values: ConfigTree,
+  base: ConfigTree,
+  secrets: readonly RevealedSecret[],
+  sinceVersion = Number.POSITIVE_INFINITY,
+): readonly MovedSecret[] {
+  if (secrets.length === 0) return [];
+  const missing = secrets.filter(({ path }) => (valueAt(values, path) ?? "") === "");
+  const recent = missing.filter(({ version }) => version >= sinceVersion);
+  // A missing secret may have been renamed to a plain-text path. That is ruled out if the release encrypts at least as
+  // many new paths as there are missing secrets.
+  const added = encryptedPaths(values).filter((path) => !isEncrypted(valueAt(base, path)));
+  const renamed = added.length < new Set(recent.map(({ path }) => pathId(path))).size ? recent : [];
+  const byShape = new Map(secrets.map((secret) => [shapeOf(secret.path), secret]));
+  const byName = new Map(missing.map((secret) => [lastName(secret.path), secret]));
+  const originOf = (path: Path): RevealedSecret | undefined => {
+    const [value, old] = [valueAt(values, path), valueAt(base, path)];
+    if (isEncrypted(value) || value === old || value === masked || value === "") return undefined;
+    const copied = secrets.find(({ texts = [] }) => quotesAny(value, texts));
+    if (copied !== undefined) return copied;
+    if (old !== undefined) {
+      const mayBeHere = (secret: RevealedSecret): boolean =>
+        secret.texts === undefined || (!isIndex(path.at(-1)) && lastName(secret.path) === lastName(path));
+      return typeof value === "string" ? renamed.find(mayBeHere) : undefined;
+    }
+    const newPrefixes = path
+      .map((_, depth) => path.slice(0, depth + 1))
+      .filter((at) => valueAt(base, at) === undefined);
+    const named = newPrefixes.flatMap(
+      (at) => byShape.get(shapeOf(at)) ?? (isIndex(at.at(-1)) ? undefined : byName.get(lastName(at))) ?? [],
+    );
+    if (named.length > 0 || typeof value !== "string") return named[0];
+    const parent = pathId(path.slice(0, -1));
+    return renamed.find((secret) => secret.texts === undefined || pathId(secret.path.slice(0, -1)) === parent);
+  };
+  return findPaths(values, (value) => isEncrypted(value) || /^(string|number)$/.test(typeof value)).flatMap((path) => {
+    const origin = originOf(path);
+    return origin === undefined ? [] : [{ path, from: origin.path }];
+  });
+}

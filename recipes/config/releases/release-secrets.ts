@@ -1,0 +1,194 @@
+// Encryption of secret values. A secret is stored as `{ "$jwe": <compact JWE> }` (RFC 7516, `dir` with A256GCM). The
+// authenticated header names the configuration and the path, so a ciphertext that is copied elsewhere does not decrypt.
+// `absoluteName` includes the client's namespace. Version 0.3 wrote and checks only `config`, the name without it.
+import { createHash, randomBytes } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
+import type { SourceProblem } from "../config-sources.ts";
+import {
+  type ConfigTree,
+  findPaths,
+  isTree,
+  isWithin,
+  masked,
+  maskSecrets,
+  type Path,
+  type PathPatterns,
+  valueAt,
+  withValueAt,
+} from "../config-tree.ts";
+import { parseValue } from "../config-value.ts";
+import type { ConfigKeys } from "./release-types.ts";
+
+const keyBytes = 32;
+
+const keysRemedy = "pass the `keys` option, or set QUORATE_CONFIG_KEYS or --keys-file in the CLI";
+
+/** Returns a new random key for the `keys` option: 32 bytes in base64url. */
+export const generateConfigKey = (): string => randomBytes(keyBytes).toString("base64url");
+
+interface Encrypted {
+  readonly $jwe: string;
+}
+
+export const isEncrypted = (value: unknown): value is Encrypted => isTree(value) && typeof value["$jwe"] === "string";
+
+/** Builds no paths, because every instance runs it on every release and most releases have no secrets. */
+const hasEncrypted = (value: unknown): boolean =>
+  typeof value === "object" && value !== null && (isEncrypted(value) || Object.values(value).some(hasEncrypted));
+
+export const encryptedPaths = (values: unknown): Path[] => (hasEncrypted(values) ? findPaths(values, isEncrypted) : []);
+
+/** Reads the header without authenticating it. */
+function headerOf({ $jwe }: Encrypted): ConfigTree {
+  const header = parseValue(Buffer.from($jwe.split(".", 1)[0]!, "base64url").toString());
+  return isTree(header) ? header : {};
+}
+
+/** Returns the ID of the key that encrypted the value at `path`. */
+export const keyIdAt = (values: ConfigTree, path: Path): string =>
+  String(headerOf(valueAt(values, path) as Encrypted)["kid"]);
+
+/** Returns the name under which an instance of 0.3 can decrypt `secret`. */
+export const legacyNameOf = (secret: unknown): unknown =>
+  isEncrypted(secret) ? headerOf(secret)["config"] : undefined;
+
+export interface Decrypted {
+  /** The values in plain text, except for those in `locked` and `problems`. */
+  readonly tree: ConfigTree;
+  /** Secrets whose key is not in the keyring. */
+  readonly locked: readonly SourceProblem[];
+  /** Secrets that were moved or modified. */
+  readonly problems: readonly SourceProblem[];
+}
+
+export class Keyring {
+  /** The name of the configuration, including the client's namespace. */
+  readonly absoluteName: string;
+  /** The name within the client's namespace, if it has one. */
+  readonly relativeName: string | undefined;
+  readonly #keys = new Map<string, Uint8Array>();
+
+  constructor(client: Client, name: string, keys: ConfigKeys = []) {
+    this.absoluteName = client.namespace(name).prefix;
+    this.relativeName = this.absoluteName === name ? undefined : name;
+    const texts = typeof keys === "string" ? keys.split(",").filter((text) => text.trim() !== "") : keys;
+    for (const [index, text] of texts.entries()) {
+      if (typeof text !== "string" || !/^[\w+/-]{43}=?$/.test(text.trim())) {
+        throw new InvalidArgumentError(
+          `invalid keys[${index}]: expected ${keyBytes} bytes in base64; create a key with generateConfigKey()`,
+        );
+      }
+      const key = Buffer.from(text.trim(), "base64");
+      this.#keys.set(createHash("sha256").update(key).digest("hex").slice(0, 12), key);
+    }
+  }
+
+  /** The first one encrypts. */
+  get ids(): readonly string[] {
+    return [...this.#keys.keys()];
+  }
+
+  async decrypt(values: ConfigTree): Promise<Decrypted> {
+    const locked: SourceProblem[] = [];
+    const problems: SourceProblem[] = [];
+    let tree = values;
+    for (const path of encryptedPaths(values)) {
+      const secret = valueAt(values, path) as Encrypted;
+      const header = headerOf(secret);
+      const key = this.#keys.get(String(header["kid"]));
+      const { absoluteName, config } = header;
+      const isOwn = absoluteName === undefined ? this.#mayBeNamed(config) : absoluteName === this.absoluteName;
+      if (!isOwn || !isDeepStrictEqual(header["path"], path)) {
+        const names = isOwn ? "" : ` (${absoluteName ?? config}, not ${this.absoluteName})`;
+        problems.push({ path, message: `the secret was encrypted for another path or configuration${names}` });
+      } else if (key === undefined) {
+        locked.push({
+          path,
+          message: `the secret is encrypted with key ${header["kid"]}, which is not in \`keys\`; ${keysRemedy}`,
+        });
+      } else {
+        const { compactDecrypt } = await import("jose/jwe/compact/decrypt");
+        const allowed = { keyManagementAlgorithms: ["dir"], contentEncryptionAlgorithms: ["A256GCM"] };
+        try {
+          const { plaintext } = await compactDecrypt(secret.$jwe, key, allowed);
+          tree = withValueAt(tree, path, JSON.parse(Buffer.from(plaintext).toString()));
+        } catch {
+          // The cause could quote the plain text.
+          problems.push({ path, message: "the secret is corrupt" });
+        }
+      }
+    }
+    return { tree, locked, problems };
+  }
+
+  /** Whether a client could know this configuration as `name`. Its namespace is taken to end at a separator. */
+  #mayBeNamed(name: unknown): name is string {
+    if (typeof name !== "string" || name === "" || !this.absoluteName.endsWith(name)) return false;
+    const start = this.absoluteName.length - name.length;
+    return start === 0 || name === this.relativeName || /[^a-z\d]/i.test(this.absoluteName.slice(start - 1, start + 1));
+  }
+
+  /**
+   * Encrypts the values that satisfy `isSecret` with the first key, as well as those that are already encrypted. An
+   * unchanged secret keeps its ciphertext from `base`, so comparing stored values shows exactly what has changed.
+   *
+   * @param readerNames Names that instances of 0.3 may use for the configuration, the most likely first.
+   */
+  async encrypt(
+    values: ConfigTree,
+    isSecret: (path: Path) => boolean,
+    base: ConfigTree,
+    readerNames: readonly unknown[],
+  ): Promise<Decrypted & { stored: ConfigTree }> {
+    const { tree, locked, problems: found } = await this.decrypt(values);
+    const { tree: plainBase } = await this.decrypt(base);
+    const problems = [...found];
+    const [kid] = this.ids;
+    const config = this.relativeName ?? readerNames.find((name) => this.#mayBeNamed(name)) ?? this.absoluteName;
+    const isCurrent = (header: ConfigTree): boolean =>
+      header["kid"] === kid &&
+      header["config"] === config &&
+      (header["absoluteName"] ?? header["config"]) === this.absoluteName;
+    let stored = values;
+    for (const path of findPaths(values, (value, at) => isEncrypted(value) || isSecret(at))) {
+      const [value, old] = [valueAt(tree, path), valueAt(base, path)];
+      if (isEncrypted(value)) continue;
+      if (kid === undefined || locked.some((secret) => isWithin(secret.path, path))) {
+        problems.push({ path, message: `failed to encrypt the secret: its key is missing; ${keysRemedy}` });
+        continue;
+      }
+      const isKept = isEncrypted(old) && isCurrent(headerOf(old)) && isDeepStrictEqual(valueAt(plainBase, path), value);
+      stored = withValueAt(stored, path, isKept ? old : await this.#encrypt(value, { kid, config, path }));
+    }
+    return { stored, tree, locked, problems };
+  }
+
+  async #encrypt(value: unknown, fields: { kid: string; config: string; path: Path }): Promise<Encrypted> {
+    const { CompactEncrypt } = await import("jose/jwe/compact/encrypt");
+    const header = { alg: "dir", enc: "A256GCM", ...fields, absoluteName: this.absoluteName };
+    const jwe = new CompactEncrypt(Buffer.from(JSON.stringify(value))).setProtectedHeader(header);
+    return { $jwe: await jwe.encrypt(this.#keys.get(fields.kid)!) };
+  }
+}
+
+/** Replaces masked secrets by their values in `base`, so that the output of `get` can be edited and published. */
+export function unmask(
+  values: ConfigTree,
+  secrets: PathPatterns,
+  base: ConfigTree,
+): { readonly tree: ConfigTree; readonly problems: readonly SourceProblem[] } {
+  const problems: SourceProblem[] = [];
+  const [shown, shownBase] = [maskSecrets(values, secrets), maskSecrets(base, secrets)];
+  let tree = values;
+  for (const path of findPaths(values, (value, at) => value === masked && secrets.has(at))) {
+    // An array index identifies a secret only while its element is unchanged. After a reordering, the secret would be
+    // paired with another element's settings.
+    const depth = path.findLastIndex((_, at) => Array.isArray(valueAt(values, path.slice(0, at))));
+    const element = path.slice(0, depth + 1);
+    const isSame = depth === -1 || isDeepStrictEqual(valueAt(shown, element), valueAt(shownBase, element));
+    if (isSame && valueAt(base, path) !== undefined) tree = withValueAt(tree, path, valueAt(base, path));
+    else problems.push({ path, message: `"${masked}" does not identify a stored secret; give the value` });
+  }
+  return { tree, problems };
+}

@@ -1,0 +1,85 @@
+// Checks values against what the applications have registered: their schemas and their keys.
+import type { WaitDeadline } from "../../internal/waiting.ts";
+import type { ConfigIssue } from "../config-error.ts";
+import { type ConfigTree, type Path, PathPatterns, pathText } from "../config-tree.ts";
+import { encryptedPaths, type Keyring, keyIdAt } from "./release-secrets.ts";
+import { listIds } from "./release-status.ts";
+import { type Snapshot, schemasInUse } from "./release-store.ts";
+import type { SchemaVerdict } from "./schema-check.ts";
+import { checkSchemas } from "./schema-threads.ts";
+
+export interface DraftContext {
+  readonly keyring: Keyring;
+  /** Read with `forDraft`. */
+  readonly snapshot: Snapshot;
+  readonly deadline: WaitDeadline;
+}
+
+export interface Validation {
+  /** Why applications would reject the values. */
+  readonly objections: readonly ConfigIssue[];
+  /** Keys that no application's schema describes. */
+  readonly warnings: readonly ConfigIssue[];
+}
+
+const maxWarnings = 20;
+
+/** Returns the secrets in `stored` that an application cannot decrypt. */
+export function missingKeys(snapshot: Snapshot, stored: ConfigTree): readonly ConfigIssue[] {
+  const secrets = encryptedPaths(stored).map((path) => ({ path: pathText(path), keyId: keyIdAt(stored, path) }));
+  return [...schemasInUse(snapshot)].flatMap(([hash, ids]) => {
+    const keyIds = snapshot.schemas.get(hash)?.value?.keyIds;
+    const holder = ids.length === 0 ? "the last instance that ran" : listIds(ids);
+    return secrets
+      .filter(({ keyId }) => keyIds !== undefined && !keyIds.includes(keyId))
+      .map(({ path, keyId }) => ({
+        path,
+        message: `key ${keyId} is not in the \`keys\` of ${holder}; deploy it with releaseSource(client, name, { keys })`,
+      }));
+  });
+}
+
+/** Validates `stored`. In `plain`, as many of its secrets as possible are decrypted. */
+export async function validateValues(
+  { keyring, snapshot, deadline }: DraftContext,
+  stored: ConfigTree,
+  plain: ConfigTree,
+  hidden: PathPatterns,
+): Promise<Validation> {
+  const objections = [...missingKeys(snapshot, stored)];
+  const registered = [...schemasInUse(snapshot)].flatMap(([hash, ids]) => {
+    const schema = snapshot.schemas.get(hash)?.value;
+    const source = ids.length === 0 ? "the last registered schema" : `the schema of ${listIds(ids)}`;
+    if (schema !== undefined) return schema.jsonSchema === undefined ? [] : [{ schema, source }];
+    objections.push({ path: "", message: "the schema is missing or malformed; restart the instance", source });
+    return [];
+  });
+  const job = { schemas: registered.map(({ schema }) => schema), values: plain, opaque: encryptedPaths(plain) };
+  const { verdicts, failure } = await checkSchemas(keyring.absoluteName, job, deadline.signal).catch(() => {
+    throw deadline.error;
+  });
+  for (const [index, { problems }] of verdicts.entries()) {
+    for (const { path, message, keyword } of problems) {
+      const shown = keyword !== undefined && hidden.has(path) ? `invalid value (${keyword})` : message;
+      objections.push({ path: pathText(path), message: shown, source: registered[index]?.source });
+    }
+  }
+  if (failure !== undefined) {
+    const message = `failed to evaluate the registered schemas: ${failure}`;
+    objections.push({ path: "", message, source: registered[verdicts.length]?.source });
+    return { objections, warnings: [] };
+  }
+  // The keys within a secret are part of it.
+  const unknown = unknownToAll(verdicts).filter((path) => !hidden.has(path.slice(0, -1)));
+  const message = "no registered schema has this key; check its spelling";
+  return { objections, warnings: unknown.slice(0, maxWarnings).map((path) => ({ path: pathText(path), message })) };
+}
+
+/** Returns the outermost paths that are unknown to every schema. */
+function unknownToAll([first, ...others]: readonly SchemaVerdict[]): readonly Path[] {
+  return others.reduce((paths, { unknownKeys }) => {
+    const [ours, theirs] = [new PathPatterns(paths), new PathPatterns(unknownKeys)];
+    const deeper = unknownKeys.filter((path) => ours.has(path.slice(0, -1)));
+    return [...paths.filter((path) => theirs.has(path)), ...deeper];
+  }, first?.unknownKeys ?? []);
+}

@@ -1,0 +1,78 @@
+// Waits for the instances of a configuration.
+import { isDeepStrictEqual } from "node:util";
+import type { Client } from "../../../sdk/index.ts";
+import { sleep } from "../../../sdk/internal/clock.ts";
+import { toMs } from "../../../sdk/internal.ts";
+import { WaitTimeoutError } from "../../errors.ts";
+import { Condition } from "../../internal/condition.ts";
+import { safeEmit } from "../../internal/safe-emit.ts";
+import { type WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
+import { follow } from "../../internal/watch-changes.ts";
+import type { ReleaseKeys } from "./release-layout.ts";
+import { listIds, statusOf } from "./release-status.ts";
+import { ReleaseStore, type Snapshot } from "./release-store.ts";
+import type { FinishOptions, PublishResult, ReleaseStatus } from "./release-types.ts";
+
+/** Each read returns every report, so reads are spaced out in proportion to their number. */
+const pauseMsPerInstance = 0.25;
+
+/** Calls `step` with the status, and again after each change, until it returns a result. */
+export async function watchStatus<T>(
+  client: Client,
+  keys: ReleaseKeys,
+  { timeout, signal, onProgress }: FinishOptions,
+  step: (store: ReleaseStore, snapshot: Snapshot, status: ReleaseStatus) => Promise<T | undefined>,
+): Promise<T> {
+  let shown: ReleaseStatus | undefined;
+  const subject = `the rollout of ${keys.name}`;
+  const done = new AbortController();
+  const changed = new Condition();
+  let isChanged = false;
+  const onChange = (): void => {
+    isChanged = true;
+    changed.notifyAll();
+  };
+  void follow(client, { prefix: keys.prefix }, { signal: done.signal, onChange }).then(onChange);
+  const run = async (deadline: WaitDeadline): Promise<T> => {
+    const store = new ReleaseStore(client, keys, deadline);
+    for (;;) {
+      isChanged = false;
+      const snapshot = await store.read();
+      const status = statusOf(keys.name, snapshot);
+      if (!isDeepStrictEqual(status, shown)) safeEmit(() => onProgress?.(status));
+      shown = status;
+      const result = await step(store, snapshot, status);
+      if (result !== undefined) return result;
+      await sleep(client.clock, snapshot.reports.length * pauseMsPerInstance, deadline.signal);
+      await changed.until(
+        () => isChanged,
+        deadline.signal,
+        () => undefined,
+      );
+    }
+  };
+  try {
+    return await waitForOthers(client, subject, { timeout, signal }, run);
+  } catch (error) {
+    if (!(error instanceof WaitTimeoutError) || error.cause !== undefined || shown === undefined) throw error;
+    throw new WaitTimeoutError(subject, toMs(timeout ?? 0, "timeout"), shown.rollout?.reason ?? shown.summary);
+  } finally {
+    done.abort();
+  }
+}
+
+/** Waits until no instance is pending, and adds to `result` which of them reject their release. */
+export const waitForReports = (
+  client: Client,
+  keys: ReleaseKeys,
+  options: FinishOptions,
+  result: PublishResult,
+): Promise<PublishResult> =>
+  watchStatus(client, keys, options, async (_store, _snapshot, { instances }) => {
+    if (instances.some(({ state }) => state === "pending")) return undefined;
+    const rejecting = instances.filter(({ state }) => state === "rejected");
+    const [first] = rejecting;
+    if (first === undefined) return result;
+    const ids = listIds(rejecting.map(({ id }) => id));
+    return { ...result, rejection: `${ids} rejected version ${first.targetVersion}: ${first.reason}` };
+  });

@@ -1,0 +1,127 @@
+// The acquisition steps shared by locks and elections: get a session, take the in-process lock on the key, and wait in
+// the queue on the server.
+
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import { ownershipChannel } from "../diagnostics.ts";
+import type { OwnershipKind } from "../errors.ts";
+import { anySignal, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../internal/waiting.ts";
+import type { Session } from "../session/session.ts";
+import type { Sessions } from "../session/session-source.ts";
+import { explainSelfWait } from "./local-holders.ts";
+import {
+  acquireLocalLock,
+  isLocalLockTaken,
+  type LocalLimit,
+  type LocalLock,
+  tryAcquireLocalLock,
+} from "./local-queue.ts";
+import { QueueEntry } from "./queue-entry.ts";
+import type { WaiterSpec } from "./waiter-spec.ts";
+
+export interface Claim {
+  readonly kind: OwnershipKind;
+  readonly name: string;
+  readonly sessions: Sessions;
+  /** Returns the waiter's key and queue for a lease. */
+  readonly place: (leaseId: bigint) => WaiterSpec;
+  /** For shared resources: limits how many keys one session may have in the queue. */
+  readonly localLimit?: LocalLimit;
+  /** Returns the value of the key. Called when joining the queue. */
+  readonly value: () => string;
+  /** Throws errors that can be detected before waiting. */
+  readonly check?: (session: Session) => void;
+  /** Runs before joining the queue, for example to agree on the number of permits. */
+  readonly prepare?: (session: Session, localLock: LocalLock, deadline: WaitDeadline) => Promise<void>;
+  /** Runs after reaching the head of the queue. Returns the revision at which the acquisition completed. */
+  readonly complete?: (entry: QueueEntry, deadline: WaitDeadline) => Promise<bigint>;
+}
+
+export interface Acquired {
+  readonly entry: QueueEntry;
+  /** Revision at which ownership was observed. */
+  readonly revision: bigint;
+}
+
+/** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
+export function acquire(claim: Claim, options: WaitOptions): Promise<Acquired> {
+  return keepAliveDuring(waitFor(claim, options));
+}
+
+async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
+  const startMs = claim.sessions.client.clock.nowMs();
+  let explain: (() => Error | undefined) | undefined;
+  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, () => explain?.());
+  let entry: QueueEntry | undefined;
+  try {
+    const session = await (claim.sessions.current ?? claim.sessions.get(deadline.signal, deadline.onError));
+    claim.check?.(session);
+    explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
+    const place = claim.place(session.id);
+    const mustWait = isLocalLockTaken(session, place.key, claim.localLimit);
+    const scope = mustWait ? anySignal(session.signal, deadline.signal) : undefined;
+    const localLock = await acquireLocalLock(session, place.key, scope?.signal, claim.localLimit).finally(scope?.stop);
+    await prepared(claim, session, localLock, deadline);
+    entry = new QueueEntry(session, localLock, place, claim.value());
+    let revision = await entry.waitForTurn(deadline);
+    if (claim.complete !== undefined) revision = await completed(claim.complete, entry, deadline);
+    publish(claim, "held", entry.token, startMs, undefined);
+    return { entry, revision };
+  } catch (error) {
+    publish(claim, "failed", entry?.token ?? 0n, startMs, error);
+    throw error;
+  } finally {
+    deadline.dispose();
+  }
+}
+
+async function prepared(claim: Claim, session: Session, localLock: LocalLock, deadline: WaitDeadline): Promise<void> {
+  try {
+    await claim.prepare?.(session, localLock, deadline);
+  } catch (error) {
+    localLock.leave();
+    throw error;
+  }
+}
+
+async function completed(
+  complete: NonNullable<Claim["complete"]>,
+  entry: QueueEntry,
+  deadline: WaitDeadline,
+): Promise<bigint> {
+  try {
+    return await complete(entry, deadline);
+  } catch (error) {
+    throw await entry.abandon(error, deadline);
+  }
+}
+
+/** Acquires ownership only if there is no blocking holder or waiter. Returns `undefined` otherwise. */
+export function tryAcquire(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
+  return keepAliveDuring(takeIfFree(claim, options));
+}
+
+async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
+  const startMs = claim.sessions.client.clock.nowMs();
+  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
+  try {
+    const session = await claim.sessions.get(deadline.signal, deadline.onError);
+    claim.check?.(session);
+    const place = claim.place(session.id);
+    const localLock = await tryAcquireLocalLock(session, place.key, claim.localLimit);
+    if (localLock === undefined) return undefined;
+    await prepared(claim, session, localLock, deadline);
+    const entry = new QueueEntry(session, localLock, place, claim.value());
+    const revision = await entry.takeIfFree(deadline);
+    if (revision === undefined) return undefined;
+    publish(claim, "held", entry.token, startMs, undefined);
+    return { entry, revision };
+  } finally {
+    deadline.dispose();
+  }
+}
+
+function publish(claim: Claim, event: "held" | "failed", token: bigint, startMs: number, error: unknown): void {
+  if (!ownershipChannel.hasSubscribers) return;
+  const { kind, name } = claim;
+  ownershipChannel.publish({ kind, event, name, token, ms: claim.sessions.client.clock.nowMs() - startMs, error });
+}

@@ -1,0 +1,161 @@
+// Key layout of locks and elections, as in etcd's clients: one key `<name>/<lease ID in hex>` per contender. The key
+// with the lowest create revision is the owner.
+import { hostname } from "node:os";
+import type { Client, Codec, KeyValue } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
+import { RecipeError } from "../errors.ts";
+import { readFromCluster, type WaitOptions } from "../internal/waiting.ts";
+import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
+
+export const queuePrefix = (name: string): string => `${name}/`;
+
+export const contenderKey = (name: string, leaseId: bigint): string => queuePrefix(name) + formatLeaseId(leaseId);
+
+/**
+ * Returns whether a key under the prefix is a contender for exactly this name: it is attached to the lease that it is
+ * named after, in hex or, for candidates of npm's `etcd3`, in decimal. Keys of nested names (`orders/42/694d…` under
+ * `orders`) and plain data (`orders/42`, `orders/cafe`) share the prefix and are ignored.
+ *
+ * Go's client and etcdctl do not make this distinction and wait for every older key under the prefix. A nested lock
+ * delays them, and data blocks them forever.
+ */
+export function isContender(name: string, { key, leaseId, version }: KeyWithLease): boolean {
+  const prefix = queuePrefix(name);
+  if (leaseId !== 0n && (key === contenderKey(name, leaseId) || key === prefix + leaseId)) return true;
+  // A put by another client can detach or replace the lease while the holder still passes its ownership check.
+  return version > 1n && key.startsWith(prefix) && generatedLeaseId.test(key.slice(prefix.length));
+}
+
+const generatedLeaseId = /^[0-9a-f]{14,16}$/;
+const uniqueSuffix = /[/-][0-9a-f]{1,16}-[0-9a-f]{16}$/;
+
+/** Whether a key has a lease, or ends in a {@link uniquePart} and may have lost its lease by being overwritten. */
+export const isSessionKey = ({ key, leaseId, version }: KeyWithLease): boolean =>
+  leaseId !== 0n || (version > 1n && uniqueSuffix.test(key));
+
+/** Returns whether a key under `prefix` is directly under it. A deeper key belongs to a nested name. */
+export const isChildKey = (prefix: string, key: string): boolean => !key.includes("/", prefix.length);
+
+/** Returns the waiter spec of a mutex or election. */
+export const waiterSpecOf = (name: string, leaseId: bigint): WaiterSpec => ({
+  name,
+  key: contenderKey(name, leaseId),
+  waiters: { prefix: queuePrefix(name) },
+  isWaiter: (info) => isContender(name, info),
+  capacity: 1,
+});
+
+/** Returns a key suffix that is unique to one acquisition. */
+export const uniquePart = (client: Client, leaseId: bigint): string =>
+  `${formatLeaseId(leaseId)}-${client.random.bytes(8).toString("hex")}`;
+
+/** Rejects the empty name, whose keys would not have a prefix of their own. */
+export function checkedName(name: string): string {
+  if (name === "") throw new RecipeError("CONFLICT", "invalid name: expected a non-empty string");
+  return name;
+}
+
+/** Self-reported information about a lock holder or waiter. */
+export interface HolderInfo {
+  readonly host: string;
+  readonly pid: number;
+  /** Time at which the process requested the lock, in ISO 8601 by its own clock. Informational only. */
+  readonly since: string;
+  readonly label?: string;
+}
+
+/** Returns the value of a lock key. Other clients store an empty value and ignore this one. */
+export const describeHolder = (client: Client, label: string | undefined): string =>
+  JSON.stringify({
+    host: hostname(),
+    pid: process.pid,
+    since: new Date(client.clock.wallMs()).toISOString(),
+    ...(label === undefined ? {} : { label }),
+  } satisfies HolderInfo);
+
+/**
+ * Parses the value of a lock key. Returns `undefined` if it is not a {@link HolderInfo}, as with other clients' locks.
+ */
+export function parseHolder(value: string): HolderInfo | undefined {
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(value);
+  } catch {
+    // Another client's lock: etcdctl and Go store an empty value.
+    return undefined;
+  }
+  if (typeof parsed !== "object" || parsed === null) return undefined;
+  const { host, pid, since, label } = parsed as { readonly [field: string]: unknown };
+  if (typeof host !== "string" || typeof pid !== "number" || typeof since !== "string") return undefined;
+  return { host, pid, since, ...(typeof label === "string" ? { label } : {}) };
+}
+
+/** A key in a wait queue. */
+export interface Contender {
+  readonly key: string;
+  readonly leaseId: bigint;
+  /** The key's create revision: its position in the queue, and the fencing token once it is the owner. */
+  readonly token: bigint;
+  readonly value: string;
+}
+
+export const toContender = (kv: KeyValue): Contender => ({
+  key: kv.key,
+  leaseId: kv.leaseId,
+  token: kv.createRevision,
+  value: kv.value,
+});
+
+const decoder = new TextDecoder();
+
+/** Decodes invalid UTF-8 as U+FFFD, so that one binary value from another client does not make a whole read fail. */
+export const lenientText: Codec<string> = {
+  name: "text",
+  encode: (value) => new TextEncoder().encode(value),
+  decode: (stored) => decoder.decode(stored),
+};
+
+/** Lists the contenders for a name at one revision, owner first. */
+export async function listContenders(
+  client: Client,
+  name: string,
+  options: WaitOptions,
+): Promise<{ readonly revision: bigint; readonly contenders: readonly Contender[] }> {
+  const { revision, items } = await listQueue(client, queuePrefix(name), options);
+  return { revision, contenders: items.filter((item) => isContender(name, item)).map(toContender) };
+}
+
+const listQueue = (client: Client, prefix: string, options: WaitOptions) =>
+  readFromCluster(client, `the keys under ${prefix}`, options, (signal) =>
+    client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal }),
+  );
+
+/** Lists all keys under a prefix at one revision, oldest first, with their holder information. */
+export async function listKeys(
+  client: Client,
+  prefix: string,
+  options: WaitOptions,
+): Promise<{
+  readonly revision: bigint;
+  readonly keys: readonly { readonly info: KeyWithLease; readonly contender: LockContender }[];
+}> {
+  const { revision, items } = await listQueue(client, prefix, options);
+  return { revision, keys: items.map((item) => ({ info: item, contender: toLockContender(toContender(item)) })) };
+}
+
+/** A holder of a lock, or a waiter. */
+export interface LockContender {
+  /** The key in the store. */
+  readonly key: string;
+  /** ID of the lease. */
+  readonly leaseId: bigint;
+  /** The key's create revision: its position in the queue, and the holder's fencing token. */
+  readonly token: bigint;
+  /** Host, process and label; `undefined` for other client libraries, which do not store them. */
+  readonly info: HolderInfo | undefined;
+}
+
+export const toLockContender = ({ value, ...rest }: Contender): LockContender => ({
+  ...rest,
+  info: parseHolder(value),
+});

@@ -1,0 +1,269 @@
+// Behavior shared by held locks and leaderships. Ownership ends with the session or the key, is exposed as a
+// deadline-aware signal, and is verified by the server in guarded transactions.
+
+import {
+  type CallOptions,
+  type Client,
+  ClosedError,
+  type Compare,
+  compare,
+  type Op,
+  op,
+  type Txn,
+  type TxnResult,
+} from "../../sdk/index.ts";
+import type { Timer } from "../../sdk/internal/clock.ts";
+import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
+import { ownershipChannel } from "../diagnostics.ts";
+import {
+  LeadershipLostError,
+  LockLostError,
+  type OwnershipKind,
+  type OwnershipLostError,
+  type OwnershipLostReason,
+} from "../errors.ts";
+import { backoff, cleanupTimeoutMs, timeLimit, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import type { Session, SessionState } from "../session/session.ts";
+import { addLocalHolder } from "./local-holders.ts";
+import type { QueueEntry } from "./queue-entry.ts";
+import { waitDelete } from "./wait-delete.ts";
+
+/** `held` and `suspended` mirror the {@link SessionState}. `lost` and `released` are final. */
+export type OwnershipState = SessionState | "released";
+
+/** Result of {@link Ownership.release}. */
+export type ReleaseResult =
+  | { readonly released: true }
+  /** Ownership had already ended, for the reason in `lost`. Nothing was changed. */
+  | { readonly released: false; readonly lost: OwnershipLostError };
+
+type Ops = readonly Op<unknown>[];
+
+/** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
+const watchDelayMs = 50;
+/**
+ * Backoff for re-watching the own key. Retries never stop, because read permission can be revoked and granted again.
+ */
+const maxWatchBackoffMs = 5000;
+
+/** Base class of {@link HeldLock}, {@link Leadership} and {@link BarrierHandle}. */
+export abstract class Ownership implements AsyncDisposable {
+  /** Name of the lock or election. */
+  readonly name: string;
+  /** The key that represents this ownership in the store. */
+  readonly key: string;
+  /**
+   * Fencing token: the create revision of {@link key}. It increases with every acquisition, so a resource can reject
+   * delayed writes from an earlier holder.
+   */
+  readonly token: bigint;
+  /** The session that the key is attached to. */
+  readonly session: Session;
+  protected readonly entry: QueueEntry;
+  readonly #kind: OwnershipKind;
+  /** Created on first use, because most holders of a brief lock never read it. */
+  #deadlineSignal: DeadlineSignal | undefined;
+  readonly #sinceMs: number;
+  readonly #onSessionLost = (): void => this.#check();
+  #watching: AbortController | undefined;
+  readonly #removeLocalHolder: () => void;
+  readonly #watchTimer: Timer;
+  #lost: OwnershipLostError | undefined;
+  #releasing: Promise<ReleaseResult> | undefined;
+
+  /** @internal `revision` is the revision at which ownership was observed. */
+  constructor(kind: OwnershipKind, entry: QueueEntry, revision: bigint) {
+    this.#kind = kind;
+    this.entry = entry;
+    this.name = entry.name;
+    this.key = entry.key;
+    this.token = entry.token;
+    this.session = entry.session;
+    this.#sinceMs = this.client.clock.nowMs();
+    this.#removeLocalHolder = addLocalHolder(this.client, kind, this.name);
+    this.#watchTimer = this.client.clock.setTimer(watchDelayMs, () => void this.#watchKey(revision));
+    this.session.signal.addEventListener("abort", this.#onSessionLost, { once: true });
+    this.#check();
+  }
+
+  /**
+   * Aborts with an {@link OwnershipLostError} when ownership ends. Reading `aborted` checks the session deadline first.
+   */
+  get signal(): AbortSignal {
+    if (this.#deadlineSignal === undefined) {
+      this.#deadlineSignal = createDeadlineSignal(() => this.#check());
+      if (this.#lost !== undefined) this.#deadlineSignal.abort(this.#lost);
+    }
+    return this.#deadlineSignal.signal;
+  }
+
+  /** The current state. */
+  get state(): OwnershipState {
+    this.#check();
+    if (this.#lost !== undefined) return this.#lost.reason === "released" ? "released" : "lost";
+    return this.session.state;
+  }
+
+  /** Why ownership ended; `undefined` while it is held. */
+  get lost(): OwnershipLostError | undefined {
+    this.#check();
+    return this.#lost;
+  }
+
+  /** Milliseconds for which ownership remains valid without another keepalive; 0 once it has ended. */
+  remainingMs(): number {
+    return this.lost === undefined ? this.session.remainingMs() : 0;
+  }
+
+  /** Throws the {@link OwnershipLostError} if ownership has ended. */
+  throwIfLost(): void {
+    const { lost } = this;
+    if (lost !== undefined) throw lost;
+  }
+
+  /** Returns a transaction condition that holds only while the key exists with its original create revision. */
+  ifOwner(): Compare {
+    return compare(this.key).createRevision("==", this.token);
+  }
+
+  /**
+   * Adds {@link ifOwner} to the conditions of a transaction of the same client, so that the server runs its `then`
+   * branch only while ownership is held. Unlike the lease alone, this guarantees mutual exclusion regardless of clocks
+   * and network delays.
+   *
+   * @throws {OwnershipLostError} Ownership is already known to be lost.
+   */
+  guard<Then extends Ops, Else extends Ops>(txn: Txn<Then, Else>): Txn<Then, Else> {
+    this.throwIfLost();
+    return txn.if(this.ifOwner());
+  }
+
+  /**
+   * Commits a transaction only if ownership is still held. Unlike {@link guard}, it distinguishes lost ownership, which
+   * throws, from a failed condition of `txn`, which returns `succeeded: false`.
+   *
+   * @throws {OwnershipLostError} Ownership is no longer held; nothing was written.
+   */
+  async commit<Then extends Ops, Else extends Ops>(
+    txn: Txn<Then, Else>,
+    options: CallOptions = {},
+  ): Promise<TxnResult<Then, Else>> {
+    this.throwIfLost();
+    const result = await this.client.txn().if(this.ifOwner()).then(txn.asOp()).commit(options);
+    if (result.succeeded) return result.responses[0];
+    throw this.markLost("deleted");
+  }
+
+  /**
+   * Releases ownership: aborts `signal`, deletes the key if it still has its original create revision, and resolves
+   * once the server confirms. If ownership was already lost, changes nothing and returns `released: false`. Idempotent.
+   *
+   * @throws {UnconfirmedError} The server did not respond within 3 s. The delete is retried in the background.
+   * @throws {WaitTimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
+   */
+  release(options: WaitOptions = {}): Promise<ReleaseResult> {
+    return waitForCompletion(
+      this.session.client,
+      `the release of ${this.name}`,
+      options,
+      (this.#releasing ??= this.#release()),
+    );
+  }
+
+  /** Calls `release()` at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+  }
+
+  /** @internal Marks ownership as lost after the server reported that the key is gone. */
+  markNotFound(): OwnershipLostError {
+    return this.markLost("deleted");
+  }
+
+  protected get client(): Client {
+    return this.session.client;
+  }
+
+  /** Ends ownership unless it has already ended, and returns the reason. Aborts the signal before any other effect. */
+  protected markLost(reason: OwnershipLostReason, cause?: unknown): OwnershipLostError {
+    if (this.#lost !== undefined) return this.#lost;
+    const lost = this.#lostError(reason, cause);
+    this.#lost = lost;
+    this.#removeLocalHolder();
+    this.session.signal.removeEventListener("abort", this.#onSessionLost);
+    this.#deadlineSignal?.abort(lost);
+    this.#watchTimer?.cancel();
+    this.#watching?.abort(lost);
+    if (reason === "deleted") void this.session.verifyLease();
+    if (reason !== "released") void this.#deleteAfterLoss();
+    this.#publish(reason === "released" ? "released" : "lost");
+    return lost;
+  }
+
+  async #release(): Promise<ReleaseResult> {
+    const before = this.lost;
+    if (before !== undefined) return { released: false, lost: before };
+    this.markLost("released");
+    const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
+    const departure = await this.entry.leave(limit.signal).finally(() => limit.dispose());
+    if (departure === "deleted") return { released: true };
+    const reason = this.session.lost === undefined ? "deleted" : "session";
+    return { released: false, lost: this.#lostError(reason, this.session.lost) };
+  }
+
+  #lostError(reason: OwnershipLostReason, cause: unknown): OwnershipLostError {
+    const LostError = this.#kind === "election" ? LeadershipLostError : LockLostError;
+    return new LostError(this.#kind, this.name, this.token, reason, { cause });
+  }
+
+  /** Deletes the key after a loss, in case it still exists and would block other waiters. */
+  async #deleteAfterLoss(): Promise<void> {
+    try {
+      await this.entry.leave(undefined);
+    } catch {
+      // Permanent error, such as permission denied. The key expires with the session, and the loss is already reported.
+    }
+  }
+
+  #check(): void {
+    if (this.#lost === undefined && this.session.lost !== undefined) this.markLost("session", this.session.lost);
+  }
+
+  /**
+   * Detects deletion of the key, which the session alone would not notice. Retries on every error until ownership ends,
+   * because a failed request says nothing about the key.
+   */
+  async #watchKey(startRevision: bigint): Promise<void> {
+    const own = { range: this.key, ahead: new Set([this.key]), count: 1 };
+    this.#watching = new AbortController();
+    const { signal } = this.#watching;
+    let revision = startRevision;
+    for (let attempt = 1; !signal.aborted; attempt++) {
+      try {
+        const isGone = await waitDelete(this.client, own, revision, { signal, ref: false });
+        const seen = isGone ? undefined : await this.#revisionWhereOwned(signal);
+        if (seen === undefined) {
+          this.markLost("deleted");
+          return;
+        }
+        revision = seen;
+        attempt = 1;
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) return;
+        await backoff(this.session.client, attempt, signal, { maxMs: maxWatchBackoffMs, ref: false });
+      }
+    }
+  }
+
+  /** Returns a revision at which the key had its original create revision, or `undefined` if it is gone. */
+  async #revisionWhereOwned(signal: AbortSignal): Promise<bigint | undefined> {
+    const { responses, revision } = await this.client.txn().then(op.keys(this.key)).commit({ signal });
+    return responses[0]?.[0]?.createRevision === this.token ? revision : undefined;
+  }
+
+  #publish(event: "released" | "lost"): void {
+    if (!ownershipChannel.hasSubscribers) return;
+    const ms = this.client.clock.nowMs() - this.#sinceMs;
+    ownershipChannel.publish({ kind: this.#kind, event, name: this.name, token: this.token, ms, error: this.#lost });
+  }
+}

@@ -1,0 +1,326 @@
+// An entry in a wait queue on the server: joining, waiting and leaving. A `WaiterSpec` defines which keys block it.
+// Invariants:
+// - The key is created only if absent, under the session's lease. Its create revision is its position in the queue.
+// - The entry is the owner when a single linearizable read shows its key at the original create revision and no
+//   blocking key before it. Existence alone is not enough: the key may have been deleted and recreated behind other
+//   waiters.
+// - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
+
+import { compare, type KeyValue, op } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
+import { RecipeError, UnconfirmedError } from "../errors.ts";
+import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
+import type { Session } from "../session/session.ts";
+import type { LocalLock } from "./local-queue.ts";
+import { retryInSession } from "./session-retry.ts";
+import { waitDelete } from "./wait-delete.ts";
+import { type Blockers, findBlockers, type KeyWithLease, lookBack, type WaiterSpec } from "./waiter-spec.ts";
+
+interface Position {
+  /** Revision of the read. */
+  readonly revision: bigint;
+  /** `undefined` if nothing blocks this entry, which is then the owner. */
+  readonly blockers: Blockers | undefined;
+}
+
+/** How the key was removed: we deleted it, it was already gone, or it expires with its lost session. */
+export type RemovalOutcome = "deleted" | "absent" | "session";
+
+export class QueueEntry {
+  readonly session: Session;
+  readonly #place: WaiterSpec;
+  readonly #value: string;
+  readonly #localLock: LocalLock;
+  #token = 0n;
+  #leaving: Promise<RemovalOutcome> | undefined;
+
+  constructor(session: Session, localLock: LocalLock, place: WaiterSpec, value: string) {
+    this.session = session;
+    this.#place = place;
+    this.#value = value;
+    this.#localLock = localLock;
+  }
+
+  get name(): string {
+    return this.#place.name;
+  }
+
+  get key(): string {
+    return this.#place.key;
+  }
+
+  /** Create revision of the key: the position in the queue, and later the fencing token. */
+  get token(): bigint {
+    return this.#token;
+  }
+
+  /** Returns the condition that the key still has its original create revision. */
+  isOwn() {
+    return compare(this.key).createRevision("==", this.#token);
+  }
+
+  /**
+   * Joins the queue and waits for ownership. Resolves with the revision at which ownership was observed. On rejection
+   * the key has been deleted, unless the error is an {@link UnconfirmedError}.
+   */
+  async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
+    try {
+      let position = await this.#join(deadline);
+      while (position.blockers !== undefined) {
+        await this.#untilDeleted(position.blockers, position.revision, deadline);
+        position = await this.#readPosition(deadline);
+      }
+      this.session.throwIfLost();
+      // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
+      if (deadline.isCanceled) throw deadline.error;
+      return position.revision;
+    } catch (error) {
+      throw await this.abandon(error, deadline);
+    }
+  }
+
+  /**
+   * Acquires ownership only if nothing blocks it. Returns the revision at which ownership was observed, or `undefined`.
+   */
+  async takeIfFree(deadline: WaitDeadline): Promise<bigint | undefined> {
+    try {
+      const position = await this.#join(deadline, true);
+      if (position !== undefined && position.blockers === undefined) {
+        this.session.throwIfLost();
+        return position.revision;
+      }
+    } catch (error) {
+      throw await this.abandon(error, deadline);
+    }
+    if (this.#token !== 0n) await this.leave(deadline.cleanupSignal);
+    else this.#localLock.leave();
+    return undefined;
+  }
+
+  /**
+   * Deletes the key and resolves once it is gone or its session is lost. `deadline` only limits the wait; the delete
+   * continues in the background. Idempotent.
+   *
+   * @throws {UnconfirmedError} `deadline` aborted first.
+   */
+  async leave(deadline: AbortSignal | undefined): Promise<RemovalOutcome> {
+    this.#leaving ??= this.#leave();
+    if (deadline === undefined) return this.#leaving;
+    try {
+      return await raceAbort(this.#leaving, deadline);
+    } catch (cause) {
+      if (!deadline.aborted) throw cause;
+      throw new UnconfirmedError(`failed to confirm the deletion of ${this.key}; retrying in the background`, {
+        cause,
+      });
+    }
+  }
+
+  // --- joining ---
+
+  async #join(deadline: WaitDeadline): Promise<Position>;
+  async #join(deadline: WaitDeadline, isOnlyIfFree: true): Promise<Position | undefined>;
+  async #join(deadline: WaitDeadline, isOnlyIfFree = false): Promise<Position | undefined> {
+    const { client, id: leaseId } = this.session;
+    const { waiters, capacity } = this.#place;
+    if (isOnlyIfFree && capacity > 1 && (await this.#isFull(deadline))) return undefined;
+    const nearest = this.#readWaiters(lookBack(this.#place));
+    // "Fewer than N holders" cannot be expressed as a compare, so a semaphore joins, checks, and leaves if it is full.
+    const condition = isOnlyIfFree && capacity === 1 ? waiters : this.key;
+    const attempt = client
+      .txn()
+      .if(compare(condition).missing())
+      .then(op.put(this.key, this.#value, { leaseId }), nearest)
+      .else(op.get(this.key, { codec: anyValue }), nearest);
+    // The caller's signal does not cancel this request: we need the response to know whether there is a key to delete.
+    const result = await retryInSession(
+      this.session,
+      deadline,
+      (signal) => attempt.commit({ signal }),
+      () => this.#localLock.markUnknownWrite(),
+    );
+    if (result.succeeded) {
+      const [, { items: keys }] = result.responses;
+      this.#token = result.revision;
+      this.#checkOwnKey(keys);
+      return { revision: result.revision, blockers: await this.#findBlockers(keys, deadline) };
+    }
+    const [own, { items: keys }] = result.responses;
+    if (own !== undefined) {
+      this.#adopt(own.createRevision, own.leaseId);
+      return this.#readPosition(deadline);
+    }
+    // Reached only with `isOnlyIfFree`. If the range holds only unrelated keys, join normally.
+    return keys.some((info) => this.#place.isWaiter(info)) ? undefined : this.#join(deadline);
+  }
+
+  /** Reads whether a semaphore is full, which avoids creating a key for a `tryAcquire` that would fail. */
+  async #isFull(deadline: WaitDeadline): Promise<boolean> {
+    const { client } = this.session;
+    const look = client.txn().then(this.#readWaiters(0));
+    const { responses, revision } = await retryInSession(this.session, deadline, (signal) => look.commit({ signal }));
+    return findBlockers(this.#place, responses[0]!.items, revision + 1n) !== undefined;
+  }
+
+  /**
+   * Takes over an existing key, but only if one of our own requests with an unknown outcome may have created it.
+   * Otherwise another program shares the lease, and adopting its key would silently share the lock.
+   */
+  #adopt(createRevision: bigint, leaseId: bigint): void {
+    if (!this.#localLock.hasUnknownWrite || leaseId !== this.session.id) {
+      throw new RecipeError(
+        "CONFLICT",
+        `failed to acquire ${this.name}: key ${this.key} already exists; another program is using the same lease`,
+      );
+    }
+    this.#token = createRevision;
+  }
+
+  // --- waiting ---
+
+  /** Verifies the own key and finds the blocking keys in one linearizable read. */
+  async #readPosition(deadline: WaitDeadline): Promise<Position> {
+    const { client } = this.session;
+    const before = this.#readWaiters(lookBack(this.#place), this.#token - 1n);
+    const { responses, revision } = await retryInSession(this.session, deadline, (signal) =>
+      client
+        .txn()
+        .then(op.get(this.key, { codec: anyValue }), before)
+        .commit({ signal }),
+    );
+    const [own, ahead] = responses;
+    if (own?.createRevision !== this.#token) {
+      throw new RecipeError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
+    }
+    return { revision, blockers: await this.#findBlockers(ahead!.items, deadline) };
+  }
+
+  /** Reads up to `limit` keys (0: all), newest first. Only a full read returns the leases that identify waiters. */
+  #readWaiters(limit: number, maxCreateRevision?: bigint) {
+    const filter = maxCreateRevision === undefined ? {} : { createRevision: { max: maxCreateRevision } };
+    return op.list(this.#place.waiters, { codec: anyValue, sort: newestFirst, limit, ...filter });
+  }
+
+  /** Fails closed if our own key looks like plain data in a response, because every other waiter would too. */
+  #checkOwnKey(keys: readonly KeyWithLease[]): void {
+    if (!keys.some((info) => info.key === this.key && !this.#place.isWaiter(info))) return;
+    throw new RecipeError(
+      "CONFLICT",
+      `failed to acquire ${this.name}: the server returned ${this.key} without its lease. ` +
+        "Use a server or proxy that returns lease IDs in range responses",
+    );
+  }
+
+  /** Finds the blocking keys, reading older pages as long as only unrelated keys are found. */
+  async #findBlockers(keys: readonly KeyValue<Uint8Array>[], deadline: WaitDeadline): Promise<Blockers | undefined> {
+    let pageSize = lookBack(this.#place);
+    for (let page = keys; ; ) {
+      warnOfData(this.#place, page);
+      const found = findBlockers(this.#place, page, this.#token);
+      const last = page.at(-1);
+      const isAll = pageSize === 0 || page.length < pageSize || last === undefined || last.createRevision <= 1n;
+      if (found !== undefined || isAll) return found;
+      // Keys created by one transaction share a revision and can span pages, so the next page repeats that revision.
+      // Small pages grow too, because the server sorts the whole range for each one.
+      const pageBytes = page.reduce((sum, { keyBytes, value }) => sum + keyBytes.length + value.length, 0);
+      if (page[0]?.createRevision === last.createRevision || pageBytes < smallPageBytes) pageSize *= 2;
+      // Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create
+      // revision.
+      const further = this.session.client.txn().then(this.#readWaiters(pageSize, last.createRevision));
+      const { responses } = await retryInSession(this.session, deadline, (signal) => further.commit({ signal }));
+      page = responses[0]!.items;
+    }
+  }
+
+  /**
+   * Waits until enough blocking keys are deleted, or until the watch is inconclusive and the queue must be read again.
+   */
+  async #untilDeleted(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
+    const { client, signal } = this.session;
+    const scope = anySignal(signal, deadline.signal);
+    try {
+      const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
+      await awaitWatch(departure, deadline, scope.signal);
+    } finally {
+      scope.stop();
+    }
+  }
+
+  // --- leaving ---
+
+  /** Leaves the queue after a failed acquisition and returns the error to report to the caller. */
+  async abandon(error: unknown, deadline: WaitDeadline): Promise<unknown> {
+    const isOver = deadline.signal.aborted;
+    deadline.end();
+    try {
+      await this.leave(deadline.cleanupSignal);
+    } catch (unconfirmed) {
+      // A key that may be left behind matters more than the original error, which becomes the cause.
+      return unconfirmed instanceof UnconfirmedError
+        ? new UnconfirmedError(unconfirmed.message, { cause: isOver ? deadline.error : error })
+        : unconfirmed;
+    }
+    return this.session.lost ?? (isOver ? deadline.error : error);
+  }
+
+  async #leave(): Promise<RemovalOutcome> {
+    try {
+      return await this.#delete();
+    } finally {
+      this.#localLock.leave();
+    }
+  }
+
+  /**
+   * Deletes the key if it is ours. The delete is conditional on the create revision or lease, so it is safe to retry.
+   */
+  async #delete(): Promise<RemovalOutcome> {
+    if (this.#token === 0n && !this.#localLock.hasUnknownWrite) return "absent"; // The key was never created.
+    const { client, id, signal } = this.session;
+    const isOurs = this.#token === 0n ? compare(this.key).leaseId("==", id) : this.isOwn();
+    const removal = client.txn().if(isOurs).then(op.delete(this.key));
+    let isUnanswered = false;
+    for (let attempt = 1; this.session.lost === undefined; attempt++) {
+      try {
+        const { succeeded } = await removal.commit({ signal });
+        // An earlier attempt with an unknown outcome may have deleted it.
+        return succeeded || isUnanswered ? "deleted" : "absent";
+      } catch (error) {
+        if (this.session.lost !== undefined) break;
+        if (!isRetryable(error)) throw error;
+        isUnanswered ||= error.outcome === "unknown";
+        await backoff(this.session.client, attempt, signal, { ref: false });
+      }
+    }
+    return "session";
+  }
+}
+
+const smallPageBytes = 64 * 1024;
+const newestFirst = { by: "createRevision", order: "descending" } as const;
+
+const warned = new Set<string>();
+const maxWarned = 100;
+
+/**
+ * Warns about data under a lock's prefix. It does not block this client, but silently blocks etcdctl and Go clients.
+ */
+function warnOfData({ name, key, isWaiter }: WaiterSpec, keys: readonly KeyWithLease[]): void {
+  const data = keys.find(({ leaseId }) => leaseId === 0n);
+  if (data === undefined || warned.has(name) || warned.size >= maxWarned) return;
+  warned.add(name);
+  if (isWaiter(data)) {
+    const cause = `${data.key} is named like a contender for ${name} but has no lease, so it never expires`;
+    process.emitWarning(`${cause}. Delete the key if its holder is no longer running.`, "QuorateLockWarning");
+    return;
+  }
+  const text = `${data.key} is stored under the prefix of lock ${name} (${key}) and blocks etcdctl and Go clients forever. `;
+  process.emitWarning(`${text}Use separate prefixes for data and for locks or elections.`, "QuorateLockWarning");
+}
+
+/** The value is of no interest and may be anything. */
+const anyValue = {
+  name: "any",
+  encode: (value: Uint8Array) => value,
+  decode: (stored: Uint8Array): Uint8Array => stored,
+};

@@ -1,0 +1,169 @@
+// The `Disk` implementation on top of `node:fs`.
+import {
+  close,
+  closeSync,
+  constants,
+  existsSync,
+  fdatasync,
+  fstatSync,
+  fsync,
+  mkdirSync,
+  open,
+  openSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  write,
+} from "node:fs";
+import { dirname } from "node:path";
+import { promisify } from "node:util";
+import type { Disk, DiskFile } from "../disk.ts";
+import { readAt } from "./system-read-file.ts";
+
+const closeDescriptor = promisify(close);
+const syncDescriptor = promisify(fsync);
+const syncData = promisify(fdatasync);
+const openDescriptor = promisify(open);
+
+// O_DSYNC combines write and fdatasync in one thread pool round trip, which is about 25% faster than two.
+const durableFlags = constants.O_RDWR | (constants.O_DSYNC ?? constants.O_SYNC ?? 0);
+
+/**
+ * Number of retired files kept open for reading. A lagging follower reads WAL segments in sequence, each many times.
+ */
+const maxReading = 4;
+/** Retired files with an open descriptor, least recently opened first. */
+const reading = new Set<SystemFile>();
+
+/** A writable file has two descriptors, one of them with O_DSYNC. A retired file keeps only its path. */
+type FileState =
+  | { readonly kind: "open"; readonly plain: number; readonly durable: number }
+  | { readonly kind: "retired"; readonly path: string; readonly sizeBytes: number }
+  | { readonly kind: "closed" };
+
+class SystemFile implements DiskFile {
+  #state: FileState;
+  /** The read-only descriptor of a retired file, opened on demand. */
+  #reader: number | undefined;
+
+  constructor(plain: number, durable: number) {
+    this.#state = { kind: "open", plain, durable };
+  }
+
+  get #written(): Extract<FileState, { kind: "open" }> {
+    if (this.#state.kind !== "open") throw new Error(`the file is ${this.#state.kind}`);
+    return this.#state;
+  }
+
+  async writeDurably(bytes: Uint8Array, offset: number): Promise<void> {
+    return writeAll(this.#written.durable, bytes, offset);
+  }
+
+  async write(bytes: Uint8Array, offset: number): Promise<void> {
+    return writeAll(this.#written.plain, bytes, offset);
+  }
+
+  async sync(): Promise<void> {
+    return syncData(this.#written.plain);
+  }
+
+  read(offset: number, length: number, memory?: Buffer): Buffer {
+    const descriptor = this.#state.kind === "open" ? this.#state.plain : this.#openReader();
+    return readAt(descriptor, offset, length, memory);
+  }
+
+  #openReader(): number {
+    if (this.#state.kind !== "retired") throw new Error("the file is closed");
+    if (this.#reader !== undefined) return this.#reader;
+    for (const oldest of reading) {
+      if (reading.size < maxReading) break;
+      oldest.#closeReader();
+    }
+    this.#reader = openSync(this.#state.path, "r");
+    reading.add(this);
+    return this.#reader;
+  }
+
+  #closeReader(): void {
+    reading.delete(this);
+    if (this.#reader !== undefined) closeSync(this.#reader);
+    this.#reader = undefined;
+  }
+
+  sizeBytes(): number {
+    return this.#state.kind === "retired" ? this.#state.sizeBytes : fstatSync(this.#written.plain).size;
+  }
+
+  retire(path: string): void {
+    const { plain, durable } = this.#written;
+    this.#state = { kind: "retired", path, sizeBytes: fstatSync(plain).size };
+    closeSync(plain);
+    closeSync(durable);
+  }
+
+  async close(): Promise<void> {
+    const state = this.#state;
+    this.#state = { kind: "closed" };
+    this.#closeReader();
+    if (state.kind !== "open") return;
+    await closeDescriptor(state.durable);
+    await closeDescriptor(state.plain);
+  }
+}
+
+/** Continues after short writes. Their usual cause is a full disk, in which case the next write reports the error. */
+function writeAll(descriptor: number, bytes: Uint8Array, offset: number): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const writeFrom = (done: number): void => {
+      write(descriptor, bytes, done, bytes.length - done, offset + done, (error, count) => {
+        if (error !== null) reject(error);
+        else if (done + count === bytes.length) resolve();
+        else writeFrom(done + count);
+      });
+    };
+    writeFrom(0);
+  });
+}
+
+/** Used instead of `mkdirSync` with `recursive`, which loops forever on file systems such as /proc. */
+function makeDir(path: string): void {
+  const parent = dirname(path);
+  if (parent !== path && !existsSync(parent)) makeDir(parent);
+  try {
+    mkdirSync(path, 0o700);
+  } catch (error) {
+    const exists = (error as NodeJS.ErrnoException).code === "EEXIST" && statSync(path).isDirectory();
+    if (!exists) throw error;
+  }
+}
+
+export const systemDisk: Disk = {
+  makeDir,
+  list: (dir) => readdirSync(dir).sort(),
+  open(path, mode) {
+    const plain = openSync(path, mode === "create" ? "wx+" : "r+", 0o600);
+    return new SystemFile(plain, openSync(path, durableFlags));
+  },
+  rename: renameSync,
+  remove(path) {
+    rmSync(path, { force: true });
+  },
+  async syncDir(path) {
+    const descriptor = await openDescriptor(path, "r");
+    try {
+      await syncDescriptor(descriptor);
+    } finally {
+      await closeDescriptor(descriptor);
+    }
+  },
+  freeBytes(path) {
+    const { bavail, bsize } = statfsSync(path);
+    return bavail * bsize;
+  },
+  totalBytes(path) {
+    const { blocks, bsize } = statfsSync(path);
+    return blocks * bsize;
+  },
+};
