@@ -14,7 +14,7 @@ export interface MemberMetrics {
   readonly startedAtMs: number | undefined;
   /** Whether the member runs Quorate rather than etcd. */
   readonly isQuorate: boolean;
-  /** Product version and commit, such as `0.3.0+1a2b3c4`. `undefined` for etcd. */
+  /** Product version and commit, such as `1.0.0+1a2b3c4`. `undefined` for etcd. */
   readonly productVersion: string | undefined;
   /** `undefined` for etcd. */
   readonly featureVersions: FeatureVersions | undefined;
