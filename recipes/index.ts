@@ -85,7 +85,6 @@ export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
 export type { RemovalResult } from "./internal/leased-key/presence.ts";
-export type { WaitOptions } from "./internal/waiting.ts";
 export { type RunOnceContext, runOnce } from "./jobs/once.ts";
 export {
   Schedule,

@@ -114,6 +114,7 @@ export type {
   ClientOptions,
   Credentials,
   LoadBalancingPolicy,
+  RetryOptions,
   TlsOptions,
   TlsSource,
 } from "./options.ts";

@@ -107,10 +107,10 @@ export interface ClientOptions {
    */
   readonly liveness?: { readonly probeAfter?: Duration; readonly deadAfter?: Duration };
   /**
-   * Retries of reads and of unprocessed writes: `maxAttempts` per call (default 4), the `budget` of retries per
-   * successful call (default 0.1), and the initial `backoff` (default 50 ms).
+   * Retries of reads and of unprocessed writes. Defaults: 4 attempts, a `backoff` of 50 ms that grows to at most 1 s, and
+   * a `budget` of 0.1.
    */
-  readonly retry?: { readonly maxAttempts?: number; readonly budget?: number; readonly backoff?: Duration };
+  readonly retry?: RetryOptions;
   /** The cluster's `--election-timeout`. `lease.open` rejects a TTL below four times this value. Default 1 s. */
   readonly electionTimeout?: Duration;
   /** Maximum size of a response in bytes. Default 256 MiB. */
@@ -148,13 +148,28 @@ export interface ClientOptions {
   readonly dial?: Dial;
 }
 
+/** How a failed operation is retried. Each `retry` option states its defaults. */
+export interface RetryOptions {
+  /** The maximum number of attempts, including the first: a positive integer. */
+  readonly maxAttempts?: number | undefined;
+  /** The delay before the first retry. It doubles with each further retry. */
+  readonly backoff?: Duration | undefined;
+  /**
+   * The retries that each successful call earns, such as 0.1 for one retry per ten calls. When the initial allowance is
+   * used up, this keeps retries from multiplying the load on a failing server.
+   */
+  readonly budget?: number | undefined;
+}
+
 /** The options that every asynchronous call accepts. */
 export interface CallOptions {
   /** Aborts the call with `AbortError`. If a write has already been sent, its outcome is `unknown`. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Time limit for the call, including retries, after which it rejects with `DeadlineError`. Default: the client's
-   * `requestTimeout`.
+   * Time limit for the call, including retries, after which it rejects with `DeadlineError`. `Infinity` disables it.
+   *
+   * Unless a method states otherwise, the default is the client's `requestTimeout` for a single request, 30 s for a
+   * recipe's call that needs only the cluster, and no limit for a wait for other processes, such as for a lock.
    */
   readonly timeout?: Duration | undefined;
 }

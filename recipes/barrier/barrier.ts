@@ -1,18 +1,10 @@
 // A barrier is a single key that blocks waiters until it is deleted. The layout matches etcd's Go recipes.
 
-import { type Client, compare, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
-import {
-  awaitWatch,
-  retry,
-  retryRead,
-  type WaitDeadline,
-  type WaitOptions,
-  waitForCluster,
-  waitForOthers,
-} from "../internal/waiting.ts";
+import { awaitWatch, retry, retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { checkedName, lenientText } from "../ownership/contenders.ts";
 import { OrphanKeyCleaner } from "../ownership/orphan-key-cleaner.ts";
 import { waitDelete } from "../ownership/wait-delete.ts";
@@ -22,7 +14,7 @@ import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 const maxRequestDelayMs = 20 * 60_000;
 
 /** Options of {@link Barrier.hold}. */
-export interface HoldOptions extends WaitOptions {
+export interface HoldOptions extends CallOptions {
   /**
    * Attaches the barrier to a session, so that it is released when the session ends, for example because the holder
    * crashed. Default: none; the barrier stays held until it is released.
@@ -104,7 +96,7 @@ export class Barrier {
    * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    * @throws {UnconfirmedError} The outcome of the delete is unknown.
    */
-  async release(options: WaitOptions = {}): Promise<boolean> {
+  async release(options: CallOptions = {}): Promise<boolean> {
     return this.#withDeadline(options, async (deadline) => {
       const held = await this.#readPosition(deadline);
       if (held.createRevision === undefined) return false;
@@ -119,7 +111,7 @@ export class Barrier {
   }
 
   /** Returns whether the barrier is currently held. Linearizable. */
-  async isHeld(options: WaitOptions = {}): Promise<boolean> {
+  async isHeld(options: CallOptions = {}): Promise<boolean> {
     return this.#withDeadline(
       options,
       async (deadline) => (await this.#readPosition(deadline)).createRevision !== undefined,
@@ -132,7 +124,7 @@ export class Barrier {
    *
    * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    */
-  async wait(options: WaitOptions = {}): Promise<void> {
+  async wait(options: CallOptions = {}): Promise<void> {
     const untilOpen = async (deadline: WaitDeadline): Promise<void> => {
       const first = await this.#readPosition(deadline);
       for (let now = first; now.createRevision !== undefined; now = await this.#readPosition(deadline)) {
@@ -156,7 +148,7 @@ export class Barrier {
     return { revision, createRevision: responses[0]?.[0]?.createRevision };
   }
 
-  #withDeadline<T>(options: WaitOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
+  #withDeadline<T>(options: CallOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
     return waitForCluster(this.#client, this.name, options, work);
   }
 }

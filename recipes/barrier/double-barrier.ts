@@ -2,18 +2,18 @@
 //   <name>/waiters/<lease>-<random>   one leased key per participant that has entered and not left
 //   <name>/ready                      written when the round is full; only a write newer than a waiter's key admits it
 
-import { bytesCodec, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
+import {
+  bytesCodec,
+  type CallOptions,
+  type Client,
+  CompactedError,
+  compare,
+  type KeyInfo,
+  op,
+} from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
-import {
-  anySignal,
-  awaitWatch,
-  retry,
-  retryRead,
-  type WaitDeadline,
-  type WaitOptions,
-  waitForOthers,
-} from "../internal/waiting.ts";
+import { anySignal, awaitWatch, retry, retryRead, type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
 import type { MutexOptions } from "../lock/mutex.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
 import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../ownership/contenders.ts";
@@ -80,7 +80,7 @@ export class DoubleBarrier {
    * @throws {RecipeError} `CONFLICT` if the round is already full, or if a compaction prevents checking that. Otherwise
    *   rejects like {@link Lockable.acquire}.
    */
-  async enter(options: WaitOptions = {}): Promise<BarrierHandle> {
+  async enter(options: CallOptions = {}): Promise<BarrierHandle> {
     const { name } = this;
     const claim: Claim = {
       kind: "barrier",
@@ -233,7 +233,7 @@ export class BarrierHandle extends Ownership {
    * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. This participant has left in both
    *   cases.
    */
-  async leave(options: WaitOptions = {}): Promise<void> {
+  async leave(options: CallOptions = {}): Promise<void> {
     await this.release();
     await waitForOthers(this.client, `all participants to leave barrier ${this.name}`, options, (deadline) =>
       this.#untilAllLeft(deadline),

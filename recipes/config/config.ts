@@ -4,14 +4,14 @@
 
 import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
-import { type Duration, type StandardSchema, StoreMismatchError } from "../../sdk/index.ts";
+import { type CallOptions, type Duration, type StandardSchema, StoreMismatchError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { isRetryable, systemTiming, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { isRetryable, systemTiming, WaitDeadline } from "../internal/waiting.ts";
 import { watchSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
@@ -221,7 +221,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     await this.#waitFor(Promise.all(this.#reports), { timeout, signal }).catch(ignoreTimeout);
   }
 
-  async #waitFor(work: Promise<unknown>, options: WaitOptions): Promise<void> {
+  async #waitFor(work: Promise<unknown>, options: CallOptions): Promise<void> {
     const [timing = systemTiming] = this.#slots.flatMap(
       ({ source }) => (source.kind === "live" && source.timing) || [],
     );

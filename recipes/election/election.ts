@@ -1,9 +1,9 @@
 // Leader election. The key layout matches `etcdctl elect` and etcd's Go and Java clients, so they can take part.
 
-import { type Client, compare, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
 import { type Contender, checkedName, listContenders, waiterSpecOf } from "../ownership/contenders.ts";
 import { Ownership, type ReleaseResult } from "../ownership/ownership.ts";
@@ -73,7 +73,7 @@ export class Leadership extends Ownership {
    * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed before the value was written.
    * @throws {UnconfirmedError} `timeout` elapsed or `signal` aborted, and the value may have been written.
    */
-  proclaim(value: string, options: WaitOptions = {}): Promise<void> {
+  proclaim(value: string, options: CallOptions = {}): Promise<void> {
     const previous = this.#proclaiming;
     const proclaiming = waitForCluster(this.client, `a proclamation in ${this.name}`, options, async (deadline) => {
       await raceAbort(previous, deadline.signal);
@@ -85,7 +85,7 @@ export class Leadership extends Ownership {
   }
 
   /** Resigns, so that the next candidate is elected immediately. Same as {@link release}. */
-  resign(options: WaitOptions = {}): Promise<ReleaseResult> {
+  resign(options: CallOptions = {}): Promise<ReleaseResult> {
     return this.release(options);
   }
 
@@ -172,7 +172,7 @@ export class Election {
    *
    * @throws Like {@link Lockable.acquire}.
    */
-  async campaign(value: string, options: WaitOptions = {}): Promise<Leadership> {
+  async campaign(value: string, options: CallOptions = {}): Promise<Leadership> {
     const claim: Claim = {
       kind: "election",
       name: this.name,
@@ -192,18 +192,18 @@ export class Election {
   async lead<T>(
     value: string,
     body: (leadership: Leadership) => Promise<T> | T,
-    options: WaitOptions = {},
+    options: CallOptions = {},
   ): Promise<T> {
     return runOwning(await this.campaign(value, options), body);
   }
 
   /** Returns the current leader, or `undefined` if there is none. */
-  async leader(options: WaitOptions = {}): Promise<Leader | undefined> {
+  async leader(options: CallOptions = {}): Promise<Leader | undefined> {
     return (await this.inspect(options)).leader;
   }
 
   /** Returns the leader and the waiting candidates without campaigning. */
-  async inspect(options: WaitOptions = {}): Promise<ElectionInspection> {
+  async inspect(options: CallOptions = {}): Promise<ElectionInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [leader, ...candidates] = contenders.map(toLeader);
     return { revision, leader, candidates };
@@ -241,7 +241,7 @@ export class Elections {
   }
 
   /** See {@link Election.campaign}. */
-  campaign(name: string, value: string, options: WaitOptions = {}): Promise<Leadership> {
+  campaign(name: string, value: string, options: CallOptions = {}): Promise<Leadership> {
     return this.election(name).campaign(value, options);
   }
 
@@ -250,7 +250,7 @@ export class Elections {
     name: string,
     value: string,
     body: (leadership: Leadership) => Promise<T> | T,
-    options: WaitOptions = {},
+    options: CallOptions = {},
   ): Promise<T> {
     return this.election(name).lead(value, body, options);
   }

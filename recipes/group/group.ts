@@ -1,9 +1,8 @@
 // Group membership: a set of processes that can list each other and publish data about themselves.
 
-import type { Client, Codec, SchemaInput, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
+import type { CallOptions, Client, Codec, SchemaInput, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { validate } from "../../sdk/internal.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { GroupMemberList } from "./member-list.ts";
@@ -53,7 +52,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
    * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
    * @throws {SchemaError} `data` does not match the schema.
    */
-  async join(options: JoinOptions<SchemaInput<S>> & WaitOptions = {}): Promise<Membership<SchemaInput<S>>> {
+  async join(options: JoinOptions<SchemaInput<S>> & CallOptions = {}): Promise<Membership<SchemaInput<S>>> {
     checkOptions(options, ["id", "data", "signal", "timeout"], "join");
     const { signal, timeout, ...rest } = options;
     const schema = this.#schema;
@@ -69,7 +68,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
    *
    * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
-  async members(options: WaitOptions = {}): Promise<GroupMemberList<SchemaOutput<S>>> {
+  async members(options: CallOptions = {}): Promise<GroupMemberList<SchemaOutput<S>>> {
     const codec = memberCodec(this.#schema) as Codec<MemberRecord<SchemaOutput<S>>, never>;
     const list = new GroupMemberList(this.#client, this.name, codec);
     try {

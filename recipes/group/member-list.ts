@@ -1,10 +1,9 @@
 // A live list of the members of a group.
 import { EventEmitter } from "node:events";
-import type { Client, ClientError, Codec, KeyValue, WatchBatch } from "../../sdk/index.ts";
+import type { CallOptions, Client, ClientError, Codec, KeyValue, WatchBatch } from "../../sdk/index.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { LiveValue } from "../internal/live-value.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import type { MemberRecord } from "./member-record.ts";
 
 /** A member of a {@link Group}. */
@@ -108,7 +107,7 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
   }
 
   /** @internal Waits for the initial list. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     await this.#range.untilFirst(`the members of group ${this.group}`, options);
   }
 

@@ -1,11 +1,11 @@
 // This process's membership in a group. Like a registration, it is restored automatically after an outage.
 import { EventEmitter } from "node:events";
-import type { Client } from "../../sdk/index.ts";
+import type { CallOptions, Client } from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
 import type { Authorship } from "../internal/leased-key/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../internal/leased-key/presence.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { waitForCluster } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { type Author, checkedMemberId, encodeMember, readMember } from "./member-record.ts";
@@ -115,13 +115,13 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
    * @throws {SchemaError} `data` does not match the group's schema.
    * @throws {WaitTimeoutError} `timeout` elapsed. The update is still applied later.
    */
-  async update(data: T, options: WaitOptions = {}): Promise<void> {
+  async update(data: T, options: CallOptions = {}): Promise<void> {
     await this.#check(data);
     await this.#waitFor(options, (signal) => this.#presence.reconciler.setValue(() => data, signal));
   }
 
   /** Leaves the group. Resolves once the cluster confirms the removal, or after `timeout` (default: 3 s). Never rejects. Idempotent. */
-  async leave(options: WaitOptions = {}): Promise<RemovalResult> {
+  async leave(options: CallOptions = {}): Promise<RemovalResult> {
     return this.#presence.close(options);
   }
 
@@ -131,7 +131,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
   }
 
   /** @internal Resolves once the membership is stored. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     try {
       await this.#check(this.data);
       await this.#waitFor(options, (signal) => this.#presence.reconciler.publish(signal));
@@ -141,7 +141,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     }
   }
 
-  async #waitFor(options: WaitOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+  async #waitFor(options: CallOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const getLastError = (): unknown => this.#presence.lastError ?? new Error("no response from the cluster");
     const subject = `membership ${this.id} in group ${this.group}`;
     await waitForCluster(this.#client, subject, options, ({ signal }) => work(signal), getLastError);

@@ -1,18 +1,11 @@
 // Combines concurrent calls into one write, while each call keeps its own timeout and signal.
 
-import { AbortError, type Client } from "../../sdk/index.ts";
+import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { WaitTimeoutError } from "../errors.ts";
-import {
-  cleanupTimeoutMs,
-  connectionError,
-  unconfirmedError,
-  WaitDeadline,
-  type WaitOptions,
-  withDefaultTimeout,
-} from "./waiting.ts";
+import { cleanupTimeoutMs, connectionError, unconfirmedError, WaitDeadline, withDefaultTimeout } from "./waiting.ts";
 
 /** The pending items, as seen by the function that writes them. */
 export interface Batch<Item> {
@@ -71,7 +64,7 @@ export class Batcher<Item, Result> {
    * @throws {WaitTimeoutError} `timeout` elapsed, and the item will not be written. `AbortError` if `signal` aborted.
    * @throws {UnconfirmedError} The item may have been written.
    */
-  add(item: Item, options: WaitOptions): Promise<Result> {
+  add(item: Item, options: CallOptions): Promise<Result> {
     return new Promise((resolve, reject) => {
       const { signal, timeout } = withDefaultTimeout(options);
       const timeoutMs = toMs(timeout, "timeout");

@@ -1,6 +1,7 @@
 // Lists a range at one revision, watches it from the next, and starts over with backoff whenever the watch fails.
 
 import {
+  type CallOptions,
   type Client,
   type ClientError,
   ClosedError,
@@ -10,7 +11,7 @@ import {
   type WatchBatch,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { backoff, isRetryable, type WaitOptions, waitForCluster } from "./waiting.ts";
+import { backoff, isRetryable, waitForCluster } from "./waiting.ts";
 
 export interface ListWatchOptions<T> {
   readonly range: KeyOrRange;
@@ -69,7 +70,7 @@ export class ListWatch<T> {
   }
 
   /** Waits for the first batch. Rejects immediately on a permanent error, such as permission denied. */
-  async untilFirst(subject: string, options: WaitOptions): Promise<void> {
+  async untilFirst(subject: string, options: CallOptions): Promise<void> {
     await waitForCluster(this.#client, subject, options, ({ signal }) => raceAbort(this.#first, signal));
   }
 

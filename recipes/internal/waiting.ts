@@ -1,6 +1,6 @@
 // Deadlines, cancellation and retries shared by the recipes.
 
-import { AbortError, type Client, ClientError, type Duration } from "../../sdk/index.ts";
+import { AbortError, type CallOptions, type Client, ClientError, type Duration } from "../../sdk/index.ts";
 import { onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { type Clock, keepAliveDuring, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
@@ -126,21 +126,6 @@ function expiryError(unconfirmed: unknown, deadline: WaitDeadline): unknown {
 export const unconfirmedError = (reason: string, cause: unknown): UnconfirmedError =>
   new UnconfirmedError(`${reason}; the write may have been applied or may still be applied`, { cause });
 
-/** Options of every recipe call that waits. */
-export interface WaitOptions {
-  /** Cancels the wait. The call rejects with `AbortError` once its key has left the wait queue. */
-  readonly signal?: AbortSignal | undefined;
-  /**
-   * Maximum time to wait, such as `"5s"`; a number means milliseconds. The call then rejects with
-   * {@link WaitTimeoutError}. Pass `Infinity` for no limit.
-   *
-   * Default: `"30s"` for calls that wait only for the cluster, and no limit for calls that wait for another process,
-   * such as `acquire`, `campaign` and `take`. While the cluster is unavailable, a process warning is emitted after 5 s
-   * and then every minute.
-   */
-  readonly timeout?: Duration | undefined;
-}
-
 /** Time allowed for leaving a wait queue before the call rejects with {@link UnconfirmedError}. */
 export const cleanupTimeoutMs = 3000;
 
@@ -169,7 +154,7 @@ export class WaitDeadline {
   readonly #getError: () => unknown;
 
   /** `subject` completes the phrase "waiting for ...". `getError` supplies a cause if no attempt has failed yet. */
-  constructor(timing: Timing, subject: string, options: WaitOptions, getError: () => unknown = () => undefined) {
+  constructor(timing: Timing, subject: string, options: CallOptions, getError: () => unknown = () => undefined) {
     checkOptions(options, callOptionNames);
     this.timing = timing;
     this.#startMs = timing.clock.nowMs();
@@ -278,7 +263,7 @@ export const noResponseError = (client: Client) => (): Error =>
 export const defaultTimeoutMs = 30_000;
 
 /** Applies {@link defaultTimeoutMs}. */
-export function withDefaultTimeout(options: WaitOptions): WaitOptions & { readonly timeout: Duration } {
+export function withDefaultTimeout(options: CallOptions): CallOptions & { readonly timeout: Duration } {
   checkOptions(options, callOptionNames);
   return { signal: options.signal, timeout: options.timeout ?? defaultTimeoutMs };
 }
@@ -290,7 +275,7 @@ export function withDefaultTimeout(options: WaitOptions): WaitOptions & { readon
 export async function waitForOthers<T>(
   client: Client,
   subject: string,
-  options: WaitOptions,
+  options: CallOptions,
   work: (deadline: WaitDeadline) => Promise<T>,
   getError: () => unknown = () => connectionError(client),
 ): Promise<T> {
@@ -310,7 +295,7 @@ export const waitForCluster: typeof waitForOthers = async (client, subject, opti
 export const readFromCluster = <T>(
   client: Client,
   subject: string,
-  options: WaitOptions,
+  options: CallOptions,
   read: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> => waitForCluster(client, subject, options, (deadline) => retryRead(deadline, read));
 
@@ -318,7 +303,7 @@ export const readFromCluster = <T>(
 export async function waitForCompletion<T>(
   client: Client,
   subject: string,
-  options: WaitOptions,
+  options: CallOptions,
   work: Promise<T>,
 ): Promise<T> {
   // Avoid an unhandled rejection if the caller has stopped waiting.

@@ -1,10 +1,10 @@
 // Runs a task, such as a migration, to completion once per cluster.
 //   <name>   completion marker: JSON with the host, process and time. The task is skipped while it exists.
 
-import { type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
-import { backoff, isRetryable, readFromCluster, type WaitOptions } from "../internal/waiting.ts";
+import { backoff, isRetryable, readFromCluster } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { Mutex, type MutexOptions } from "../lock/mutex.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
@@ -48,7 +48,7 @@ export async function runOnce(
   client: Client,
   name: string,
   body: (context: RunOnceContext) => unknown,
-  options: MutexOptions & WaitOptions = {},
+  options: MutexOptions & CallOptions = {},
 ): Promise<boolean> {
   checkOptions(options, ["session", "label", "signal", "timeout"], "runOnce");
   const { session, label, ...waitOptions } = options;
@@ -70,7 +70,7 @@ export async function runOnce(
   });
 }
 
-const isDone = async (client: Client, name: string, options: WaitOptions): Promise<boolean> =>
+const isDone = async (client: Client, name: string, options: CallOptions): Promise<boolean> =>
   (await readFromCluster(client, name, options, (signal) => client.kv.keys(name, { signal }))).length > 0;
 
 /**

@@ -6,7 +6,7 @@
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
-import { type Client, compare, type Duration, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, type Duration, op } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
@@ -14,7 +14,7 @@ import { toMs } from "../../sdk/internal.ts";
 import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { readFromCluster, retry, WaitDeadline, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { readFromCluster, retry, WaitDeadline, waitForCompletion } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { decodeRecord, encodeRecord, type ScheduleRecord, type ScheduleRun } from "./schedule-record.ts";
 import {
@@ -147,7 +147,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
    *
    * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
-  async last(options: WaitOptions = {}): Promise<ScheduleRun | undefined> {
+  async last(options: CallOptions = {}): Promise<ScheduleRun | undefined> {
     return (await this.#read(options)).run;
   }
 
@@ -157,7 +157,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
    *
    * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
    */
-  async close(options: WaitOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
     await waitForCompletion(this.#client, `job ${this.name} to stop`, options, (this.#closing ??= this.#close()));
   }
 
@@ -173,7 +173,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     await this.#singleton.close();
   }
 
-  #read(options: WaitOptions): Promise<ScheduleRecord> {
+  #read(options: CallOptions): Promise<ScheduleRecord> {
     return readFromCluster(this.#client, `the last run of ${this.name}`, options, async (signal) =>
       decodeRecord((await this.#client.kv.get(this.name, { codec: lenientText, signal }))?.value),
     );

@@ -2,7 +2,7 @@
 // stops, crashes or is partitioned.
 
 import { EventEmitter } from "node:events";
-import type { Client, Duration } from "../../sdk/index.ts";
+import type { CallOptions, Client, Duration } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
@@ -11,7 +11,7 @@ import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { waitForCompletion } from "../internal/waiting.ts";
 import { describeHolder } from "../ownership/contenders.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
@@ -103,7 +103,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
    *
    * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the task returned. Closing continues.
    */
-  async close(options: WaitOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
     this.#closing.abort();
     await waitForCompletion(this.#client, `job ${this.name} to stop`, options, this.#running);
   }

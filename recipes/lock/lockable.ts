@@ -1,7 +1,6 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
-import type { Client } from "../../sdk/index.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
+import type { CallOptions, Client } from "../../sdk/index.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
@@ -41,7 +40,7 @@ export abstract class Lockable {
    * @throws {SessionLostError} The session was lost while waiting.
    * @throws {RecipeError} `REMOVED` if another client deleted the waiter's key.
    */
-  async acquire(options: WaitOptions = {}): Promise<HeldLock> {
+  async acquire(options: CallOptions = {}): Promise<HeldLock> {
     const claim = this.claim();
     const { entry, revision } = await acquire(claim, options);
     return new HeldLock(claim.kind, entry, revision);
@@ -53,7 +52,7 @@ export abstract class Lockable {
    *
    * @throws Like {@link acquire}.
    */
-  async tryAcquire(options: WaitOptions = {}): Promise<HeldLock | undefined> {
+  async tryAcquire(options: CallOptions = {}): Promise<HeldLock | undefined> {
     const claim = this.claim();
     const acquired = await tryAcquire(claim, options);
     return acquired === undefined ? undefined : new HeldLock(claim.kind, acquired.entry, acquired.revision);
@@ -67,7 +66,7 @@ export abstract class Lockable {
    * @throws {LockLostError} The lock was lost before `body` finished.
    * @throws {AggregateError} `body` threw, and the release also failed or the lock was lost for an unrelated reason.
    */
-  async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
+  async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
     return runOwning(await this.acquire(options), body);
   }
 }

@@ -1,8 +1,7 @@
 // A factory for programs that lock many named resources, such as orders or files.
 
-import type { Client } from "../../sdk/index.ts";
+import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock } from "./lockable.ts";
 import { acquireLocks, type HeldLocks } from "./multi-lock.ts";
 import { type LockInspection, Mutex, type MutexOptions } from "./mutex.ts";
@@ -41,12 +40,12 @@ export class Locks {
   }
 
   /** See {@link Mutex.acquire}. */
-  acquire(name: string, options: WaitOptions = {}): Promise<HeldLock> {
+  acquire(name: string, options: CallOptions = {}): Promise<HeldLock> {
     return this.mutex(name).acquire(options);
   }
 
   /** Acquires all of the named locks or none; see {@link acquireLocks}. Duplicate names are ignored. */
-  acquireAll(names: Iterable<string>, options: WaitOptions = {}): Promise<HeldLocks> {
+  acquireAll(names: Iterable<string>, options: CallOptions = {}): Promise<HeldLocks> {
     return acquireLocks(
       [...new Set(names)].map((name) => this.mutex(name)),
       options,
@@ -54,17 +53,17 @@ export class Locks {
   }
 
   /** See {@link Mutex.tryAcquire}. */
-  tryAcquire(name: string, options: WaitOptions = {}): Promise<HeldLock | undefined> {
+  tryAcquire(name: string, options: CallOptions = {}): Promise<HeldLock | undefined> {
     return this.mutex(name).tryAcquire(options);
   }
 
   /** See {@link Mutex.runExclusive}. */
-  runExclusive<T>(name: string, body: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
+  runExclusive<T>(name: string, body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
     return this.mutex(name).runExclusive(body, options);
   }
 
   /** See {@link Mutex.inspect}. */
-  inspect(name: string, options: WaitOptions = {}): Promise<LockInspection> {
+  inspect(name: string, options: CallOptions = {}): Promise<LockInspection> {
     return this.mutex(name).inspect(options);
   }
 }

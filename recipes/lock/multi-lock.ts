@@ -2,7 +2,7 @@
 import { type CallOptions, type Client, type Compare, type Op, op, type Txn, type TxnResult } from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { type OwnershipLostError, RecipeError } from "../errors.ts";
-import { anySignal, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { anySignal, WaitDeadline } from "../internal/waiting.ts";
 import type { ReleaseResult } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
@@ -83,7 +83,7 @@ export class HeldLocks implements AsyncDisposable {
    *
    * @throws {UnconfirmedError} A release was not confirmed. Several failures are combined in an `AggregateError`.
    */
-  async release(options: WaitOptions = {}): Promise<ReleaseResult> {
+  async release(options: CallOptions = {}): Promise<ReleaseResult> {
     const before = this.lost;
     const outcomes = await Promise.allSettled([...this.locks].reverse().map((lock) => lock.release(options)));
     const failures = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as unknown] : []));
@@ -127,7 +127,7 @@ export class HeldLocks implements AsyncDisposable {
  * await using both = await acquireLocks([from, to], { timeout: "5s" });
  * await both.commit(client.txn().then(op.put("accounts/1", "90"), op.put("accounts/2", "110")));
  */
-export async function acquireLocks(locks: readonly Lockable[], options: WaitOptions = {}): Promise<HeldLocks> {
+export async function acquireLocks(locks: readonly Lockable[], options: CallOptions = {}): Promise<HeldLocks> {
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
   if (ordered.length === 0) throw new RecipeError("CONFLICT", "invalid locks: expected at least one lock");
@@ -167,5 +167,5 @@ const isUnconfirmed = (error: unknown): boolean => error instanceof RecipeError 
 export const runWithLocks = async <T>(
   locks: readonly Lockable[],
   body: (held: HeldLocks) => Promise<T> | T,
-  options: WaitOptions = {},
+  options: CallOptions = {},
 ): Promise<T> => runOwning(await acquireLocks(locks, options), body);

@@ -1,8 +1,7 @@
 // A distributed FIFO mutex. The key layout matches `etcdctl lock` and etcd's Go and Java clients, so they interoperate.
 
-import type { Client } from "../../sdk/index.ts";
+import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
   describeHolder,
@@ -66,7 +65,7 @@ export class Mutex extends Lockable {
   }
 
   /** Returns the holder and the waiters without joining the queue. */
-  async inspect(options: WaitOptions = {}): Promise<LockInspection> {
+  async inspect(options: CallOptions = {}): Promise<LockInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [holder, ...waiters] = contenders.map(toLockContender);
     return { revision, holder, waiters };

@@ -3,9 +3,8 @@
 //   writers   <name>/write/write-<lease>-<random>
 // Other client libraries recognize these keys by their prefixes, and we recognize theirs the same way.
 
-import type { Client } from "../../sdk/index.ts";
+import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
   checkedName,
@@ -66,7 +65,7 @@ export class ReadWriteLock {
   }
 
   /** Returns the holders and the waiters without joining the queue. */
-  async inspect(options: WaitOptions = {}): Promise<ReadWriteLockInspection> {
+  async inspect(options: CallOptions = {}): Promise<ReadWriteLockInspection> {
     const { revision, keys } = await listKeys(this.#client, `${this.name}/`, options);
     const contenders = keys.flatMap(({ info, contender }) => {
       const side = sideOf(this.name, info);

@@ -2,10 +2,10 @@
 //   <name>/permits                    permit count as a big-endian int32, written by the first user, not leased
 //   <name>/holders/<lease>-<random>   one leased key per holder or waiter, served in create revision order
 
-import { type Client, type Codec, compare, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, type Codec, compare, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
-import type { WaitDeadline, WaitOptions } from "../internal/waiting.ts";
+import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
   describeHolder,
@@ -110,7 +110,7 @@ export class Semaphore extends Lockable {
   }
 
   /** Returns the holders and the waiters without joining the queue. */
-  async inspect(options: WaitOptions = {}): Promise<SemaphoreInspection> {
+  async inspect(options: CallOptions = {}): Promise<SemaphoreInspection> {
     const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
     const contenders = keys.filter(({ info }) => this.#isContender(info)).map(({ contender }) => contender);
     const { permits } = this;

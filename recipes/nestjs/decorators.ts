@@ -2,13 +2,13 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Inject } from "@nestjs/common";
+import type { CallOptions } from "../../sdk/index.ts";
 import {
   type HeldLock,
   InvalidArgumentError,
   QuorateService,
   type ScheduleContext,
   type ScheduleOptions,
-  type WaitOptions,
 } from "../everything.ts";
 
 /** The injection token of {@link QuorateService.fetch}. Override it in tests to replace the other services. */
@@ -84,7 +84,7 @@ const heldLocks = new AsyncLocalStorage<HeldLock>();
  */
 export function WithLock<Args extends unknown[]>(
   name: string | ((...args: Args) => string),
-  options: Pick<WaitOptions, "timeout"> = {},
+  options: Pick<CallOptions, "timeout"> = {},
 ): DecoratorOf<(...args: never[]) => Promise<unknown>> {
   return (prototype, key, descriptor) => {
     const method = instanceMethod("@WithLock", prototype, key, descriptor);

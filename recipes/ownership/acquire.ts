@@ -1,10 +1,11 @@
 // The acquisition steps shared by locks and elections: get a session, take the in-process lock on the key, and wait in
 // the queue on the server.
 
+import type { CallOptions } from "../../sdk/index.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import type { OwnershipKind } from "../errors.ts";
-import { anySignal, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../internal/waiting.ts";
+import { anySignal, WaitDeadline, withDefaultTimeout } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { explainSelfWait } from "./local-holders.ts";
@@ -43,11 +44,11 @@ export interface Acquired {
 }
 
 /** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
-export function acquire(claim: Claim, options: WaitOptions): Promise<Acquired> {
+export function acquire(claim: Claim, options: CallOptions): Promise<Acquired> {
   return keepAliveDuring(waitFor(claim, options));
 }
 
-async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
+async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
   const startMs = claim.sessions.client.clock.nowMs();
   let explain: (() => Error | undefined) | undefined;
   const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, () => explain?.());
@@ -96,11 +97,11 @@ async function completed(
 }
 
 /** Acquires ownership only if there is no blocking holder or waiter. Returns `undefined` otherwise. */
-export function tryAcquire(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
+export function tryAcquire(claim: Claim, options: CallOptions): Promise<Acquired | undefined> {
   return keepAliveDuring(takeIfFree(claim, options));
 }
 
-async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
+async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired | undefined> {
   const startMs = claim.sessions.client.clock.nowMs();
   const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
   try {

@@ -1,10 +1,10 @@
 // Key layout of locks and elections, as in etcd's clients: one key `<name>/<lease ID in hex>` per contender. The key
 // with the lowest create revision is the owner.
 import { hostname } from "node:os";
-import type { Client, Codec, KeyValue } from "../../sdk/index.ts";
+import type { CallOptions, Client, Codec, KeyValue } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { RecipeError } from "../errors.ts";
-import { readFromCluster, type WaitOptions } from "../internal/waiting.ts";
+import { readFromCluster } from "../internal/waiting.ts";
 import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
 
 export const queuePrefix = (name: string): string => `${name}/`;
@@ -119,13 +119,13 @@ export const lenientText: Codec<string> = {
 export async function listContenders(
   client: Client,
   name: string,
-  options: WaitOptions,
+  options: CallOptions,
 ): Promise<{ readonly revision: bigint; readonly contenders: readonly Contender[] }> {
   const { revision, items } = await listQueue(client, queuePrefix(name), options);
   return { revision, contenders: items.filter((item) => isContender(name, item)).map(toContender) };
 }
 
-const listQueue = (client: Client, prefix: string, options: WaitOptions) =>
+const listQueue = (client: Client, prefix: string, options: CallOptions) =>
   readFromCluster(client, `the keys under ${prefix}`, options, (signal) =>
     client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal }),
   );
@@ -134,7 +134,7 @@ const listQueue = (client: Client, prefix: string, options: WaitOptions) =>
 export async function listKeys(
   client: Client,
   prefix: string,
-  options: WaitOptions,
+  options: CallOptions,
 ): Promise<{
   readonly revision: bigint;
   readonly keys: readonly { readonly info: KeyWithLease; readonly contender: LockContender }[];

@@ -22,7 +22,7 @@ import {
   type OwnershipLostError,
   type OwnershipLostReason,
 } from "../errors.ts";
-import { backoff, cleanupTimeoutMs, timeLimit, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { backoff, cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
 import type { Session, SessionState } from "../session/session.ts";
 import { addLocalHolder } from "./local-holders.ts";
 import type { QueueEntry } from "./queue-entry.ts";
@@ -161,7 +161,7 @@ export abstract class Ownership implements AsyncDisposable {
    * @throws {UnconfirmedError} The server did not respond within 3 s. The delete is retried in the background.
    * @throws {WaitTimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
    */
-  release(options: WaitOptions = {}): Promise<ReleaseResult> {
+  release(options: CallOptions = {}): Promise<ReleaseResult> {
     return waitForCompletion(
       this.session.client,
       `the release of ${this.name}`,

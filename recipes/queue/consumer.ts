@@ -1,14 +1,14 @@
 // A pool of workers that process queue items.
 
 import { EventEmitter, setMaxListeners } from "node:events";
-import { ClosedError, type Duration } from "../../sdk/index.ts";
+import { type CallOptions, ClosedError, type Duration } from "../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { emitOrWarn } from "../internal/safe-emit.ts";
-import { backoff, type Timing, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { backoff, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
 const maxTakeBackoffMs = 10_000;
@@ -102,7 +102,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
    * and the items are released for immediate redelivery, without counting an attempt. The call then waits up to 3 s for
    * the release, but not for the handlers, and resolves.
    */
-  async close(options: WaitOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames, "close");
     const { signal, timeout = this.#gracePeriodMs } = options;
     const deadline = new WaitDeadline(this.#source.timing, `the handlers of queue ${this.name}`, { signal, timeout });

@@ -1,8 +1,8 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
-import { bytesCodec, type Client, type Codec, op } from "../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, type Codec, op } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
-import { retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retryRead, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord } from "./layout.ts";
@@ -24,7 +24,7 @@ export interface DeadLetter<T> {
 }
 
 /** Options of {@link DeadLetterQueue.list}. */
-export interface DeadLetterListOptions extends WaitOptions {
+export interface DeadLetterListOptions extends CallOptions {
   /** Maximum number of dead letters, a positive integer. Default: 100. */
   readonly limit?: number | undefined;
 }
@@ -109,7 +109,7 @@ export class DeadLetterQueue<T> {
   }
 
   /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */
-  async retry(id: string, options: WaitOptions = {}): Promise<boolean> {
+  async retry(id: string, options: CallOptions = {}): Promise<boolean> {
     const requeue = async ({ layout, info, record }: StoredItem, signal: AbortSignal) => {
       const stored = await this.#context.client.kv.get(info.key, { codec: bytesCodec, signal });
       // If the item is gone, the transaction's condition fails.
@@ -122,7 +122,7 @@ export class DeadLetterQueue<T> {
   }
 
   /** Deletes a dead letter, which frees its ID, even if the store is full. Returns `false` if it does not exist. */
-  async discard(id: string, options: WaitOptions = {}): Promise<boolean> {
+  async discard(id: string, options: CallOptions = {}): Promise<boolean> {
     const forget = async ({ layout, record }: StoredItem) => layout.forget(record);
     return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, forget)) === "removed";
   }

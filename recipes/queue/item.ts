@@ -1,10 +1,10 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
-import { ClientError, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import { type CallOptions, ClientError, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
 import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
-import { anySignal, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { anySignal, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 import type { QueueContext } from "./context.ts";
@@ -22,7 +22,7 @@ export interface Claim {
 }
 
 /** Options of {@link QueueItem.fail}. */
-export interface FailOptions extends WaitOptions {
+export interface FailOptions extends CallOptions {
   /** Delay before the redelivery in milliseconds, from 0 to ten years. Default: the queue's backoff. */
   readonly delayMs?: number | undefined;
 }
@@ -96,7 +96,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * @throws {LockLostError} The claim was lost; nothing was written.
    * @throws {RecipeError} `CONFLICT` if the item is already settled.
    */
-  done(options?: WaitOptions): Promise<void>;
+  done(options?: CallOptions): Promise<void>;
   /**
    * Acknowledges the item atomically with `txn`, so work whose effects are all in `txn` takes effect exactly once.
    *
@@ -104,8 +104,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * @throws {RecipeError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
    *   claimed), or if the item is already settled.
    */
-  done(txn: AnyTxn | undefined, options?: WaitOptions): Promise<void>;
-  async done(first?: AnyTxn | WaitOptions, second: WaitOptions = {}): Promise<void> {
+  done(txn: AnyTxn | undefined, options?: CallOptions): Promise<void>;
+  async done(first?: AnyTxn | CallOptions, second: CallOptions = {}): Promise<void> {
     const { client, idLeases } = this.#context;
     const [txn, options] = first !== undefined && "commit" in first ? [first, second] : [client.txn(), first ?? second];
     const { layout, record } = this.#claim;
@@ -164,7 +164,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    *
    * @throws {LockLostError} The claim was lost.
    */
-  async release(options: WaitOptions = {}): Promise<void> {
+  async release(options: CallOptions = {}): Promise<void> {
     const { layout, record, value } = this.#claim;
     const txn = this.#context.client
       .txn()
@@ -225,7 +225,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
-  async #fail(reason: unknown, dueMs: number | undefined, options: WaitOptions): Promise<void> {
+  async #fail(reason: unknown, dueMs: number | undefined, options: CallOptions): Promise<void> {
     const { layout, value } = this.#claim;
     // The handler failed without crashing the process, so the item is no longer suspected of causing crashes.
     const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false };
@@ -237,7 +237,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     await this.#settle("fail", options, (deadline) => this.#commit("fail", txn, deadline));
   }
 
-  async #settle(kind: Settlement, options: WaitOptions, work: (deadline: WaitDeadline) => Promise<void>) {
+  async #settle(kind: Settlement, options: CallOptions, work: (deadline: WaitDeadline) => Promise<void>) {
     if (this.#isSettled) throw new RecipeError("CONFLICT", `${this.#subject} is already settled`);
     this.#isSettled = true;
     const { session, end } = this.#claim;

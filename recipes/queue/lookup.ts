@@ -1,5 +1,6 @@
 // Finds items by ID and removes them, for deduplication, `cancel` and the dead-letter queue.
 import {
+  type CallOptions,
   type Client,
   ClientError,
   type Compare,
@@ -16,7 +17,6 @@ import {
   retryRead,
   unconfirmedError,
   type WaitDeadline,
-  type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
@@ -138,7 +138,7 @@ async function commitDirectly(client: Client, { conditions, writes }: Removal, d
 export function removeItem(
   context: QueueContext,
   query: ItemQuery,
-  options: WaitOptions,
+  options: CallOptions,
   getWrites: (item: StoredItem, signal: AbortSignal) => Promise<readonly Op<unknown>[]>,
 ): Promise<"removed" | "inFlight" | "notFound"> {
   const { client, name } = context;

@@ -1,6 +1,6 @@
 // Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
-import { type Compare, compare, type Op, op } from "../../sdk/index.ts";
+import { type CallOptions, type Compare, compare, type Op, op } from "../../sdk/index.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
 import { type Batch, Batcher } from "../internal/batcher.ts";
@@ -11,7 +11,6 @@ import {
   retry,
   retryRead,
   type WaitDeadline,
-  type WaitOptions,
 } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { IdempotentWriter } from "../values/idempotent-writer.ts";
@@ -73,7 +72,7 @@ export class Producer {
   }
 
   /** Resolves once all items are stored. They must have the same priority and due time. */
-  async add(items: readonly NewItem[], { signal, timeout = defaultTimeoutMs }: WaitOptions): Promise<AddResult[]> {
+  async add(items: readonly NewItem[], { signal, timeout = defaultTimeoutMs }: CallOptions): Promise<AddResult[]> {
     const timeoutMs = toMs(timeout, "timeout");
     const startMs = this.#context.client.clock.nowMs();
     const results: AddResult[] = [];

@@ -3,6 +3,7 @@
 import { inspect } from "node:util";
 import {
   bytesCodec,
+  type CallOptions,
   type Client,
   type Codec,
   type Duration,
@@ -16,7 +17,7 @@ import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/
 import { encodeValue, toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { SharedWriters } from "../internal/batcher.ts";
-import { retryRead, type WaitDeadline, type WaitOptions, waitForCluster, waitForOthers } from "../internal/waiting.ts";
+import { retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
@@ -61,7 +62,7 @@ export interface QueueOptions<T> {
 }
 
 /** Options of {@link Queue.add}. */
-export interface AddOptions extends WaitOptions {
+export interface AddOptions extends CallOptions {
   /**
    * A custom ID of 1 to 256 bytes. The item is not added if the ID is in use: by an item in any state, including a dead
    * letter, or within `idRetention`. Default: a generated ID.
@@ -217,7 +218,7 @@ export class Queue<T = string> implements AsyncDisposable {
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
    * @throws {UnconfirmedError} The wait or the session ended while the outcome was unknown.
    */
-  async cancel(id: string, options: WaitOptions = {}): Promise<CancelResult> {
+  async cancel(id: string, options: CallOptions = {}): Promise<CancelResult> {
     const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
     const result = await removeItem(this.#context, query, options, async ({ layout, record }) => layout.forget(record));
     return result === "removed" ? "canceled" : result;
@@ -230,7 +231,7 @@ export class Queue<T = string> implements AsyncDisposable {
    * @throws {WaitTimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
    * @throws {ClosedError} The queue or the client is closed.
    */
-  take(options: WaitOptions = {}): Promise<QueueItem<T>> {
+  take(options: CallOptions = {}): Promise<QueueItem<T>> {
     return this.#take(this.#fetcher, options);
   }
 
@@ -257,7 +258,7 @@ export class Queue<T = string> implements AsyncDisposable {
    *
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
    */
-  async inspect(options: WaitOptions = {}): Promise<QueueInspection> {
+  async inspect(options: CallOptions = {}): Promise<QueueInspection> {
     const { client, layouts } = this.#context;
     const count = async ({ own, all }: Layouts, deadline: WaitDeadline): Promise<QueueInspection> => {
       const prefixes = all.flatMap(({ delayed, claimed, deadLetters }) => [delayed, claimed, deadLetters]);
@@ -275,7 +276,7 @@ export class Queue<T = string> implements AsyncDisposable {
    * Rejects pending {@link take} calls and closes this object's consumers with `options`; see {@link Consumer.close}.
    * Items that `take` has returned stay claimed, and items can still be added. Idempotent.
    */
-  async close(options: WaitOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
     this.#isClosed = true;
     const closeFetcher = async ({ signal, cleanupSignal }: WaitDeadline): Promise<void> => {
       // A claim in flight is released in the background if the wait ends first.
@@ -294,7 +295,7 @@ export class Queue<T = string> implements AsyncDisposable {
     await this.close();
   }
 
-  #take(fetcher: Fetcher, options: WaitOptions): Promise<QueueItem<T>> {
+  #take(fetcher: Fetcher, options: CallOptions): Promise<QueueItem<T>> {
     const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
       for (;;) {
         const item = await this.#decode(await fetcher.take(deadline), deadline);

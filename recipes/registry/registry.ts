@@ -1,9 +1,8 @@
 // Service registration and discovery. The layout matches Go's naming/endpoints, so both sides see each other's
 // instances.
 
-import { AuthError, type Client, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
+import { AuthError, type CallOptions, type Client, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { createBalancedChannel, type GrpcChannelModule, type GrpcChannelOptions } from "./calls/grpc-channel.ts";
 import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./calls/service-fetch.ts";
@@ -74,7 +73,7 @@ export class Registry {
    *   with a `check`.
    * @throws {InvalidArgumentError} The service name, address, ID or zone is invalid.
    */
-  async register(options: RegisterOptions & WaitOptions): Promise<Registration> {
+  async register(options: RegisterOptions & CallOptions): Promise<Registration> {
     checkOptions(
       options,
       ["service", "address", "port", "metadata", "zone", "weight", "id", "check", "signal", "timeout"],
@@ -102,10 +101,10 @@ export class Registry {
    */
   async resolve<S extends StandardSchema>(
     service: string,
-    options: ResolveOptions<S> & WaitOptions & { readonly metadata: S },
+    options: ResolveOptions<S> & CallOptions & { readonly metadata: S },
   ): Promise<Resolver<SchemaOutput<S>>>;
-  async resolve(service: string, options?: Omit<ResolveOptions, "metadata"> & WaitOptions): Promise<Resolver>;
-  async resolve(service: string, options: ResolveOptions & WaitOptions = {}): Promise<Resolver> {
+  async resolve(service: string, options?: Omit<ResolveOptions, "metadata"> & CallOptions): Promise<Resolver>;
+  async resolve(service: string, options: ResolveOptions & CallOptions = {}): Promise<Resolver> {
     checkOptions(options, [...resolveOptionNames, "isFailure", "signal", "timeout"], "resolve");
     const { signal, timeout, ...rest } = options;
     return started(this.createResolver(service, rest), { signal, timeout });
@@ -157,7 +156,7 @@ export class Registry {
    *
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async inspect(service: string, options: WaitOptions = {}): Promise<readonly InstanceInspection[]> {
+  async inspect(service: string, options: CallOptions = {}): Promise<readonly InstanceInspection[]> {
     return inspectInstances(this.client, service, options);
   }
 
@@ -171,13 +170,13 @@ export class Registry {
    * const [first] = await registry.inspect("billing");
    * if (first !== undefined) console.log(await registry.drain(first));
    */
-  async drain(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
+  async drain(instance: InstanceRef, options: CallOptions = {}): Promise<DrainResult> {
     checkOptions(options, ["signal", "timeout"], "drain");
     return sendRequest(this.client, instance, { ask: "drain" }, options);
   }
 
   /** Reverts {@link drain}, and waits like it. An unhealthy instance receives traffic once its checks pass. */
-  async resume(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
+  async resume(instance: InstanceRef, options: CallOptions = {}): Promise<DrainResult> {
     checkOptions(options, ["signal", "timeout"], "resume");
     return sendRequest(this.client, instance, { ask: "resume" }, options);
   }
@@ -188,7 +187,7 @@ export class Registry {
    *
    * @throws {RangeError} The weight is negative or not finite.
    */
-  async setWeight(instance: InstanceRef, weight: number, options: WaitOptions = {}): Promise<DrainResult> {
+  async setWeight(instance: InstanceRef, weight: number, options: CallOptions = {}): Promise<DrainResult> {
     checkOptions(options, ["signal", "timeout"], "setWeight");
     return sendRequest(this.client, instance, { ask: "weight", weight: checkedWeight(weight ?? Number.NaN) }, options);
   }
@@ -203,7 +202,7 @@ export class Registry {
    * await using checker = await registry.checker({ allow: ["10.0.0.0/8:5432"] });
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
    */
-  async checker(options: HealthCheckerOptions & WaitOptions): Promise<HealthChecker> {
+  async checker(options: HealthCheckerOptions & CallOptions): Promise<HealthChecker> {
     const names = ["allow", "hostAddress", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"];
     checkOptions(options, names, "checker");
     return started(new HealthChecker(this.client, this.#session, options ?? {}), options);
@@ -215,7 +214,7 @@ export class Registry {
    *
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async services(options: ServicesOptions & WaitOptions = {}): Promise<ServiceList> {
+  async services(options: ServicesOptions & CallOptions = {}): Promise<ServiceList> {
     checkOptions(options, ["prefix", "signal", "timeout"], "services");
     return started(new ServiceList(this.client, options), options);
   }
@@ -225,16 +224,16 @@ export class Registry {
    *
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async catalog(options: CatalogOptions & WaitOptions = {}): Promise<Catalog> {
+  async catalog(options: CatalogOptions & CallOptions = {}): Promise<Catalog> {
     checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "catalog");
     return started(new Catalog(this.client, options), options);
   }
 }
 
 /** Waits for the initial list, and closes the view if that fails. */
-async function started<T extends { start(options: WaitOptions): Promise<void>; close(): Promise<void> }>(
+async function started<T extends { start(options: CallOptions): Promise<void>; close(): Promise<void> }>(
   follower: T,
-  options: WaitOptions,
+  options: CallOptions,
 ): Promise<T> {
   try {
     await follower.start({ signal: options.signal, timeout: options.timeout });

@@ -4,6 +4,7 @@
 import { once } from "node:events";
 import type { Server } from "node:net";
 import {
+  type CallOptions,
   type Client,
   type ClientOptions,
   ClosedError,
@@ -18,7 +19,7 @@ import { toMs } from "../../sdk/internal.ts";
 import type { Config } from "../config/config.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { waitForCompletion } from "../internal/waiting.ts";
 import { Locks } from "../lock/locks.ts";
 import type { FetchOptions, ServiceFetch } from "../registry/calls/service-fetch.ts";
 import { splitAddress } from "../registry/records/address.ts";
@@ -162,7 +163,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
    * @throws {InvalidArgumentError} The option `name` is not set.
    * @throws The error of a registration that failed permanently.
    */
-  async waitForRegistration(options: WaitOptions = {}): Promise<Registration> {
+  async waitForRegistration(options: CallOptions = {}): Promise<Registration> {
     const { name } = this.#options;
     if (name === undefined) throw new InvalidArgumentError("failed to register: the `name` option is not set");
     await waitForCompletion(this.client, `the registration of ${name}`, options, this.#settled);

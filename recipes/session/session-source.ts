@@ -2,12 +2,12 @@
 // never moved to a new session; after a loss, only new operations get one.
 
 import { inspect } from "node:util";
-import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { graceMsOf, toMs } from "../../sdk/internal.ts";
-import { backoff, isRetryable, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { backoff, isRetryable, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
 type OnError = (error: unknown) => void;
@@ -115,7 +115,7 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
  * const session = await sharedSession(client);
  * session.once("lost", (cause) => console.log("all locks of this process are lost:", cause.message));
  */
-export const sharedSession = (client: Client, options: WaitOptions = {}): Promise<Session> =>
+export const sharedSession = (client: Client, options: CallOptions = {}): Promise<Session> =>
   waitForCluster(client, "the shared session", options, ({ signal, onError }) =>
     sharedSource(client).get(signal, onError),
   );

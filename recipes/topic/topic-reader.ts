@@ -5,6 +5,7 @@
 
 import {
   bytesCodec,
+  type CallOptions,
   type Client,
   ClosedError,
   type Codec,
@@ -23,7 +24,6 @@ import {
   retry,
   retryRead,
   WaitDeadline,
-  type WaitOptions,
   waitForCluster,
   waitForOthers,
 } from "../internal/waiting.ts";
@@ -159,7 +159,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    *   usable and no message is skipped.
    * @throws {RecipeError} `CONFLICT` if the position is ahead of the store, which happens after a snapshot restore.
    */
-  async next(options?: WaitOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
+  async next(options?: CallOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
     this.#pending ??= this.#next().catch((error) => {
       if (this.#ending.signal.aborted) return this.return();
       this.#pending = undefined;
@@ -184,7 +184,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    * Stops reading and saves the position of a named reader. If `timeout` (default: 3 s) elapses or `signal` aborts
    * first, it emits a process warning and resolves; the next reader then receives some messages again. Idempotent.
    */
-  async close(options: WaitOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
     const waitOptions = { ...options, timeout: options.timeout ?? defaultSaveTimeoutMs };
     await waitForCluster(this.#client, `topic ${this.#name}`, waitOptions, async ({ signal }) => {
       this.#ending.abort();

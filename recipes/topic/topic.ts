@@ -7,6 +7,7 @@
 
 import {
   bytesCodec,
+  type CallOptions,
   type Client,
   ClientError,
   type Codec,
@@ -17,7 +18,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { encodeValue } from "../../sdk/internal.ts";
-import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
 import { countedPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
@@ -72,7 +73,7 @@ export class Topic<T = string> {
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted. The message was not published.
    * @throws {UnconfirmedError} The wait ended while the outcome was unknown; the message may have been published.
    */
-  async publish(value: T, options: WaitOptions = {}): Promise<bigint> {
+  async publish(value: T, options: CallOptions = {}): Promise<bigint> {
     const encoded = encodeValue(this.#codec, value, this.name);
     return waitForCluster(this.#client, `topic ${this.name}`, options, (deadline) => this.#publish(encoded, deadline));
   }

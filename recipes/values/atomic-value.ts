@@ -2,7 +2,7 @@
 //   <name>                             the value
 //   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
 
-import { bytesCodec, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import {
   backoff,
@@ -10,7 +10,6 @@ import {
   maxConflictBackoffMs,
   retryRead,
   type WaitDeadline,
-  type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
@@ -36,7 +35,7 @@ export class AtomicValue {
   }
 
   /** Runs `work` under one deadline, which may span several reads and changes. */
-  withDeadline<T>(options: WaitOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
+  withDeadline<T>(options: CallOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
     return waitForCluster(this.#client, this.name, options, work, () => connectionError(this.#client));
   }
 

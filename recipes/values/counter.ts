@@ -1,9 +1,8 @@
 // A distributed counter.
 
-import { type Client, CodecError } from "../../sdk/index.ts";
+import { type CallOptions, type Client, CodecError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { type Batch, Batcher, SharedWriters } from "../internal/batcher.ts";
-import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
 
@@ -55,7 +54,7 @@ export class Counter {
    * @throws {CodecError} The key does not hold a decimal integer.
    * @throws {WaitTimeoutError} `timeout` elapsed.
    */
-  async get(options: WaitOptions = {}): Promise<bigint> {
+  async get(options: CallOptions = {}): Promise<bigint> {
     return this.#parse((await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)))?.value);
   }
 
@@ -68,7 +67,7 @@ export class Counter {
    *   aborted.
    * @throws {UnconfirmedError} The call or the session ended before the outcome could be determined.
    */
-  async add(amount: bigint | number = 1n, options: WaitOptions = {}): Promise<bigint> {
+  async add(amount: bigint | number = 1n, options: CallOptions = {}): Promise<bigint> {
     return batchers.use(this.#sessions, this.name, this.#batcher, (batcher) => batcher.add(BigInt(amount), options));
   }
 

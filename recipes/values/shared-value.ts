@@ -1,11 +1,11 @@
 // A shared value with atomic updates and change notifications.
 
-import { type Client, type Codec, type KeyValue, stringCodec } from "../../sdk/index.ts";
+import { type CallOptions, type Client, type Codec, type KeyValue, stringCodec } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { decodeValue, encodeValue } from "../../sdk/internal.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { ListWatch } from "../internal/list-watch.ts";
-import { isRetryable, type WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import { sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
 import type { ValueOptions } from "./counter.ts";
@@ -55,12 +55,12 @@ export class SharedValue<T = string> {
   }
 
   /** Returns the current value and version. */
-  async get(options: WaitOptions = {}): Promise<SharedState<T>> {
+  async get(options: CallOptions = {}): Promise<SharedState<T>> {
     return this.#read(await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)));
   }
 
   /** Replaces the value unconditionally and returns the new state. */
-  async set(value: T, options: WaitOptions = {}): Promise<SharedState<T>> {
+  async set(value: T, options: CallOptions = {}): Promise<SharedState<T>> {
     return this.update(() => value, options);
   }
 
@@ -68,7 +68,7 @@ export class SharedValue<T = string> {
    * Replaces the value if its version is still `version`, as returned by {@link get}. Returns the new state, or
    * `undefined` if the version has changed.
    */
-  async compareAndSet(version: bigint, value: T, options: WaitOptions = {}): Promise<SharedState<T> | undefined> {
+  async compareAndSet(version: bigint, value: T, options: CallOptions = {}): Promise<SharedState<T> | undefined> {
     const encoded = encodeValue(this.#codec, value, this.name);
     const changed = await this.#value.withDeadline(options, (deadline) => this.#replace(version, encoded, deadline));
     return changed === undefined ? undefined : { value, version: changed };
@@ -78,7 +78,7 @@ export class SharedValue<T = string> {
    * Replaces the value with the result of `change` and returns the new state. On a conflict, `change` is called again
    * with the newer value. It may mutate and return its argument. An unchanged value is not written.
    */
-  async update(change: (current: T | undefined) => T | Promise<T>, options: WaitOptions = {}): Promise<SharedState<T>> {
+  async update(change: (current: T | undefined) => T | Promise<T>, options: CallOptions = {}): Promise<SharedState<T>> {
     return this.#value.withDeadline(options, async (deadline) => {
       for (;;) {
         const stored = await this.#value.read(deadline);

@@ -1,20 +1,16 @@
 // Tests of Registry.drain and Registry.resume.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  type DrainResult,
-  RecipeError,
-  type RegistrationState,
-  Registry,
-  type WaitOptions,
-} from "../../recipes/index.ts";
+import { type DrainResult, RecipeError, type RegistrationState, Registry } from "../../recipes/index.ts";
+import type { CallOptions } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
 
 /** Sends a request that no process will confirm. A short timeout may expire before it is sent, and is then doubled. */
-async function onceSent(send: (options: WaitOptions) => Promise<DrainResult>): Promise<DrainResult> {
+async function onceSent(send: (options: CallOptions) => Promise<DrainResult>): Promise<DrainResult> {
   for (let timeout = 100; ; timeout *= 2) {
     try {
       return await send({ timeout });

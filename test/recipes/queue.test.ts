@@ -9,10 +9,9 @@ import {
   Queue,
   type QueueItem,
   RecipeError,
-  type WaitOptions,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { type Client, ClosedError, CodecError, compare, jsonCodec, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, ClosedError, CodecError, compare, jsonCodec, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -111,11 +110,11 @@ eachTarget((world) => {
     await proxy.refuse();
     await waitFor("the client is disconnected", () => client.inspect().status !== "connected");
     const calls = [
-      (options: WaitOptions) => queue.add("never", options),
-      (options: WaitOptions) => held.done(options),
-      (options: WaitOptions) => held.done(client.txn(), options),
-      (options: WaitOptions) => held.fail("no", options),
-      (options: WaitOptions) => held.release(options),
+      (options: CallOptions) => queue.add("never", options),
+      (options: CallOptions) => held.done(options),
+      (options: CallOptions) => held.done(client.txn(), options),
+      (options: CallOptions) => held.fail("no", options),
+      (options: CallOptions) => held.release(options),
     ];
     for (const call of calls) {
       await assert.rejects(call({ timeout: 20 }), { code: "WAIT_TIMEOUT", outcome: "notApplied" });

@@ -19,16 +19,15 @@ import {
   sharedSession,
   startSchedule,
   Topic,
-  type WaitOptions,
 } from "../../recipes/index.ts";
 import { systemTiming, WaitDeadline } from "../../recipes/internal/waiting.ts";
-import { type Client, connect } from "../../sdk/index.ts";
+import { type CallOptions, type Client, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
 import { eachTarget, isSettled } from "./support.ts";
 
-type Calls = { readonly [name: string]: (client: Client, options: WaitOptions) => Promise<unknown> };
+type Calls = { readonly [name: string]: (client: Client, options: CallOptions) => Promise<unknown> };
 
 const waitsForCluster: Calls = {
   "Mutex.tryAcquire": (client, options) => new Mutex(client, "n").tryAcquire(options),

@@ -1,13 +1,13 @@
 // The publisher's API for configuration releases.
 import { hostname, userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
-import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { RecipeError, WaitTimeoutError } from "../../errors.ts";
-import { type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
+import { waitForCluster } from "../../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "../config-error.ts";
 import { type ConfigTree, maskSecrets, pathText } from "../config-tree.ts";
 import { findMoved, reveal } from "./known-secrets.ts";
@@ -284,7 +284,7 @@ export class ConfigReleases {
     return { ...versions, issues: [], ...(await compareReleases(before, after)) };
   }
 
-  static async #readSource(source: ConfigReleases, options: CopyOptions & WaitOptions): Promise<SourceRelease> {
+  static async #readSource(source: ConfigReleases, options: CopyOptions & CallOptions): Promise<SourceRelease> {
     if (!(source instanceof ConfigReleases))
       throw new InvalidArgumentError("invalid source: expected a ConfigReleases");
     checkInteger(options.sourceVersion, "sourceVersion", 1);
@@ -353,14 +353,14 @@ export class ConfigReleases {
   }
 
   /** Returns the retained releases, newest first. `limit` defaults to all of them. */
-  async history(options: { readonly limit?: number | undefined } & WaitOptions = {}): Promise<readonly ReleaseInfo[]> {
+  async history(options: { readonly limit?: number | undefined } & CallOptions = {}): Promise<readonly ReleaseInfo[]> {
     checkOptions(options, [...callOptionNames, "limit"], "history");
     checkInteger(options.limit, "limit", 1);
     return this.#run(options, (store) => store.history(options.limit ?? 0));
   }
 
   /** Returns the stable release, the unfinished rollout and the state of each running instance. */
-  async status(options: WaitOptions = {}): Promise<ReleaseStatus> {
+  async status(options: CallOptions = {}): Promise<ReleaseStatus> {
     checkOptions(options, callOptionNames, "status");
     return this.#run(options, async (store) => statusOf(this.name, await store.read()));
   }
@@ -650,7 +650,7 @@ export class ConfigReleases {
     });
   }
 
-  #run<T>({ timeout, signal }: WaitOptions, work: (store: ReleaseStore) => Promise<T>): Promise<T> {
+  #run<T>({ timeout, signal }: CallOptions, work: (store: ReleaseStore) => Promise<T>): Promise<T> {
     return waitForCluster(this.#client, `configuration ${this.name}`, { timeout, signal }, (deadline) =>
       work(new ReleaseStore(this.#client, this.#keys, deadline)),
     );

@@ -1,7 +1,7 @@
 // Finds the configurations that have releases.
-import type { Client, KeyInfo, KeyRange } from "../../../sdk/index.ts";
+import type { CallOptions, Client, KeyInfo, KeyRange } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { retryRead, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
+import { retryRead, waitForCluster } from "../../internal/waiting.ts";
 import { codecs, currentSuffix, infoOf } from "./release-layout.ts";
 import type { ConfigSummary } from "./release-types.ts";
 
@@ -13,7 +13,7 @@ const pageSize = 5000;
  */
 export async function listConfigs(
   client: Client,
-  options: { readonly prefix?: string | undefined } & WaitOptions = {},
+  options: { readonly prefix?: string | undefined } & CallOptions = {},
 ): Promise<readonly ConfigSummary[]> {
   checkOptions(options, ["prefix", "timeout", "signal"], "listConfigs");
   const { prefix = "", ...wait } = options;

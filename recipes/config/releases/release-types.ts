@@ -1,6 +1,5 @@
 // The public types of configuration releases.
-import type { Duration } from "../../../sdk/index.ts";
-import type { WaitOptions } from "../../internal/waiting.ts";
+import type { CallOptions, Duration } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../config-error.ts";
 import type { ConfigDifference } from "../config-options.ts";
 import type { ConfigTree } from "../config-tree.ts";
@@ -50,7 +49,7 @@ export interface Release extends ReleaseInfo {
 }
 
 /** Options of {@link ConfigReleases.get}. */
-export interface GetReleaseOptions extends WaitOptions {
+export interface GetReleaseOptions extends CallOptions {
   /** Default: the stable release. */
   readonly version?: number | undefined;
   /** Returns secrets as `"***"` (default), as stored (`{ $jwe: "..." }`), or as plain text, which needs `keys`. */
@@ -58,7 +57,7 @@ export interface GetReleaseOptions extends WaitOptions {
 }
 
 /** Options of {@link ConfigReleases.diff}. */
-export interface DiffOptions extends WaitOptions {
+export interface DiffOptions extends CallOptions {
   /** The version to compare with. Default: the stable release. */
   readonly from?: number | undefined;
   /** See {@link PublishOptions.secrets}. */
@@ -80,7 +79,7 @@ export interface ReleaseDiff {
 }
 
 /** Options of {@link ConfigReleases.compare}. */
-export interface CompareOptions extends WaitOptions {
+export interface CompareOptions extends CallOptions {
   /** The version of this configuration. Default: its stable release. */
   readonly from?: number | undefined;
   /** The version of the source. Default: its stable release. */
@@ -128,7 +127,7 @@ export type CanarySelector =
     };
 
 /** Options of {@link ConfigReleases.finish}. */
-export interface FinishOptions extends WaitOptions {
+export interface FinishOptions extends CallOptions {
   /** Called with the status when the wait starts and whenever it changes. */
   readonly onProgress?: ((status: ReleaseStatus) => void) | undefined;
 }

@@ -1,10 +1,10 @@
 // The part shared by registrations and group memberships: combines a leased key with the state of its session, and
 // reports whether the key is present.
-import type { Client } from "../../../sdk/index.ts";
+import type { CallOptions, Client } from "../../../sdk/index.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf, UnconfirmedError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
-import { anySignal, cleanupTimeoutMs, connectionError, timeLimit, type WaitOptions } from "../waiting.ts";
+import { anySignal, cleanupTimeoutMs, connectionError, timeLimit } from "../waiting.ts";
 import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
 
 /** Result of deregistering an instance or leaving a group. */
@@ -105,14 +105,14 @@ export class Presence<C> {
   }
 
   /** Deletes the key and stops. Never rejects, so that shutdown works while the cluster is unavailable. */
-  async close(options: WaitOptions): Promise<RemovalResult> {
+  async close(options: CallOptions): Promise<RemovalResult> {
     this.finish("closed", undefined);
     return this.remove(options, (signal) => this.reconciler.close(signal));
   }
 
   /** Waits for `work`, which deletes the key, for at most `timeout` (default: 3 s). */
   async remove(
-    { signal: given, timeout = cleanupTimeoutMs }: WaitOptions,
+    { signal: given, timeout = cleanupTimeoutMs }: CallOptions,
     work: (signal: AbortSignal) => Promise<void>,
   ): Promise<RemovalResult> {
     const limit = timeLimit(this.#options.client.clock, toMs(timeout, "timeout"));

@@ -1,9 +1,8 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 import { EventEmitter } from "node:events";
-import { bytesCodec, type Client, type ClientError, type WatchBatch } from "../../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, type ClientError, type WatchBatch } from "../../../sdk/index.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import type { WaitOptions } from "../../internal/waiting.ts";
 import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
 import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
@@ -170,7 +169,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   }
 
   /** @internal Waits for the initial list. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     await this.#range.untilFirst(`the service list ${this.prefix}`.trim(), options);
   }
 

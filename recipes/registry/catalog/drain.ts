@@ -3,9 +3,9 @@
 // process watches: its endpoint key, or its status key while it is unhealthy or drained. Resolvers apply a request in
 // the endpoint key as soon as it is written. The process confirms by rewriting or deleting the key.
 
-import { bytesCodec, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
-import { cleanupTimeoutMs, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
+import { cleanupTimeoutMs, retry, waitForCluster } from "../../internal/waiting.ts";
 import {
   checkedService,
   type EndpointRecord,
@@ -46,7 +46,7 @@ export async function sendRequest(
   client: Client,
   instance: InstanceRef,
   request: InstanceRequest,
-  { signal, timeout }: WaitOptions,
+  { signal, timeout }: CallOptions,
 ): Promise<DrainResult> {
   checkedService(instance.service);
   const subject = `the instance ${instance.address} of ${instance.service}`;

@@ -1,6 +1,6 @@
 // A one-time read of a service's stored instances and their leases.
-import { bytesCodec, type Client, type LeaseInfo } from "../../../sdk/index.ts";
-import { readFromCluster, type WaitOptions } from "../../internal/waiting.ts";
+import { bytesCodec, type CallOptions, type Client, type LeaseInfo } from "../../../sdk/index.ts";
+import { readFromCluster } from "../../internal/waiting.ts";
 import { checkedService, placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
 import { type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 import { type InstanceHealth, membersOf } from "./service-instance.ts";
@@ -37,7 +37,7 @@ export interface InstanceInspection extends InstanceHealth {
 export async function inspectInstances(
   client: Client,
   service: string,
-  options: WaitOptions,
+  options: CallOptions,
 ): Promise<readonly InstanceInspection[]> {
   const prefix = servicePrefix(checkedService(service));
   return readFromCluster(client, `the instances of ${service}`, options, async (signal) => {

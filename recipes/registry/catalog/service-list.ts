@@ -1,9 +1,8 @@
 // A live list of services and their instance counts.
 import { EventEmitter } from "node:events";
-import type { Client, ClientError } from "../../../sdk/index.ts";
+import type { CallOptions, Client, ClientError } from "../../../sdk/index.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import type { WaitOptions } from "../../internal/waiting.ts";
 import { Catalog, type CatalogChange, type ServicesOptions } from "./catalog.ts";
 
 /** A service that has instances. */
@@ -102,7 +101,7 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
   }
 
   /** @internal Waits for the initial list. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     await this.#catalog.start(options);
   }
 

@@ -3,14 +3,14 @@
 import { EventEmitter } from "node:events";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
-import { type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { reasonOf } from "../../errors.ts";
 import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
-import { backoff, type WaitOptions } from "../../internal/waiting.ts";
+import { backoff } from "../../internal/waiting.ts";
 import type { SessionInit } from "../../session/session-source.ts";
 import { Catalog } from "../catalog/catalog.ts";
 import type { CheckState } from "../catalog/service-instance.ts";
@@ -134,7 +134,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
   }
 
   /** @internal Waits for the initial list. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     await this.#catalog.start(options);
     this.#catalog.on("warning", this.#context.onError);
   }

@@ -1,9 +1,9 @@
 // Instances that stay registered without a process of their own, such as a database.
-import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { RecipeError } from "../../errors.ts";
-import { readFromCluster, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
+import { readFromCluster, retry, waitForCluster } from "../../internal/waiting.ts";
 import { advertisedAddress } from "../records/address.ts";
 import {
   type Check,
@@ -49,7 +49,7 @@ export interface PersistentInstanceOptions {
 }
 
 /** Options of {@link PersistentInstances.heartbeat}. */
-export interface HeartbeatOptions extends WaitOptions {
+export interface HeartbeatOptions extends CallOptions {
   /** ID of the TTL check. Optional if the instance has only one. */
   readonly check?: string | undefined;
   /** The new status of the check. Default: `passing`. */
@@ -93,7 +93,7 @@ export class PersistentInstances {
    * @throws {InvalidArgumentError} An option is invalid.
    * @throws {RecipeError} `CONFLICT` if a process is registered with that ID.
    */
-  async add(options: PersistentInstanceOptions & WaitOptions): Promise<PersistentRef> {
+  async add(options: PersistentInstanceOptions & CallOptions): Promise<PersistentRef> {
     const names = ["service", "address", "port", "id", "metadata", "zone", "weight", "checks", "annotations"];
     checkOptions(options, [...names, "signal", "timeout"], "add");
     const address = advertisedAddress(options.address, options.port);
@@ -140,7 +140,7 @@ export class PersistentInstances {
   /** Returns an instance in the form that {@link add} accepts, or `undefined` if it does not exist. */
   async get(
     ref: PersistentRef,
-    options: WaitOptions = {},
+    options: CallOptions = {},
   ): Promise<(PersistentInstanceOptions & PersistentRef) | undefined> {
     const checked = checkedRef(ref);
     const { record } = await readFromCluster(this.#client, subjectOf(ref), options, (signal) =>
@@ -152,7 +152,7 @@ export class PersistentInstances {
   }
 
   /** Removes an instance. Returns `false` if it did not exist. */
-  async remove(ref: PersistentRef, options: WaitOptions = {}): Promise<boolean> {
+  async remove(ref: PersistentRef, options: CallOptions = {}): Promise<boolean> {
     checkOptions(options, ["signal", "timeout"], "remove");
     let hasExisted = false;
     await this.#change(checkedRef(ref), options, ({ record }) => {
@@ -197,7 +197,7 @@ export class PersistentInstances {
    * @returns `false` if the instance does not exist.
    * @throws {InvalidArgumentError} The check is invalid, or the instance would have more than 16.
    */
-  async setCheck(ref: PersistentRef, check: CheckOptions, options: WaitOptions = {}): Promise<boolean> {
+  async setCheck(ref: PersistentRef, check: CheckOptions, options: CallOptions = {}): Promise<boolean> {
     checkOptions(options, ["signal", "timeout"], "setCheck");
     const added = checkedChecks([check])[0]!;
     let isFound = false;
@@ -217,7 +217,7 @@ export class PersistentInstances {
   }
 
   /** Removes a check from an instance. Returns `false` if the instance or the check does not exist. */
-  async removeCheck(ref: PersistentRef, checkId: string, options: WaitOptions = {}): Promise<boolean> {
+  async removeCheck(ref: PersistentRef, checkId: string, options: CallOptions = {}): Promise<boolean> {
     checkOptions(options, ["signal", "timeout"], "removeCheck");
     let hasExisted = false;
     await this.#change(checkedRef(ref), options, (stored) => {
@@ -229,7 +229,7 @@ export class PersistentInstances {
   }
 
   /** Drains or resumes an instance, or changes its weight. Returns `false` if it does not exist. */
-  async update(ref: PersistentRef, change: PersistentInstanceChange, options: WaitOptions = {}): Promise<boolean> {
+  async update(ref: PersistentRef, change: PersistentInstanceChange, options: CallOptions = {}): Promise<boolean> {
     checkOptions(change, ["drained", "reason", "weight"], "update");
     checkOptions(options, ["signal", "timeout"], "update");
     const { drained, reason, weight } = change;
@@ -265,7 +265,7 @@ export class PersistentInstances {
 
   #change(
     ref: PersistentRef,
-    { signal, timeout }: WaitOptions,
+    { signal, timeout }: CallOptions,
     change: (stored: StoredState, signal: AbortSignal) => PersistentState | Promise<PersistentState>,
   ): Promise<void> {
     const client = this.#client;

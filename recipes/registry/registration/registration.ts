@@ -1,7 +1,7 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
 import { EventEmitter } from "node:events";
-import type { Client, Duration } from "../../../sdk/index.ts";
+import type { CallOptions, Client, Duration } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { sleep, timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
@@ -12,7 +12,7 @@ import { WaitTimeoutError } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../../internal/leased-key/presence.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import { defaultTimeoutMs, type WaitOptions, waitForOthers } from "../../internal/waiting.ts";
+import { defaultTimeoutMs, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { advertisedAddress } from "../records/address.ts";
@@ -235,7 +235,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    */
   async update(
     change: { readonly metadata?: unknown; readonly weight?: number },
-    options: WaitOptions = {},
+    options: CallOptions = {},
   ): Promise<void> {
     checkOptions(change, ["metadata", "weight"], "update");
     const changed: Partial<Content> = {
@@ -263,7 +263,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    * const { removed } = await registration.drain({ drainDelay: "2s" });
    * if (!removed) console.warn("deregistration was not confirmed");
    */
-  async drain(options: { readonly drainDelay?: Duration | undefined } & WaitOptions = {}): Promise<RemovalResult> {
+  async drain(options: { readonly drainDelay?: Duration | undefined } & CallOptions = {}): Promise<RemovalResult> {
     checkOptions(options, ["drainDelay", "signal", "timeout"], "drain");
     const delayMs = toMs(options.drainDelay ?? 0, "drainDelay");
     this.#drainedBy = "self";
@@ -281,7 +281,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    * @throws {ClosedError} The registration is closed.
    */
-  async resume(options: WaitOptions = {}): Promise<void> {
+  async resume(options: CallOptions = {}): Promise<void> {
     checkOptions(options, ["signal", "timeout"], "resume");
     this.#drainedBy = undefined;
     this.#report(undefined);
@@ -294,7 +294,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    * Deregisters the instance permanently, unless another process has replaced it. Resolves once the cluster confirms
    * the removal, or after `timeout` (default: 3 s). Cluster errors are returned rather than thrown. Idempotent.
    */
-  async close(options: WaitOptions = {}): Promise<RemovalResult> {
+  async close(options: CallOptions = {}): Promise<RemovalResult> {
     checkOptions(options, ["signal", "timeout"], "close");
     this.#probe?.close();
     this.#presence.finish("closed", undefined);
@@ -309,7 +309,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   }
 
   /** @internal Resolves once the instance is registered for the first time. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     this.#probe?.start();
     try {
       // With a health check, `#onHealth` publishes the key after the first success.
@@ -323,7 +323,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     }
   }
 
-  async #waitFor(options: WaitOptions, defaultMs: number, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+  async #waitFor(options: CallOptions, defaultMs: number, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const timeout = options.timeout ?? defaultMs;
     const subject = `the registration of ${this.service} at ${this.address}`;
     try {

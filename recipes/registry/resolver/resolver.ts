@@ -3,6 +3,7 @@
 
 import { EventEmitter } from "node:events";
 import {
+  type CallOptions,
   type Client,
   type ClientError,
   ClosedError,
@@ -18,7 +19,7 @@ import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics
 import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import { connectionError, WaitDeadline, type WaitOptions, waitForOthers } from "../../internal/waiting.ts";
+import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "../records/endpoint-record.ts";
@@ -95,7 +96,7 @@ export const resolveOptionNames = [
 ];
 
 /** Options of {@link Resolver.run}. */
-export interface RunOptions extends WaitOptions {
+export interface RunOptions extends CallOptions {
   /** With the {@link stickyStrategy} strategy, calls with the same affinity go to the same endpoint. */
   readonly affinity?: string | undefined;
 }
@@ -212,7 +213,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   /** @internal Waits for the initial list, falling back to the endpoint cache if there is one. */
-  async start(options: WaitOptions): Promise<void> {
+  async start(options: CallOptions): Promise<void> {
     const { range } = this.#instances;
     const subject = `the endpoints of ${this.service}`;
     if (this.#file === undefined) return range.untilFirst(subject, options);
@@ -364,7 +365,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    * @throws {ClosedError} The resolver was closed.
    */
-  async waitForEndpoints(options: WaitOptions = {}): Promise<readonly Endpoint<M>[]> {
+  async waitForEndpoints(options: CallOptions = {}): Promise<readonly Endpoint<M>[]> {
     return waitForOthers(this.client, `an instance of ${this.service}`, options, async ({ signal }) => {
       const lists = this.changes();
       try {

@@ -1,10 +1,10 @@
 // `service list|show|register|run`: queries the service registry and registers instances. The commands for operators are
 // in `service/manage.ts`.
 
-import { type RegisterOptions, type Registration, Registry, type WaitOptions } from "../../../recipes/index.ts";
+import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import { toDrainDelayMs } from "../../../recipes/service/graceful-shutdown.ts";
-import type { Client } from "../../../sdk/index.ts";
+import type { CallOptions, Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
@@ -179,7 +179,7 @@ const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
   new Registry(client, { session: { ttl: `${Number(flags.integer("ttl"))}s` } });
 
 /** Validates all registration flags before anything is started. */
-function readRegistration(context: CommandContext, command: "register" | "run"): RegisterOptions & WaitOptions {
+function readRegistration(context: CommandContext, command: "register" | "run"): RegisterOptions & CallOptions {
   const instance = readInstance(context, command);
   const check = readCheck(context);
   // These commands run until they are stopped, so they outlast an outage of any length.

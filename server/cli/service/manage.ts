@@ -1,7 +1,9 @@
 // `service drain|resume|weight|add|remove|checker`: the commands that operators use on instances.
-import { type DrainResult, type InstanceInspection, Registry, type WaitOptions } from "../../../recipes/index.ts";
+
+import { type DrainResult, type InstanceInspection, Registry } from "../../../recipes/index.ts";
 import { ProbeAllowList } from "../../../recipes/internal.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
+import type { CallOptions } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -22,7 +24,7 @@ interface Selection {
   readonly registry: Registry;
   readonly service: string;
   readonly instances: readonly InstanceInspection[];
-  readonly wait: WaitOptions;
+  readonly wait: CallOptions;
 }
 
 async function select(context: CommandContext, { name: command, usage }: Command, count: number): Promise<Selection> {
