@@ -370,7 +370,7 @@ export class ManagedPki {
         if (pending !== undefined) await createSidecarUser(replica, pending);
         pending = undefined;
       } catch (error) {
-        this.#logger.log("warn", "failed to create the user of the discovery sidecar; retrying", {
+        this.#logger.log("warn", "failed to create the user of the registry sidecar; retrying", {
           error: String(error),
         });
       }

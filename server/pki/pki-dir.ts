@@ -189,7 +189,7 @@ export class PkiDir {
    * Renews the CAs. Issues each certificate of the member, with a new key, if it is missing, expires soon, is not yet
    * valid, lacks a host or was signed by another CA.
    *
-   * @param sidecarUser The user of the discovery sidecar's certificate. Without one, that certificate is deleted.
+   * @param sidecarUser The user of the registry sidecar's certificate. Without one, that certificate is deleted.
    */
   async renew(
     hosts: MemberHosts,

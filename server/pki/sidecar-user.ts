@@ -1,4 +1,4 @@
-// The RBAC user as which the discovery sidecar of a member with managed certificates connects.
+// The RBAC user as which the registry sidecar of a member with managed certificates connects.
 import type { InternalCommand } from "../core/replica/options.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";

@@ -76,9 +76,7 @@ export async function parseCommand<Command extends CommandDescription>(
     words.push(expandWord(typed, words, await nextWords(table, words)));
     const commands = await loadCommands(table, words[0]);
     const command = commands.find(({ name }) => name === words.join(" "));
-    // A command can have subcommands, as `discovery` has.
-    const subcommand = [...words, leading[words.length]].join(" ");
-    if (command === undefined || commands.some(({ name }) => name === subcommand)) continue;
+    if (command === undefined) continue;
     const parsed = parseCommandArguments(args, flagsOf(command), words);
     if (parsed.given.get("help")?.at(-1) === "true") return { kind: "help", words };
     const dashAt = parsed.dashAt === undefined ? undefined : parsed.dashAt - words.length;

@@ -67,9 +67,9 @@ export function selectContext(command: string, flags: FlagValues, environment: E
     const bypass = `the current context ${name} is not used, because ${labelOf(setting, flags, environment)} is set`;
     if (!isSubset) return { environment, bypass };
   }
-  if (!isNamed && command === "discovery") {
+  if (!isNamed && command === "registry serve") {
     throw badArguments(
-      `discovery does not use the current context, because it serves anonymous callers with its own permissions: ` +
+      `registry serve does not use the current context, because it serves anonymous callers with its own permissions: ` +
         `set --context=${name}, or --context="" for none`,
     );
   }

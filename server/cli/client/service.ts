@@ -1,4 +1,4 @@
-// Logging and graceful shutdown for long-running server commands: console, discovery, gateway and grpc-proxy.
+// Logging and graceful shutdown for long-running server commands: console, registry serve, gateway and grpc-proxy.
 
 import type { Logger } from "../../lib/logger.ts";
 import { createSystemLogger } from "../../lib/system/system-logger.ts";

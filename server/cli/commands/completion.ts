@@ -34,8 +34,7 @@ export async function completions(words: readonly string[], table: CommandTable)
     return candidates.filter((word) => word.startsWith(partial)).sort();
   }
   const family = await loadCommands(table, before[0] ?? "");
-  // A subcommand is declared after its parent.
-  const command = family.findLast(({ name }) => `${before.join(" ")} `.startsWith(`${name} `));
+  const command = family.find(({ name }) => `${before.join(" ")} `.startsWith(`${name} `));
   const clientFlags = command === undefined ? globalFlags : flagsOf(command);
   const flags = before[0] === "serve" ? flagGroups.flatMap((group) => [...group.flags]) : clientFlags;
   return flags.map(({ name }) => `--${name}`).filter((name) => name.startsWith(partial));

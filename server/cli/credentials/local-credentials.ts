@@ -7,7 +7,7 @@ import { caFileOf, endpointsFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { Environment, FlagValues } from "../client/flag-values.ts";
 
 /** These commands serve other clients, so they must not act as root by default. */
-const servingCommands = ["console", "discovery"];
+const servingCommands = ["console", "registry serve"];
 /** These commands act on every endpoint, or accept only one, so they get only the local member. */
 const localCommands = ["defrag", "snapshot save"];
 

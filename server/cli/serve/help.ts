@@ -37,9 +37,8 @@ async function addCommands(parser: Argv): Promise<void> {
   parser.command("serve", "Runs a cluster member (the default command)");
   for (const word of commandTable.keys()) {
     const family = await loadCommands(commandTable, word);
-    const isGroup = family.length > 1 && family.every(({ name }) => name !== word);
-    if (isGroup) parser.command(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
-    else for (const { name, summary } of family) parser.command(name, summary);
+    if (family.length === 1) parser.command(family[0]!.name, family[0]!.summary);
+    else parser.command(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
   }
   parser.command("help <command>", "Shows help for a command");
 }

@@ -1,4 +1,4 @@
-// Supervises the member's sidecars: the console and the service discovery server. Each is a client in its own process,
+// Supervises the member's sidecars: the console and the registry server. Each is a client in its own process,
 // so its load and its crashes do not affect the member.
 
 import { type ChildProcess, fork } from "node:child_process";
@@ -22,8 +22,7 @@ import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
 
 export interface Sidecar {
-  /** The client command to run. */
-  readonly name: "console" | "discovery";
+  readonly name: "console" | "registry";
   readonly flags: readonly string[];
 }
 
@@ -88,7 +87,7 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       type: typedAs(`--${name}`, example),
     }));
   const served = table.setting("registry-namespace");
-  if (served !== undefined && !hasDiscovery(table)) {
+  if (served !== undefined && !hasRegistry(table)) {
     const type = "--registry-dns-addr=127.0.0.1:8600";
     missing.push({
       label: served.label,
@@ -132,16 +131,16 @@ function checkConsoleTls(table: SettingsTable): Problem[] {
 
 const hasConsole = (table: SettingsTable): boolean =>
   table.boolean("console") || table.boolean("console-write") || table.setting("console-namespace") !== undefined;
-const hasDiscovery = (table: SettingsTable): boolean =>
+const hasRegistry = (table: SettingsTable): boolean =>
   ["dns-addr", "http-addr", "xds-addr", "check-allow"].some((name) => table.string(`registry-${name}`) !== "");
 
 /**
- * Returns the user that the discovery sidecar needs, or undefined if there is no such sidecar or the environment gives it
+ * Returns the user that the registry sidecar needs, or undefined if there is no such sidecar or the environment gives it
  * credentials. It reads the registry; only the health checker writes.
  */
 export function sidecarUserOf(table: SettingsTable, environment: Environment): SidecarUser | undefined {
   const hasCredentials = ["user", "auth-jwt-token"].flatMap(variablesOf).some((name) => environment[name]);
-  if (!hasDiscovery(table) || hasCredentials) return undefined;
+  if (!hasRegistry(table) || hasCredentials) return undefined;
   const prefix = table.setting("registry-namespace")?.text ?? environment["QUORATECTL_NAMESPACE"] ?? "";
   const from = byteStringFrom(Buffer.from(prefix));
   const range = { kind: "interval", from: from || "\0", to: endOfPrefix(from) } as const;
@@ -182,11 +181,11 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   ] as const) {
     if (table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
   }
-  const discovery: Sidecar = {
-    name: "discovery",
+  const registry: Sidecar = {
+    name: "registry",
     flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`, ...forwarded],
   };
-  return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasDiscovery(table) ? [discovery] : [])];
+  return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasRegistry(table) ? [registry] : [])];
 }
 
 function consoleOf(table: SettingsTable): Sidecar {
@@ -213,6 +212,7 @@ function consoleOf(table: SettingsTable): Sidecar {
   };
 }
 
+const commandOf = { console: ["console"], registry: ["registry", "serve"] } as const;
 const program = fileURLToPath(new URL("./sidecar-worker.js", import.meta.url));
 const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
 /** A sidecar that ran for this long resets its restart backoff. */
@@ -236,7 +236,7 @@ function connectionFlags({ name }: Sidecar, url: string, { clientTls, pki }: Mem
   if (!/^(https|unixs):/.test(url)) return [endpoint];
   if (pki !== undefined) {
     // The server certificate names no user, so the console can do only what its users may.
-    const leaf = leafFileOf(pki.dir, name === "discovery" && pki.sidecarUser !== undefined ? "discovery" : "server");
+    const leaf = leafFileOf(pki.dir, name === "registry" && pki.sidecarUser !== undefined ? "discovery" : "server");
     return [endpoint, `--cacert=${caFileOf(pki.dir, "client")}`, `--cert=${leaf}`, `--key=${leaf}`];
   }
   const hasFiles = clientTls !== undefined && "certFile" in clientTls;
@@ -302,7 +302,7 @@ export class SidecarProcess {
     const { name, flags } = this.#sidecar;
     // The IPC channel closes when this process exits for any reason, which stops the sidecar.
     // An empty --context keeps the sidecar from using the current context of the member's user.
-    const child = fork(program, [name, "--context=", ...this.#connection, ...flags], {
+    const child = fork(program, [...commandOf[name], "--context=", ...this.#connection, ...flags], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
       env: sidecarEnvironment(name),
     });

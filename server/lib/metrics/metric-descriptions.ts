@@ -409,41 +409,41 @@ export const proxyDescriptions: typeof descriptions = {
 };
 
 /**
- * Metrics of the discovery server. It omits member metrics, so that it does not look like a member without a leader.
+ * Metrics of the registry server. It omits member metrics, so that it does not look like a member without a leader.
  */
 export const discoveryDescriptions: typeof descriptions = {
-  quorate_discovery_ready: {
+  quorate_registry_ready: {
     kind: "gauge",
     help: "Whether the service registry has been loaded from the cluster (1) or not (0).",
   },
-  quorate_discovery_age_seconds: {
+  quorate_registry_age_seconds: {
     kind: "gauge",
     help: "Seconds since the cached registry was last known to be current, or 0 while it is in sync.",
   },
-  quorate_discovery_services: { kind: "gauge", help: "Current number of services with at least one instance." },
-  quorate_discovery_instances: { kind: "gauge", help: "Current number of service instances being served." },
-  quorate_discovery_preserved_instances: {
+  quorate_registry_services: { kind: "gauge", help: "Current number of services with at least one instance." },
+  quorate_registry_instances: { kind: "gauge", help: "Current number of service instances being served." },
+  quorate_registry_preserved_instances: {
     kind: "gauge",
     help: "Current number of expired instances that self-preservation is still serving.",
   },
-  quorate_discovery_http_requests_total: {
+  quorate_registry_http_requests_total: {
     kind: "counter",
     help: "Total number of HTTP requests, by endpoint and status code. Codes 499 and aborted mean that the client disconnected.",
     labels: ["endpoint", "code"],
   },
-  quorate_discovery_dns_queries_total: {
+  quorate_registry_dns_queries_total: {
     kind: "counter",
     help: "Total number of DNS queries, by transport.",
     labels: ["transport"],
   },
-  quorate_discovery_http_blocking_queries: { kind: "gauge", help: "Current number of HTTP blocking queries." },
-  quorate_discovery_xds_streams: { kind: "gauge", help: "Current number of xDS streams." },
-  quorate_discovery_xds_responses_total: {
+  quorate_registry_http_blocking_queries: { kind: "gauge", help: "Current number of HTTP blocking queries." },
+  quorate_registry_xds_streams: { kind: "gauge", help: "Current number of xDS streams." },
+  quorate_registry_xds_responses_total: {
     kind: "counter",
     help: "Total number of xDS responses, by resource type: listener, route, cluster or endpoints.",
     labels: ["type"],
   },
-  quorate_discovery_xds_nacks_total: {
+  quorate_registry_xds_nacks_total: {
     kind: "counter",
     help: "Total number of xDS responses that clients rejected, by resource type. The log has the reasons.",
     labels: ["type"],

@@ -64,7 +64,7 @@ export const texts = {
   "xds.local": "xDS clients do not get {address}, because it is a Unix socket or has an IPv6 zone.",
   "xds.noPort": "xDS clients do not get {address}, because it has no port.",
   "xds.noWeight": "xDS clients do not get {address}, because its weight is 0.",
-  "xds.hostName": "xDS clients get {address} only if the discovery server can resolve its host name.",
+  "xds.hostName": "xDS clients get {address} only if the registry server can resolve its host name.",
   "service.left": "{address} deregistered gracefully at revision {revision}.",
   "service.lost":
     "{address} was removed at revision {revision} without deregistering: its lease expired or its key was deleted.",

@@ -1,4 +1,4 @@
-// Runs the health checker of persistent instances. The discovery server may start before the cluster is reachable or
+// Runs the health checker of persistent instances. The registry server may start before the cluster is reachable or
 // its user has permission, so a failed start is retried.
 import { type HealthChecker, Registry } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";

@@ -19,7 +19,7 @@ import { numberOf, UsageError } from "../options.ts";
 
 export const discoveryUsage = `Usage: npm run bench -- discovery [options]
 
-Asks for the addresses of random services by DNS, and prints answers a second: \`quorate discovery\`, from the registry and from the
+Asks for the addresses of random services by DNS, and prints answers a second: \`quorate registry serve\`, from the registry and from the
 records that CoreDNS reads, and CoreDNS with its etcd plugin, without a cache and with one. Each server has one processor for itself;
 etcd and those who ask have the others. Needs dnsperf, taskset, etcd and Go.
   --services N   default 1000
@@ -60,7 +60,7 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
     const configFile = join(folder, "Corefile");
     const zone = (port: number, more: string): string =>
       `skydns.local:${port} {\n  bind 127.0.0.1\n  etcd {\n    endpoint ${store.endpoint}\n  }\n${more}}\n`;
-    const own = [quorateProgram, "discovery", `--endpoints=${store.endpoint}`, "--http-addr="];
+    const own = [quorateProgram, "registry", "serve", `--endpoints=${store.endpoint}`, "--http-addr="];
     const pinned = (program: string, ...more: readonly string[]) =>
       startBackground({
         program: "taskset",
@@ -76,8 +76,8 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
     writeFileSync(configFile, zone(plainPort, "") + zone(cachedPort, "  cache\n"));
     await using _theirs = pinned(coredns, "-conf", configFile);
     const servers: readonly Server[] = [
-      { name: "quorate discovery, registry", domain: "service.quorate", port: ownPort },
-      { name: "quorate discovery, CoreDNS's records", domain: "skydns.local", port: ownPort },
+      { name: "quorate registry serve, registry", domain: "service.quorate", port: ownPort },
+      { name: "quorate registry serve, CoreDNS's records", domain: "skydns.local", port: ownPort },
       { name: "CoreDNS", domain: "skydns.local", port: plainPort },
       { name: "CoreDNS with its cache", domain: "skydns.local", port: cachedPort },
     ];

@@ -17,7 +17,7 @@ import { numberOf, UsageError } from "../options.ts";
 export const xdsUsage = `Usage: npm run bench -- xds [options]
 
 Measures the time from the start of a put until the last subscriber has the change: for bare watches of a key, and for xDS streams
-through \`quorate discovery\`. They take turns, and medians are shown. Each subscriber has its own connection, and all use grpc-js
+through \`quorate registry serve\`. They take turns, and medians are shown. Each subscriber has its own connection, and all use grpc-js
 in this process. Unlike watches, xDS streams send an ACK, and here the ACK of one delays the others. So they are measured twice: with
 ACKs after the last stream has the change, and with an ACK at once. Runs on Quorate, and on etcd if it is installed.
   --streams N    default 1000

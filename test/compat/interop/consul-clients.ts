@@ -1,4 +1,4 @@
-// Consul clients register and read KV through `quorate discovery`, with auth enabled and least-privilege users.
+// Consul clients register and read KV through `quorate registry serve`, with auth enabled and least-privilege users.
 import assert from "node:assert/strict";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";

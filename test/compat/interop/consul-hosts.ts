@@ -1,4 +1,4 @@
-// Vault, consul-template and a Kratos-shaped service, with `quorate discovery` in place of the Consul agent on each of two
+// Vault, consul-template and a Kratos-shaped service, with `quorate registry serve` in place of the Consul agent on each of two
 // hosts. The hosts are network namespaces, auth is enabled, and discovery has its default addresses.
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -30,7 +30,7 @@ const consul = "http://127.0.0.1:8500/v1";
 
 export const consulHosts = {
   name: "consul-hosts",
-  implementation: "Vault, consul-template and a Kratos-shaped service, with `quorate discovery` on two hosts",
+  implementation: "Vault, consul-template and a Kratos-shaped service, with `quorate registry serve` on two hosts",
   missing: () => (process.getuid?.() === 0 ? firstMissing("go", "micromamba", "curl", "ip", "nsenter") : "root"),
   async run(): Promise<readonly Run[]> {
     const programs = prepare();
@@ -126,7 +126,7 @@ async function startHosts(network: VirtualNetwork, dir: string): Promise<Pick<Wo
   ];
   const discoveries = hosts.map((host) => {
     const endpoint = `--endpoints=${host === first ? "127.0.0.1" : first.address}:2379`;
-    return host.launch(process.execPath, [quorateProgram, "discovery", endpoint, ...flags]);
+    return host.launch(process.execPath, [quorateProgram, "registry", "serve", endpoint, ...flags]);
   });
   for (const host of hosts) await until("ready", () => curl(host, "http://127.0.0.1:8500/ready"));
   return { hosts, discoveries };

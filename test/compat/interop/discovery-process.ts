@@ -1,4 +1,4 @@
-// Runs `quorate discovery` as a child process.
+// Runs `quorate registry serve` as a child process.
 import { ask } from "../../server/tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -23,7 +23,7 @@ export async function startDiscoveryProcess(
 ): Promise<DiscoveryProcess> {
   const [dnsPort, httpPort] = (await freePorts(2)) as [number, number];
   const addresses = [`--dns-addr=127.0.0.1:${dnsPort}`, `--http-addr=127.0.0.1:${httpPort}`];
-  const args = [quorateProgram, "discovery", `--endpoints=${endpointsOf(members)}`, ...addresses, ...flags];
+  const args = [quorateProgram, "registry", "serve", `--endpoints=${endpointsOf(members)}`, ...addresses, ...flags];
   const program = startBackground({ program: process.execPath, args });
   const url = `http://127.0.0.1:${httpPort}`;
   await waitWhileRunning(program, "discovery is ready", async () => (await tryGet(`${url}/ready`)) !== undefined);

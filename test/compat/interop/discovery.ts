@@ -1,5 +1,5 @@
 // Clients of Prometheus HTTP service discovery and of Consul's catalog API must find a service through `quorate
-// discovery`, and notice when it moves or is removed.
+// registry serve`, and notice when it moves or is removed.
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -1,4 +1,4 @@
-// Instances that go-zero publishes must appear in the catalog and in `quorate discovery`.
+// Instances that go-zero publishes must appear in the catalog and in `quorate registry serve`.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import { Registry } from "../../../recipes/index.ts";

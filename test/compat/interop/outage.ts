@@ -1,4 +1,4 @@
-// Queries every interface of `quorate discovery` while instances die and while the cluster is unavailable.
+// Queries every interface of `quorate registry serve` while instances die and while the cluster is unavailable.
 // Uses real processes and real time.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
@@ -24,7 +24,12 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   const register = (service: string, number: number): TestProcess =>
     start("service", "register", service, `--address=10.0.0.${number}:80`, `--ttl=${ttlSeconds}`);
   const [dnsPort, httpPort] = (await freePorts(2)) as [number, number];
-  await using _discovery = start("discovery", `--dns-addr=127.0.0.1:${dnsPort}`, `--http-addr=127.0.0.1:${httpPort}`);
+  await using _discovery = start(
+    "registry",
+    "serve",
+    `--dns-addr=127.0.0.1:${dnsPort}`,
+    `--http-addr=127.0.0.1:${httpPort}`,
+  );
   await using _first = register("web", 1);
   await using _second = register("web", 2);
   await using dying = register("web", 3);

@@ -33,7 +33,13 @@ export async function tryResolvers(
   const configuration = join(folder, "resolv.conf");
   writeFileSync(configuration, `nameserver ${host}\n`);
   const endpoints = members.map(({ endpoint }) => endpoint);
-  const args = ["discovery", `--endpoints=${endpoints.join(",")}`, `--dns-addr=${host}:${port}`, "--http-addr="];
+  const args = [
+    "registry",
+    "serve",
+    `--endpoints=${endpoints.join(",")}`,
+    `--dns-addr=${host}:${port}`,
+    "--http-addr=",
+  ];
   try {
     await using client = await connect(endpoints);
     await using server = startBackground({ program: process.execPath, args: [quorateProgram, ...args] });

@@ -118,7 +118,7 @@ const patroni: User = {
 /** DNS clients resolving registered services. */
 const resolvers: User = {
   name: "resolvers",
-  implementation: "dig, Unbound, and the resolvers of glibc, musl and Node, on `quorate discovery`",
+  implementation: "dig, Unbound, and the resolvers of glibc, musl and Node, on `quorate registry serve`",
   missing() {
     const missing = firstMissing("dig", "gcc", "musl-gcc", "unshare", "unbound");
     return missing ?? (process.getuid?.() === 0 ? undefined : "root, to put a file in the place of /etc/resolv.conf");
@@ -144,7 +144,7 @@ const discovery: User = {
 
 const springConsul: User = {
   name: "spring-consul",
-  implementation: "Spring Cloud Consul, on `quorate discovery`",
+  implementation: "Spring Cloud Consul, on `quorate registry serve`",
   missing: () => firstMissing("java", "mvn"),
   prepare() {
     const directory = cacheFolder("spring-consul");
@@ -155,7 +155,7 @@ const springConsul: User = {
 
 const consulGo: User = {
   name: "consul-go",
-  implementation: "Go's Consul client, on `quorate discovery`",
+  implementation: "Go's Consul client, on `quorate registry serve`",
   missing: () => firstMissing("go"),
   prepare() {
     const program = buildGo("consul-go");

@@ -111,7 +111,7 @@ test("flags override variables, which override the current context, and credenti
   for (const flag of ["--insecure-skip-tls-verify", "--discovery-srv=example.com", "--pki-dir=x"]) {
     await fails(`get k --context=one ${flag}`, /is also set/);
   }
-  await fails("discovery", /does not use the current context/);
+  await fails("registry serve", /does not use the current context/);
   await fails("version --context=one", /does not use a context/);
 
   const flags = new FlagValues(globalFlags, new Map([["namespace", ["c/"]]]), {}, []);

@@ -250,18 +250,14 @@ test("every command has help that lists its flags, and has completions", async (
   assert.deepEqual(await completions(["get", "k"], commandTable), []);
 });
 
-test("a command with subcommands precedes them and has no arguments, which they could hide", () => {
-  for (const [index, { name, usage }] of commands.entries()) {
-    const first = commands.findIndex((other) => other.name.startsWith(`${name} `));
-    assert(first === -1 || (first > index && usage === undefined), name);
-  }
+test("no command has subcommands, which its arguments could hide", () => {
+  for (const { name } of commands) assert(!commands.some((other) => other.name.startsWith(`${name} `)), name);
 });
 
-test("a subcommand has its own flags and its own line in the help", async () => {
-  assert.deepEqual(await completions(["discovery", "--xds"], commandTable), ["--xds-addr"]);
-  assert.deepEqual(await completions(["discovery", "bootstrap", "--fo"], commandTable), ["--for"]);
-  const help = await serveHelp(undefined);
-  assert.match(help, /quorate discovery +Serves .*quorate discovery bootstrap +Prints /s);
+test("each command of a group has its own flags, and the help names it", async () => {
+  assert.deepEqual(await completions(["registry", "serve", "--xds"], commandTable), ["--xds-addr"]);
+  assert.deepEqual(await completions(["registry", "xds-bootstrap", "--fo"], commandTable), ["--for"]);
+  assert.match(await serveHelp(undefined), /quorate registry \.\.\. +serve, xds-bootstrap/);
 });
 
 test("a mistyped flag is rejected with a suggestion", async () => {

@@ -46,11 +46,11 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_backup_failures_total: "server/backup/scheduled.test.ts",
   etcd_grpc_proxy_events_coalescing_total: "server/tools/proxy/grpc-proxy.test.ts",
   etcd_grpc_proxy_watchers_coalescing_total: "server/tools/proxy/grpc-proxy.test.ts",
-  quorate_discovery_preserved_instances: "server/tools/discovery/http-prometheus.test.ts",
-  quorate_discovery_http_blocking_queries: "server/tools/discovery/http.test.ts",
-  quorate_discovery_xds_streams: "server/tools/discovery/xds.test.ts",
-  quorate_discovery_xds_responses_total: "server/tools/discovery/xds.test.ts",
-  quorate_discovery_xds_nacks_total: "server/tools/discovery/xds.test.ts",
+  quorate_registry_preserved_instances: "server/tools/discovery/http-prometheus.test.ts",
+  quorate_registry_http_blocking_queries: "server/tools/discovery/http.test.ts",
+  quorate_registry_xds_streams: "server/tools/discovery/xds.test.ts",
+  quorate_registry_xds_responses_total: "server/tools/discovery/xds.test.ts",
+  quorate_registry_xds_nacks_total: "server/tools/discovery/xds.test.ts",
 };
 
 test("every metric has a test that changes it, or is listed as a constant", () => {

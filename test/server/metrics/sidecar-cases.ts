@@ -88,14 +88,14 @@ export const discovery: Scenario<DiscoveryContext> = {
   },
   url: ({ http }) => `${http.url}/metrics`,
   cases: [
-    { event: "the registry is loaded", cause: ({ link }) => link.heal(), changes: { quorate_discovery_ready: 1 } },
+    { event: "the registry is loaded", cause: ({ link }) => link.heal(), changes: { quorate_registry_ready: 1 } },
     {
       event: "two instances register",
       async cause({ direct }) {
         for (const address of ["10.0.0.1:80", "10.0.0.2:80"])
           await direct.kv.put(`services/a/${address}`, goValue(address));
       },
-      changes: { quorate_discovery_services: 1, quorate_discovery_instances: 2 },
+      changes: { quorate_registry_services: 1, quorate_registry_instances: 2 },
     },
     {
       event: "queries",
@@ -105,9 +105,9 @@ export const discovery: Scenario<DiscoveryContext> = {
         await ask(dnsPort, "a.service.quorate", "A", { isTcp: true });
       },
       changes: {
-        'quorate_discovery_http_requests_total{code="404"}': 1,
-        'quorate_discovery_dns_queries_total{transport="udp"}': 1,
-        'quorate_discovery_dns_queries_total{transport="tcp"}': 1,
+        'quorate_registry_http_requests_total{code="404"}': 1,
+        'quorate_registry_dns_queries_total{transport="udp"}': 1,
+        'quorate_registry_dns_queries_total{transport="tcp"}': 1,
       },
     },
     {
@@ -116,7 +116,7 @@ export const discovery: Scenario<DiscoveryContext> = {
         await link.refuse();
         link.cut();
       },
-      changes: { quorate_discovery_age_seconds: "up" },
+      changes: { quorate_registry_age_seconds: "up" },
     },
   ],
 };

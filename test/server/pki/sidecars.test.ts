@@ -123,7 +123,7 @@ test("a replaced certificate is served without a restart, and an unusable one is
   const files = [`--cert-file=${certFile}`, `--key-file=${keyFile}`];
   await using web = launchQuorate(dir, "console", `--listen-addr=127.0.0.1:${ports[0]}`, ...files);
   const listeners = ["--dns-addr=", `--http-addr=127.0.0.1:${ports[1]}`, `--xds-addr=127.0.0.1:${xdsPort}`];
-  await using consul = launchQuorate(dir, "discovery", ...listeners, ...files);
+  await using consul = launchQuorate(dir, "registry", "serve", ...listeners, ...files);
   await Promise.all([web, consul].map((child) => child.waitForOutput("listening on https:")));
   const expectServed = async (pem: string | Buffer): Promise<void> => {
     for (const port of ports) assert.equal(await fingerprintAt(port), new X509Certificate(pem).fingerprint256);

@@ -78,7 +78,7 @@ export class DnsServer {
   }
 
   #serveUdp(): void {
-    const questions = this.#options.metrics.counter("quorate_discovery_dns_queries_total", { transport: "udp" });
+    const questions = this.#options.metrics.counter("quorate_registry_dns_queries_total", { transport: "udp" });
     this.#udp.on("message", (packet, { port, address }) => {
       questions.add(1);
       // Send errors are ignored: UDP clients retry lost responses.
@@ -87,7 +87,7 @@ export class DnsServer {
   }
 
   #serveTcp(socket: Socket): void {
-    const questions = this.#options.metrics.counter("quorate_discovery_dns_queries_total", { transport: "tcp" });
+    const questions = this.#options.metrics.counter("quorate_registry_dns_queries_total", { transport: "tcp" });
     this.#connections.add(socket);
     socket.setTimeout(maxIdleMs, () => socket.destroy());
     socket.on("error", () => socket.destroy());

@@ -21,7 +21,7 @@ export class BlockingQueries<Subject> {
   constructor({ maxCount, clock, metrics }: BlockingQueriesOptions) {
     this.#clock = clock;
     this.#maxCount = maxCount;
-    this.#gauge = metrics.gauge("quorate_discovery_http_blocking_queries");
+    this.#gauge = metrics.gauge("quorate_registry_http_blocking_queries");
     this.#gauge.set(0);
   }
 

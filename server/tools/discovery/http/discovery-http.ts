@@ -164,7 +164,7 @@ export class DiscoveryHttp {
       if (!(error instanceof ConnectionAbortError)) result = this.#errorResponse(error, endpoint);
     }
     this.#metrics
-      .counter("quorate_discovery_http_requests_total", { endpoint, code: String(result?.status ?? "aborted") })
+      .counter("quorate_registry_http_requests_total", { endpoint, code: String(result?.status ?? "aborted") })
       .add(1);
     if (result === undefined) return void request.socket.destroy();
     if (signal.aborted) return;

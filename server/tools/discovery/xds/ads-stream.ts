@@ -167,7 +167,7 @@ export class AdsStream {
 
   #checkMemory(): void {
     if (this.#options.cache.sizeBytes <= this.#options.maxCacheBytes) return;
-    throw failure(Status.RESOURCE_EXHAUSTED, "the server is at its memory limit; run more discovery servers");
+    throw failure(Status.RESOURCE_EXHAUSTED, "the server is at its memory limit; run more registry servers");
   }
 
   #keepOnly({ resources, unsent, subscriber }: Subscription, names: ReadonlySet<string>): void {

@@ -90,7 +90,7 @@ export class XdsServer {
       if (!view.isReady) this.#endStreams(this.#notReady());
     });
     this.#server.add(adsDefinition, { stream: (requests, context) => this.#serve(requests, context) });
-    options.metrics.gauge("quorate_discovery_xds_streams").set(0);
+    options.metrics.gauge("quorate_registry_xds_streams").set(0);
   }
 
   /** @throws An error with the `code` of the Node.js error, such as `EADDRINUSE`, if listening fails. */
@@ -115,7 +115,7 @@ export class XdsServer {
   /** Ends the streams, whose clients keep their endpoints. Connections that remain after `timeoutMs` are destroyed. */
   async close(timeoutMs: number): Promise<void> {
     const closed = this.#server.shutdown();
-    this.#endStreams(new ServerError(Status.UNAVAILABLE, "the discovery server is shutting down"));
+    this.#endStreams(new ServerError(Status.UNAVAILABLE, "the registry server is shutting down"));
     this.#unsubscribe();
     this.#cache.close();
     this.#credentials?.close();
@@ -139,19 +139,19 @@ export class XdsServer {
     const stream = new AdsStream({
       ...{ cache: this.#cache, maxCacheBytes, clock },
       schedule: (wake) => this.#schedule(wake),
-      onResponse: (type) => metrics.counter("quorate_discovery_xds_responses_total", { type }).add(1),
+      onResponse: (type) => metrics.counter("quorate_registry_xds_responses_total", { type }).add(1),
       onNack: (type, reason, node) => {
-        metrics.counter("quorate_discovery_xds_nacks_total", { type }).add(1);
+        metrics.counter("quorate_registry_xds_nacks_total", { type }).add(1);
         const fields = { type, node: node?.id, "user-agent": node?.userAgentName, peer };
         this.#warnOnce("an xDS client rejected an update and keeps its previous state", reason, fields);
       },
     });
-    const gauge = metrics.gauge("quorate_discovery_xds_streams");
+    const gauge = metrics.gauge("quorate_registry_xds_streams");
     gauge.set(this.#streams.add(stream).size);
     signal.addEventListener("abort", () => stream.end());
     try {
       if (this.#streams.size > maxStreams) {
-        const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more discovery servers`;
+        const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more registry servers`;
         throw new ServerError(Status.RESOURCE_EXHAUSTED, message);
       }
       if (!signal.aborted) yield* stream.run(requests);

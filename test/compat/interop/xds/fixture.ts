@@ -1,4 +1,4 @@
-// What the xDS cases share: `quorate discovery`, a registry, backends and clients.
+// What the xDS cases share: `quorate registry serve`, a registry, backends and clients.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ import { type Implementation, waitUntilListening, type XdsClient } from "./clien
 
 export const freePort = async (): Promise<number> => (await freePorts(1))[0]!;
 
-/** `quorate discovery` with xDS, which keeps its ports across restarts. */
+/** `quorate registry serve` with xDS, which keeps its ports across restarts. */
 export class Discovery {
   /** The rejected updates that stopped processes had counted. */
   #earlierNacks = 0;
@@ -28,7 +28,7 @@ export class Discovery {
   constructor(members: readonly ServerUnderTest[], ports: readonly number[], flags: readonly string[]) {
     [this.xdsPort, this.#httpPort] = ports as [number, number];
     const addresses = ["xds", "http", "dns"].map((name, index) => `--${name}-addr=127.0.0.1:${ports[index]}`);
-    this.#args = [quorateProgram, "discovery", `--endpoints=${endpointsOf(members)}`, ...addresses, ...flags];
+    this.#args = [quorateProgram, "registry", "serve", `--endpoints=${endpointsOf(members)}`, ...addresses, ...flags];
   }
 
   /** Does not wait for the registry, because the cluster may be down. */
@@ -50,7 +50,7 @@ export class Discovery {
 
   async #sumOf(metric: string): Promise<number> {
     const metrics = await tryGet(`http://127.0.0.1:${this.#httpPort}/metrics`);
-    const samples = metrics!.matchAll(new RegExp(`^quorate_discovery_xds_${metric}\\S* (\\d+)$`, "gm"));
+    const samples = metrics!.matchAll(new RegExp(`^quorate_registry_xds_${metric}\\S* (\\d+)$`, "gm"));
     return [...samples].reduce((sum, [, value]) => sum + Number(value), 0);
   }
 
@@ -114,16 +114,16 @@ export class Fixture implements AsyncDisposable {
     return discovery;
   }
 
-  /** Saves the output of `quorate discovery bootstrap`, and returns the path. */
+  /** Saves the output of `quorate registry xds-bootstrap`, and returns the path. */
   async bootstrap(flags: readonly string[] = [], { xdsPort } = this.discovery): Promise<string> {
     const kind = this.protocol === "grpc" ? "grpc" : "envoy";
-    const args = [quorateProgram, "discovery", "bootstrap", `--for=${kind}`, `--xds-addr=127.0.0.1:${xdsPort}`];
+    const args = [quorateProgram, "registry", "xds-bootstrap", `--for=${kind}`, `--xds-addr=127.0.0.1:${xdsPort}`];
     const file = join(this.pki.folder, `bootstrap-${this.#cleanups.length}.json`);
     writeFileSync(file, (await mustRun(process.execPath, [...args, ...flags])).stdout);
     return file;
   }
 
-  /** @param flags Flags of `quorate discovery bootstrap`. */
+  /** @param flags Flags of `quorate registry xds-bootstrap`. */
   async startClient(flags: readonly string[] = [], discovery = this.discovery): Promise<XdsClient> {
     const port = await freePort();
     const listen = this.protocol === "http" ? [`--listen-addr=127.0.0.1:${port}`] : [];

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { TestPki } from "../../transport/support/certificates.ts";
 
-test("`discovery` rejects invalid flags before it starts", async () => {
+test("`registry serve` rejects invalid flags before it starts", async () => {
   using pki = new TestPki();
   const { certFile, keyFile } = pki.authority("authority").issue({ commonName: "client", usage: "client" });
   const nothing = ["--dns-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0"];
@@ -23,15 +23,15 @@ test("`discovery` rejects invalid flags before it starts", async () => {
     [["--domain="], /--domain: .* got ""/],
     [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
   ] as const) {
-    const { status, stderr } = await runInProcess(["discovery", ...nothing, ...flags]);
+    const { status, stderr } = await runInProcess(["registry", "serve", ...nothing, ...flags]);
     assert.notEqual(status, 0);
     assert.match(stderr, words);
     assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
   }
 });
 
-test("`discovery bootstrap` prints a file for each client, and rejects flags that cannot take effect", async () => {
-  const bootstrap = (...flags: string[]) => runInProcess(["discovery", "bootstrap", ...flags]);
+test("`registry xds-bootstrap` prints a file for each client, and rejects flags that cannot take effect", async () => {
+  const bootstrap = (...flags: string[]) => runInProcess(["registry", "xds-bootstrap", ...flags]);
   const grpc = JSON.parse((await bootstrap("--for=grpc", "--xds-addr=[::1]:1", "--zone=a,b")).stdout.toString());
   assert.deepEqual([grpc.xds_servers[0].server_uri, grpc.node.locality.zone], ["[::1]:1", "a,b"]);
   const envoy = (await bootstrap("--for", "envoy", "--domain", "Example.com.")).stdout.toString();

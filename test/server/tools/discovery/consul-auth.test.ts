@@ -110,7 +110,14 @@ test("no caller is authenticated by the discovery server's client certificate", 
   const [port] = await freePorts(1);
   await using _discovery = launchNode(
     [
-      ...[quorateProgram, "discovery", "--dns-addr=", `--http-addr=127.0.0.1:${port}`, "--consul-kv-prefix=config/"],
+      ...[
+        quorateProgram,
+        "registry",
+        "serve",
+        "--dns-addr=",
+        `--http-addr=127.0.0.1:${port}`,
+        "--consul-kv-prefix=config/",
+      ],
       ...[`--endpoints=${endpoint}`, `--cacert=${authority.certFile}`, `--cert=${certFile}`, `--key=${keyFile}`],
     ],
     { env: cleanEnvironment() },

@@ -10,7 +10,7 @@ const prefix = "/v1/kv/config/app/?recurse";
 
 const waitUntilBlocked = ({ discovery }: ConsulWorld, count: number): Promise<void> =>
   waitFor(`${count} queries block`, async () =>
-    (await discovery.get("/metrics")).text.includes(`\nquorate_discovery_http_blocking_queries ${count}\n`),
+    (await discovery.get("/metrics")).text.includes(`\nquorate_registry_http_blocking_queries ${count}\n`),
   );
 
 testEachStore("the npm Consul client reads keys, prefixes and key names", async (store) => {

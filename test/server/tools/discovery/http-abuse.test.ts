@@ -25,7 +25,7 @@ async function start(settings: DiscoverySettings = {}) {
 }
 
 const heldCount = async ({ get }: Discovery): Promise<number> =>
-  Number(/^quorate_discovery_http_blocking_queries (\d+)$/m.exec((await get("/metrics")).text)?.[1]);
+  Number(/^quorate_registry_http_blocking_queries (\d+)$/m.exec((await get("/metrics")).text)?.[1]);
 
 /** Sends raw bytes and collects the response until the connection closes. */
 function send({ http }: Discovery, text: string): { readonly socket: Socket; readonly answer: Promise<string> } {

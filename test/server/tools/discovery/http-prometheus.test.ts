@@ -83,7 +83,7 @@ testEachStore("returns 503 until the registry is loaded", async (server) => {
     assert.equal(reply.headers.get("retry-after"), "1");
   }
   assert.equal((await get("/health")).status, 200);
-  assert.match((await get("/metrics")).text, /^quorate_discovery_ready 0$/m);
+  assert.match((await get("/metrics")).text, /^quorate_registry_ready 0$/m);
   server.heal();
   await discovery.view.ready;
   for (const path of paths) assert.equal((await get(path)).status, 200, path);
@@ -134,12 +134,12 @@ testEachStore("the index page's examples work, and requests are counted", async 
   await get("/nowhere");
   const { text } = await get("/metrics");
   for (const line of [
-    'quorate_discovery_http_requests_total{endpoint="/prometheus/targets/",code="200"} 1',
-    'quorate_discovery_http_requests_total{endpoint="unknown",code="404"} 1',
-    "quorate_discovery_services 1",
-    "quorate_discovery_instances 1",
-    "quorate_discovery_preserved_instances 0",
-    "quorate_discovery_age_seconds 0",
+    'quorate_registry_http_requests_total{endpoint="/prometheus/targets/",code="200"} 1',
+    'quorate_registry_http_requests_total{endpoint="unknown",code="404"} 1',
+    "quorate_registry_services 1",
+    "quorate_registry_instances 1",
+    "quorate_registry_preserved_instances 0",
+    "quorate_registry_age_seconds 0",
   ]) {
     assert(text.includes(`\n${line}\n`), `${line}\n${text}`);
   }
@@ -164,7 +164,7 @@ testEachStore("preserves instances that expire during an outage, and notes it in
     assert.match(Checks[0].Output, /preserved since \d{4}-/);
   }
   assert.equal(targetsOf(await get("/prometheus/targets")), "10.0.0.1:80 10.0.0.2:80 10.0.0.3:80");
-  assert.match((await get("/metrics")).text, /^quorate_discovery_preserved_instances 3$/m);
+  assert.match((await get("/metrics")).text, /^quorate_registry_preserved_instances 3$/m);
 });
 
 testEachStore("never preserves deleted instances without a lease", async (server) => {

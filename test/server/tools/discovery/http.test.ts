@@ -177,7 +177,7 @@ testEachStore("a blocking query returns only when its own result changes", async
   const first = new Map(await Promise.all(paths.map(async (path) => [path, await get(path)] as const)));
   const waiting = new Map(paths.map((path) => [path, askNext(discovery, path, first.get(path)!)]));
   const held = async (): Promise<number> =>
-    Number(/^quorate_discovery_http_blocking_queries (\d+)$/m.exec((await get("/metrics")).text)?.[1]);
+    Number(/^quorate_registry_http_blocking_queries (\d+)$/m.exec((await get("/metrics")).text)?.[1]);
   await waitFor("all wait", async () => (await held()) === paths.length);
   const changed = async (what: string, ...expected: readonly string[]): Promise<void> => {
     const answered = (): string[] => paths.filter((path) => waiting.get(path)!.state.isAnswered);

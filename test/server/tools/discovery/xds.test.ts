@@ -223,8 +223,8 @@ test("a rejected update is counted, logged once and not sent again", async () =>
     world.logged.map(({ type, reason, node }) => [type, reason, node]),
     [["endpoints", "no", "first"]],
   );
-  assert.match(await world.metrics.scrape(), /^quorate_discovery_xds_nacks_total\{type="endpoints"\} 2$/m);
-  assert.match(await world.metrics.scrape(), /^quorate_discovery_xds_responses_total\{type="endpoints"\} 2$/m);
+  assert.match(await world.metrics.scrape(), /^quorate_registry_xds_nacks_total\{type="endpoints"\} 2$/m);
+  assert.match(await world.metrics.scrape(), /^quorate_registry_xds_responses_total\{type="endpoints"\} 2$/m);
   await world.add("web", "10.0.0.1:80");
   assert.deepEqual((await clients[0]!.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
 });
@@ -356,7 +356,7 @@ test("streams, names and memory are limited, and a stream that ends releases the
   const names = (count: number): string[] => Array.from({ length: count }, (_, index) => `grpc/${index}`);
   const streams = (count: number) =>
     waitFor(`${count} streams`, async () =>
-      (await world.metrics.scrape()).includes(`quorate_discovery_xds_streams ${count}\n`),
+      (await world.metrics.scrape()).includes(`quorate_registry_xds_streams ${count}\n`),
     );
   const failureOf = async (type: "endpoints" | "route", requested: string[]): Promise<string> => {
     const xds = world.connect();

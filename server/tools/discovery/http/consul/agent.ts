@@ -1,5 +1,5 @@
 // Consul's agent endpoints: registration, heartbeats and maintenance mode. A registration is a persistent instance, so
-// it outlives its TTL, and any discovery server can take its next heartbeat.
+// it outlives its TTL, and any registry server can take its next heartbeat.
 import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../../recipes/index.ts";
 import { isLoopback } from "../../../../../recipes/registry/records/address.ts";

@@ -1,5 +1,5 @@
 // Maps a request's Consul token to a cluster client with that user's identity. Registrations and KV reads use only
-// these clients, so the cluster enforces RBAC and no caller acts with the discovery server's own permissions.
+// these clients, so the cluster enforces RBAC and no caller acts with the registry server's own permissions.
 import { createHash } from "node:crypto";
 import { type Client, ClientError, type ClientOptions } from "../../../../../sdk/index.ts";
 import type { Clock, Timer } from "../../../../lib/clock.ts";

@@ -41,7 +41,7 @@ export interface ConsulApiOptions {
 }
 
 /**
- * Wait limit for an index from the future. It comes either from another discovery server that is slightly ahead, or
+ * Wait limit for an index from the future. It comes either from another registry server that is slightly ahead, or
  * from before a snapshot restore. The two cases are indistinguishable, so the query blocks only briefly.
  */
 const unknownIndexWaitMs = 5000;
@@ -191,7 +191,7 @@ const disabledAgentRoutes = (logger: Logger): readonly Route[] =>
       path,
       method: "any",
       handle: ({ remoteAddress }) => {
-        const error = "registration is disabled; start quorate discovery with --consul-register";
+        const error = "registration is disabled; start quorate registry serve with --consul-register";
         logger.log("warn", "rejected a Consul agent request", { path, remote: remoteAddress, error });
         throw new HttpError(403, error);
       },

@@ -32,7 +32,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
   const host = viaLoopback || viaBridge ? await localHost.address() : isLocal ? caller : undefined;
   if (host === undefined && (viaLoopback || viaBridge) && !isGlobal) {
     throw unavailable(
-      "failed to detect the address of this host; start quorate discovery with --consul-advertise-addr",
+      "failed to detect the address of this host; start quorate registry serve with --consul-advertise-addr",
     );
   }
   const isSingleHost = host !== undefined && isLoopback(host);
@@ -45,7 +45,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     // A loopback target is valid only for a caller on this host. With global IDs, such a caller may be a proxy.
     const isOwn = isLoopback(target) ? isLocal && (!isGlobal || isSingleHost) : undefined;
     if (isOwn === false) {
-      const cause = `a check of ${target} would probe the discovery server's host, not the caller's`;
+      const cause = `a check of ${target} would probe the registry server's host, not the caller's`;
       throw new HttpError(400, `Invalid check: ${cause}; use the address of the instance`);
     }
     const isBound = isSingleHost ? needsRunOn(check, instanceHost) : (isOwn ?? resolvesOnlyLocally(target));

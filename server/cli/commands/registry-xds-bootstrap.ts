@@ -1,4 +1,4 @@
-// `discovery bootstrap`: prints the file that points a gRPC client or Envoy at the xDS server.
+// `registry xds-bootstrap`: prints the file that points a gRPC client or Envoy at the xDS server.
 import { isIP } from "node:net";
 import { resolve } from "node:path";
 import { canonicalDomain, isDomainName } from "../../tools/discovery/dns/records.ts";
@@ -10,9 +10,9 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 
 export const bootstrapCommand: Command = {
-  name: "discovery bootstrap",
+  name: "registry xds-bootstrap",
   summary: "Prints the xDS bootstrap file of a gRPC client or of Envoy",
-  details: "Example: quorate discovery bootstrap --for grpc > xds.json; GRPC_XDS_BOOTSTRAP=xds.json ./client",
+  details: "Example: quorate registry xds-bootstrap --for grpc > xds.json; GRPC_XDS_BOOTSTRAP=xds.json ./client",
   isStandalone: true,
   flags: [
     flag.string("for", "The client: grpc or envoy"),
@@ -24,7 +24,7 @@ export const bootstrapCommand: Command = {
     flag.string("domain", "With --for envoy: route the host SERVICE.DOMAIN to each service", "localhost"),
   ],
   async run(context) {
-    context.expectAtMost(0, "discovery bootstrap takes no arguments");
+    context.expectAtMost(0, "registry xds-bootstrap takes no arguments");
     await context.out.write(`${JSON.stringify(bootstrapOf(context.flags), undefined, 2)}\n`);
   },
 };

@@ -1,4 +1,4 @@
-// `discovery`: serves the service registry over DNS, HTTP and xDS (server/tools/discovery).
+// `registry serve`: serves the service registry over DNS, HTTP and xDS (server/tools/discovery).
 
 import { isIP } from "node:net";
 import { discoveryDescriptions } from "../../lib/metrics/metric-descriptions.ts";
@@ -20,7 +20,7 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
-import { bootstrapCommand } from "./discovery-bootstrap.ts";
+import { bootstrapCommand } from "./registry-xds-bootstrap.ts";
 
 const dnsPort = 53;
 /** Resolvers treat larger TTLs as 0 (RFC 2181, section 8). */
@@ -28,10 +28,10 @@ const maxTtlSeconds = 2 ** 31 - 1;
 
 export const commands: readonly Command[] = [
   {
-    name: "discovery",
+    name: "registry serve",
     summary: "Serves the service registry over DNS, the Consul API, Prometheus service discovery and xDS",
     details:
-      "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV\n\nFor xDS clients, see quorate discovery bootstrap.",
+      "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV\n\nFor xDS clients, see quorate registry xds-bootstrap.",
     flags: [
       flag.string("dns-addr", "Address to serve DNS on (UDP and TCP); empty to disable", "127.0.0.1:8600"),
       flag.string(
@@ -96,7 +96,7 @@ export const commands: readonly Command[] = [
 ];
 
 async function run(context: CommandContext): Promise<void> {
-  context.expectAtMost(0, "discovery takes no arguments");
+  context.expectAtMost(0, "registry serve takes no arguments");
   const { flags } = context;
   const dns = readDns(flags);
   const http = readHttp(context);
