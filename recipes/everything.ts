@@ -1,4 +1,3 @@
-// Entry point of `import "quorate"`: the SDK and the recipes, without the server. Duplicate export names fail to
-// compile, so each name means the same here as in `quorate/sdk` and `quorate/recipes`.
+// Entry point of `quorate-client`: the SDK and the recipes. Duplicate export names fail to compile.
 export * from "../sdk/index.ts";
 export * from "./index.ts";

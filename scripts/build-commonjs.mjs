@@ -1,23 +1,22 @@
-// Builds dist/commonjs from the compiled SDK and recipes, for Jest, older bundlers and TypeScript without `exports`
-// support. All entry points share one bundle, so each class exists once. `quorate-client` ships the same files. The
-// test server is a second bundle, which exposes no class of the first.
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+// Builds the CommonJS bundles, which also serve Jest and older bundlers:
+//
+// - dist/quorate-client is the code of that package. Its entry points share one bundle, and ES module wrappers
+//   re-export it, so each class exists once. dist/node_modules links to it, so that the examples import it by name.
+// - dist/commonjs is the test server, for environments that cannot require an ES module.
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { dirname, join, relative } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
-const target = join(dist, "commonjs");
+export const clientDir = join(dist, "quorate-client");
+const testingDir = join(dist, "commonjs");
 
-/** The package's entry points and their source modules. */
-export const entries = {
-  index: "recipes/everything",
-  sdk: "sdk/index",
-  recipes: "recipes/index",
-};
+const mainEntry = "recipes/everything";
 
 /** Entry points that need an optional peer dependency. Each is a bundle of its own, which imports the main one. */
-export const frameworkEntries = {
+const frameworkEntries = {
   nestjs: "recipes/nestjs/index",
   fastify: "recipes/fastify/index",
 };
@@ -26,7 +25,9 @@ export const frameworkEntries = {
  * The dependencies of `quorate-client`. The protobuf runtime is bundled instead, because only 30 kB of its 3 MB are
  * used.
  */
-export const external = ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"];
+const external = ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"];
+
+const optionalPeers = ["@nestjs/common", "@nestjs/core", "fastify"];
 
 /** Loaded on demand by the configuration recipe. They are bundled because Jest cannot run an `import()`. */
 const bundled = ["@cfworker/json-schema", "jose", "yaml"];
@@ -49,7 +50,7 @@ async function bundle(module, file, options) {
   const { build } = await import("esbuild");
   await build({
     entryPoints: [join(dist, `${module}.js`)],
-    outfile: join(target, file),
+    outfile: file,
     bundle: true,
     platform: "node",
     target: "node20",
@@ -66,7 +67,7 @@ async function bundle(module, file, options) {
 const testServerPlugin = {
   name: "testServerPlugin",
   setup(build) {
-    const dir = dirname(join(target, testing));
+    const dir = dirname(join(testingDir, testing));
     build.onLoad({ filter: /\.js$/ }, ({ path }) => {
       const home = `require("node:path").join(__dirname, ${JSON.stringify(relative(dir, path))})`;
       const url = `require("node:url").pathToFileURL(${home}).href`;
@@ -87,15 +88,48 @@ const frameworkPlugin = {
   },
 };
 
-async function writeEntries() {
-  for (const [name, module] of Object.entries(entries).filter(([name]) => name !== "index")) {
-    const names = Object.keys(await import(pathToFileURL(join(dist, `${module}.js`)).href));
-    const lines = names.map((exported) => `exports.${exported} = all.${exported};`);
-    writeFileSync(
-      join(target, `${name}.js`),
-      ['"use strict";', 'const all = require("./index.js");', ...lines, ""].join("\n"),
-    );
-  }
+function writeManifest(entryNames) {
+  const { version, license, engines, dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
+  const exports = Object.fromEntries(
+    entryNames.map((name) => [
+      name === "index" ? "." : `./${name}`,
+      {
+        import: { types: `./${name}.d.mts`, default: `./${name}.mjs` },
+        default: { types: `./${name}.d.ts`, default: `./${name}.js` },
+      },
+    ]),
+  );
+  const manifest = {
+    name: "quorate-client",
+    version,
+    description: "Client and recipes (locks, elections, service discovery, live configuration) for Quorate and etcd.",
+    license,
+    type: "commonjs",
+    sideEffects: false,
+    engines,
+    main: "./index.js",
+    types: "./index.d.ts",
+    exports: { ...exports, "./package.json": "./package.json" },
+    dependencies: Object.fromEntries(external.map((name) => [name, dependencies[name]])),
+    peerDependencies: Object.fromEntries(optionalPeers.map((name) => [name, "*"])),
+    peerDependenciesMeta: Object.fromEntries(optionalPeers.map((name) => [name, { optional: true }])),
+  };
+  writeFileSync(join(clientDir, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
+}
+
+function writeModuleWrapper(entryName) {
+  const bundled = createRequire(import.meta.url)(join(clientDir, `${entryName}.js`));
+  const names = Object.keys(bundled).sort();
+  const lines = [
+    `import all from "./${entryName}.js";`,
+    "",
+    "export const {",
+    ...names.map((name) => `  ${name},`),
+    "} = all;",
+    "",
+  ];
+  writeFileSync(join(clientDir, `${entryName}.mjs`), lines.join("\n"));
+  writeFileSync(join(clientDir, `${entryName}.d.mts`), `export * from "./${entryName}.js";\n`);
 }
 
 function stubForeignTypes() {
@@ -108,13 +142,13 @@ function stubForeignTypes() {
 }
 
 /** Copies a declaration file and its imports. Rewrites `.ts` specifiers to `.js`, which older compilers require. */
-function copyTypes(file, done) {
+function copyTypes(file, target, done) {
   if (done.has(file)) return;
   done.add(file);
   const copy = readFileSync(join(dist, file), "utf8").replace(
     /(from |import\(|import )"(\.{1,2}\/[^"]+)\.[tj]s"/g,
     (_, before, path) => {
-      copyTypes(join(dirname(file), `${path}.d.ts`), done);
+      copyTypes(join(dirname(file), `${path}.d.ts`), target, done);
       return `${before}"${path}.js"`;
     },
   );
@@ -143,31 +177,42 @@ function writeNotice() {
     const { license } = JSON.parse(readFileSync(join(home, "package.json"), "utf8"));
     return `\nindex.js contains ${name} (${license}).\n${file ? `\n${readFileSync(join(home, file), "utf8")}` : ""}`;
   });
-  writeFileSync(join(target, "NOTICE"), `${head}\n${varintTerms()}${others.join("")}`);
+  writeFileSync(join(clientDir, "NOTICE"), `${head}\n${varintTerms()}${others.join("")}`);
 }
 
-export async function buildCommonjs() {
-  rmSync(target, { recursive: true, force: true });
-  mkdirSync(target, { recursive: true });
-  writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
+async function buildClient() {
   // The configuration recipe finds the script of its thread next to its own file.
   const ownUrl = {
     define: { "import.meta.url": "bundleUrl" },
     banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
   };
-  await bundle(entries.index, "index.js", { external, ...ownUrl });
-  await bundle("recipes/config/releases/schema-check-worker", "schema-check-worker.js", {});
-  await bundle(testing, `${testing}.js`, { packages: "external", plugins: [testServerPlugin] });
+  await bundle(mainEntry, join(clientDir, "index.js"), { external, ...ownUrl });
+  await bundle("recipes/config/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
   for (const [name, module] of Object.entries(frameworkEntries)) {
-    await bundle(module, `${name}.js`, { packages: "external", plugins: [frameworkPlugin] });
+    await bundle(module, join(clientDir, `${name}.js`), { packages: "external", plugins: [frameworkPlugin] });
   }
-  await writeEntries();
+  const entries = { index: mainEntry, ...frameworkEntries };
+  writeManifest(Object.keys(entries));
   writeNotice();
-  stubForeignTypes();
   const done = new Set();
-  copyTypes(`${testing}.d.ts`, done);
-  for (const [name, module] of Object.entries({ ...entries, ...frameworkEntries })) {
-    copyTypes(`${module}.d.ts`, done);
-    writeFileSync(join(target, `${name}.d.ts`), `export * from "./${module}.js";\n`);
+  for (const [name, module] of Object.entries(entries)) {
+    writeModuleWrapper(name);
+    copyTypes(`${module}.d.ts`, clientDir, done);
+    writeFileSync(join(clientDir, `${name}.d.ts`), `export * from "./${module}.js";\n`);
   }
+  mkdirSync(join(dist, "node_modules"));
+  symlinkSync(join("..", "quorate-client"), join(dist, "node_modules", "quorate-client"), "junction");
+}
+
+async function buildTestServer() {
+  await bundle(testing, join(testingDir, `${testing}.js`), { packages: "external", plugins: [testServerPlugin] });
+  writeFileSync(join(testingDir, "package.json"), '{ "type": "commonjs" }\n');
+  copyTypes(`${testing}.d.ts`, testingDir, new Set());
+}
+
+export async function buildCommonjs() {
+  for (const dir of [clientDir, testingDir, join(dist, "node_modules")]) rmSync(dir, { recursive: true, force: true });
+  stubForeignTypes();
+  await buildClient();
+  await buildTestServer();
 }

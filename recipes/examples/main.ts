@@ -4,9 +4,8 @@
 //   shop --HTTP--> stock;  shop --queue--> worker
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { Registry } from "quorate/recipes";
-import { clientOptionsFromEnv, connect } from "quorate/sdk";
 import { startTestServer } from "quorate/testing";
+import { clientOptionsFromEnv, connect, Registry } from "quorate-client";
 import { enableAuth, type Program } from "./roles.ts";
 
 const server = await startTestServer();

@@ -2,8 +2,8 @@
 import * as grpc from "@grpc/grpc-js";
 import { fastify } from "fastify";
 import { createClient } from "nice-grpc";
-import { loadConfig, releaseSource } from "quorate";
-import { fastifyQuorate } from "quorate/fastify";
+import { loadConfig, releaseSource } from "quorate-client";
+import { fastifyQuorate } from "quorate-client/fastify";
 import { z } from "zod";
 import { stockApi } from "./stock-api.ts";
 

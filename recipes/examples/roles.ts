@@ -1,6 +1,6 @@
 // One user and one role for each program, with only the permissions that it needs.
 import { randomUUID } from "node:crypto";
-import type { Client, KeyOrRange } from "quorate/sdk";
+import type { Client, KeyOrRange } from "quorate-client";
 
 interface Role {
   readonly read: readonly KeyOrRange[];

@@ -1,8 +1,8 @@
 // The shop service, on NestJS. GET /articles/ARTICLE returns the price, and POST /orders/ARTICLE places an order.
 import { BadGatewayException, Controller, Get, Inject, Injectable, Module, Param, Post } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { Client, Counter, gracefulShutdown, jsonCodec, op, Queue, type ScheduleContext } from "quorate";
-import { ClusterCron, InjectFetch, QuorateModule, WithLock } from "quorate/nestjs";
+import { Client, Counter, gracefulShutdown, jsonCodec, op, Queue, type ScheduleContext } from "quorate-client";
+import { ClusterCron, InjectFetch, QuorateModule, WithLock } from "quorate-client/nestjs";
 import { order } from "./order.ts";
 
 @Controller()

@@ -2,7 +2,7 @@
 // GetSold return the number of sales.
 import express from "express";
 import { createServer } from "nice-grpc";
-import { Counter, connectService } from "quorate";
+import { Counter, connectService } from "quorate-client";
 import { stockApi } from "./stock-api.ts";
 
 const soldOf = (article: string): Counter => new Counter(quorate.client, `counters/sold/${article}`);

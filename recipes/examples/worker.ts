@@ -1,5 +1,5 @@
 // A worker that ships orders. Any number can run.
-import { clientOptionsFromEnv, connect, gracefulShutdown, jsonCodec, op, Queue } from "quorate";
+import { clientOptionsFromEnv, connect, gracefulShutdown, jsonCodec, op, Queue } from "quorate-client";
 import { order } from "./order.ts";
 
 const client = await connect(clientOptionsFromEnv());

@@ -1,4 +1,4 @@
-// Entry point of `quorate/fastify`. Values are imported only through `everything.ts`, which the CommonJS build replaces
+// Entry point of `quorate-client/fastify`. Values are imported only through `everything.ts`, which the CommonJS build replaces
 // with the main bundle, so that each class exists once.
 
 import type { FastifyInstance, FastifyPluginAsync } from "fastify";
@@ -6,7 +6,7 @@ import { connectService, type QuorateService, type ServiceOptions } from "../eve
 
 /**
  * Declares the type of `app.quorate.config`, by augmentation:
- * `declare module "quorate/fastify" { interface QuorateTypes { config: Settings } }`.
+ * `declare module "quorate-client/fastify" { interface QuorateTypes { config: Settings } }`.
  */
 // biome-ignore lint/suspicious/noEmptyInterface: applications augment it
 export interface QuorateTypes {}
@@ -51,7 +51,7 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
  *
  * @example
  * import { fastify } from "fastify";
- * import { fastifyQuorate } from "quorate/fastify";
+ * import { fastifyQuorate } from "quorate-client/fastify";
  * const app = fastify();
  * await app.register(fastifyQuorate, { name: "billing" });
  * app.get("/total", async () => (await app.quorate.fetch("http://prices/total")).json());

@@ -372,7 +372,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
 
 /**
  * Connects to the cluster that the environment names and loads the configuration. Use it with Express, Koa, Hono or
- * plain `node:http`; `quorate/nestjs` and `quorate/fastify` call it for you.
+ * plain `node:http`; `quorate-client/nestjs` and `quorate-client/fastify` call it for you.
  *
  * @throws {InvalidArgumentError} An option or environment variable is invalid.
  * @throws The errors of {@link connect} and of the `config` function.

@@ -72,7 +72,7 @@ const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeM
  *
  * @example
  * import * as prometheus from "prom-client";
- * import { collectMetrics } from "quorate";
+ * import { collectMetrics } from "quorate-client";
  * const stop = collectMetrics(prometheus, { prefix: "quorate_" });
  * console.log(await prometheus.register.metrics());
  */

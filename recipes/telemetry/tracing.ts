@@ -53,7 +53,7 @@ export interface TracingOptions {
  *
  * @example
  * import * as openTelemetry from "@opentelemetry/api";
- * import { traceSpans } from "quorate";
+ * import { traceSpans } from "quorate-client";
  * const stop = traceSpans(openTelemetry);
  */
 export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingOptions = {}): () => void {

@@ -50,7 +50,7 @@ test("publishers evaluate no schema on the main thread, as ES modules or as Comm
   // The bundle has its own copy of the validator, and falls back to `vm` if its thread does not start.
   const require = createRequire(import.meta.url);
   const runInNewContext = t.mock.method(require("node:vm"), "runInNewContext");
-  const bundle = require(join(repositoryRoot, "dist", "commonjs", "index.js"));
+  const bundle = require(join(repositoryRoot, "dist", "quorate-client", "index.js"));
   await using other = await bundle.connect(server.endpoint);
   await assertFails(new bundle.ConfigReleases(other, "shop").publish({ n: "" }), "CONFIG_INVALID", /expected number/);
   assert.equal(runInNewContext.mock.callCount(), 0);

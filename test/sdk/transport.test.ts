@@ -82,7 +82,7 @@ eachTarget((world) => {
     const program = `
       const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
       const otel = await import("@opentelemetry/sdk-trace-base");
-      const { connect } = await import("quorate/sdk");
+      const { connect } = await import(${JSON.stringify(new URL("../../sdk/index.js", import.meta.url))});
       const exporter = new otel.InMemorySpanExporter();
       const provider = new otel.BasicTracerProvider({ spanProcessors: [new otel.SimpleSpanProcessor(exporter)] });
       new GrpcInstrumentation({ ignoreGrpcMethods: ["Check"] }).setTracerProvider(provider);

@@ -36,7 +36,7 @@ export async function runLocks(args: readonly string[]): Promise<number> {
     process.stdout.write(locksUsage);
     return 0;
   }
-  const programs: (readonly [name: string, program: Program])[] = [["quorate/recipes", contendHere]];
+  const programs: (readonly [name: string, program: Program])[] = [["quorate-client", contendHere]];
   if (firstMissing("go") === undefined) programs.push(["Go's client", contendInGo()]);
   else process.stdout.write("Go is not installed; skipping its client\n");
   const figures = new Map<string, Figures[]>();

@@ -1,5 +1,5 @@
 // Compiles examples in a strict project that imports the packages by their public names.
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -13,14 +13,12 @@ export interface Compiled extends Disposable {
 
 /** Compiles `sources` (file name to text) in one compiler run. Disposing of the result deletes the output. */
 export function compile(sources: ReadonlyMap<string, string>, options: object = {}): Compiled {
-  // The directory must be inside the package for self-referencing imports to resolve.
+  // Inside dist/, both packages resolve by name. Without `paths`, they resolve to the packed declarations.
   const dir = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
   const dispose = (): void => rmSync(dir, { recursive: true, force: true });
   try {
-    const client = join(dir, "node_modules", "quorate-client");
-    execFileSync(process.execPath, [join(repositoryRoot, "scripts", "pack-client.mjs"), client]);
     for (const [file, text] of sources) writeFileSync(join(dir, file), text);
-    const compilerOptions = { rootDir: dir, outDir: dir, declaration: false, sourceMap: false, ...options };
+    const compilerOptions = { rootDir: dir, outDir: dir, declaration: false, sourceMap: false, paths: {}, ...options };
     const project = {
       extends: join(repositoryRoot, "tsconfig.json"),
       compilerOptions,

@@ -29,8 +29,8 @@ declare function updateIndex(article: string): Promise<void>;`,
 };
 
 const preamble = `
-import * as sdk from "quorate/sdk";
-import * as recipes from "quorate/recipes";
+import * as sdk from "quorate-client";
+import * as recipes from "quorate-client";
 import { z } from "zod";
 declare const client: sdk.Client;
 declare function work(options: { signal: AbortSignal }): Promise<void>;`;

@@ -1,13 +1,13 @@
 // `npm run tool -- package`: tests both packed packages with common runtimes, test runners and compilers. It downloads
 // about 400 MB, so it is not part of `npm test`. Arguments select projects: `package deno jest`.
-// `package installed` only installs each package in an empty project and uses it, which CI does.
+// `package installed` only installs, uses and lints the packages, which CI does.
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch } from "../../support/process.ts";
 import { quorateTarget, targets } from "../../support/server-under-test.ts";
-import { endpointVariable, importLine, packages, program, requireLine } from "./programs.ts";
+import { endpointVariable, importLine, program, requireLine } from "./programs.ts";
 import { type Project, projects } from "./projects.ts";
 
 const maxRunMs = 600_000;
@@ -56,7 +56,7 @@ async function checkTypes(dir: string, archives: readonly string[]): Promise<voi
   }
 }
 
-/** Installs each package alone in an empty project, and uses it against the server that the full package installs. */
+/** Installs each package alone in an empty project, and uses the installed client against the installed server. */
 async function checkInstalled(archive: string, clientArchive: string): Promise<void> {
   for (const [name, path] of [
     ["quorate", archive],
@@ -66,22 +66,21 @@ async function checkInstalled(archive: string, clientArchive: string): Promise<v
     writeFileSync(join(scratch, name, "package.json"), `{ "private": true }`);
     await install(join(scratch, name), [path]);
   }
+  const clientDir = join(scratch, "quorate-client");
   const installed = await quorateTarget(join(scratch, "quorate", "node_modules", ".bin", "quorate")).start();
   try {
-    for (const name of packages) {
-      for (const [file, line] of [
-        ["works.mjs", importLine(name)],
-        ["works.cjs", requireLine(name)],
-      ] as const) {
-        const files = { [file]: line + program };
-        const project = { name: `${name} installed: ${file}`, packages: [], files, command: [process.execPath, file] };
-        await tryProject(join(scratch, name), project, join(scratch, name), installed.endpoint);
-      }
+    for (const [file, line] of [
+      ["works.mjs", importLine],
+      ["works.cjs", requireLine],
+    ] as const) {
+      const files = { [file]: line + program };
+      const project = { name: `installed: ${file}`, packages: [], files, command: [process.execPath, file] };
+      await tryProject(clientDir, project, clientDir, installed.endpoint);
     }
   } finally {
     await installed.dispose();
   }
-  checkClientFiles(join(scratch, "quorate-client"));
+  checkClientFiles(clientDir);
 }
 
 /** Reports the installed size of the client package and checks that it has no native code. */
@@ -119,8 +118,6 @@ try {
   const clientArchive = archives.find((name) => name.startsWith("quorate-client")) ?? "";
   if (words.length === 0 || words.includes("installed")) {
     await checkInstalled(join(scratch, archives.find((name) => name !== clientArchive)!), join(scratch, clientArchive));
-  }
-  if (words.length === 0) {
     for (const archive of archives) {
       const path = join(scratch, archive);
       report(`publint: ${archive}`, await run(repositoryRoot, ["npx", "publint", "--strict", path]));

@@ -15,7 +15,6 @@ import {
   identities,
   importLine,
   mainFunction,
-  packages,
   program,
   requireLine,
   secondGrpcCopy,
@@ -58,25 +57,23 @@ async function run(file: string, text: string, flags: readonly string[] = []): P
   assert.deepEqual({ status, output }, { status: 0, output: "done\n" });
 }
 
-for (const name of packages) {
-  test(`${name}: a module and a CommonJS program work, and share each class`, async () => {
-    await Promise.all([
-      run(`${name}.mjs`, importLine(name) + program),
-      run(`${name}.cjs`, requireLine(name) + program),
-      run(`${name}-identities.cjs`, identities(name)),
-    ]);
-  });
+test("a module and a CommonJS program work, and share each class", async () => {
+  await Promise.all([
+    run("client.mjs", importLine + program),
+    run("client.cjs", requireLine + program),
+    run("client-identities.cjs", identities),
+  ]);
+});
 
-  test(`${name}: the NestJS and Fastify entry points use the classes of the main one`, async () => {
-    await Promise.all([
-      run(`${name}-frameworks.mjs`, frameworkIdentities(name, true)),
-      run(`${name}-frameworks.cjs`, frameworkIdentities(name, false)),
-    ]);
-  });
+test("the NestJS and Fastify entry points use the classes of the main one", async () => {
+  await Promise.all([
+    run("client-frameworks.mjs", frameworkIdentities(true)),
+    run("client-frameworks.cjs", frameworkIdentities(false)),
+  ]);
+});
 
-  test(`${name}: CommonJS works where modules cannot be required`, () =>
-    run(`${name}-old.cjs`, requireLine(name) + program, ["--no-experimental-require-module"]));
-}
+test("CommonJS works where modules cannot be required", () =>
+  run("client-old.cjs", requireLine + program, ["--no-experimental-require-module"]));
 
 test("quorate/testing: a member within the process, also where modules cannot be required", () => {
   const start = `const { startTestServer } = require("quorate/testing");
@@ -91,17 +88,13 @@ startTestServer().then(async (server) => {
   console.log("done");
 });
 `;
-  const text = requireLine("quorate") + mainFunction + start;
+  const text = requireLine + mainFunction + start;
   return run("testing-old.cjs", text, ["--no-experimental-require-module"]);
 });
 
 test("TypeScript finds the declarations, whatever the module is and however it resolves", () => {
-  const files = packages.flatMap((name) =>
-    ["mts", "cts"].map((ending) => {
-      writeFileSync(join(scratch, `${name}-typed.${ending}`), typedProgram(name));
-      return `${name}-typed.${ending}`;
-    }),
-  );
+  const files = ["typed.mts", "typed.cts"];
+  for (const file of files) writeFileSync(join(scratch, file), typedProgram);
   const readme = readFileSync(join(clientPackage, "README.md"), "utf8");
   const [, example] = /```ts\n([\s\S]*?)```/.exec(readme) ?? [];
   assert(example !== undefined);

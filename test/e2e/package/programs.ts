@@ -1,9 +1,6 @@
 // A small user program in variants for each module system, test runner and compiler. It connects, writes, locks,
 // watches and exits.
 
-export const packages = ["quorate", "quorate-client"] as const;
-export type PackageName = (typeof packages)[number];
-
 /** The environment variable that holds the server's endpoint. */
 export const endpointVariable = "QUORATE_ENDPOINT";
 
@@ -11,8 +8,8 @@ const names = "{ connect, IndeterminateError, Mutex, op }";
 /** Split up, so that import scanners do not mistake these strings for imports of this file. */
 const from = (specifier: string): string => `${"from"} ${JSON.stringify(specifier)}`;
 
-export const importLine = (name: PackageName): string => `import ${names} ${from(name)};\n`;
-export const requireLine = (name: PackageName): string => `const ${names} = require(${JSON.stringify(name)});\n`;
+export const importLine = `import ${names} ${from("quorate-client")};\n`;
+export const requireLine = `const ${names} = require("quorate-client");\n`;
 
 /** The body of an async function. It is valid as JavaScript and as strict TypeScript. */
 export const work = `
@@ -36,25 +33,17 @@ export const mainFunction = `async function main() {${work}}\n`;
 export const program = `${mainFunction}main().then(() => console.log("done"), (error) => { console.error(error); process.exitCode = 1; });
 `;
 
-/** Checks that `import` and `require` of every entry point return the same classes. */
-export const identities = (name: PackageName): string => `
+/** Checks that `import` and `require` return the same classes. */
+export const identities = `
 const assert = require("node:assert");
-const all = require(${JSON.stringify(name)});
-const sdk = require(${JSON.stringify(`${name}/sdk`)});
-const recipes = require(${JSON.stringify(`${name}/recipes`)});
-assert.strictEqual(all.ClientError, sdk.ClientError);
-assert.strictEqual(all.Mutex, recipes.Mutex);
-assert.deepStrictEqual(Object.keys(all).sort(), [...new Set([...Object.keys(sdk), ...Object.keys(recipes)])].sort());
-(async () => {
-  for (const entry of ["", "/sdk", "/recipes"]) {
-    const imported = await import(${JSON.stringify(name)} + entry);
-    const required = require(${JSON.stringify(name)} + entry);
-    const names = Object.keys(required).filter((key) => key !== "default" && key !== "module.exports");
-    assert(names.length > 20);
-    for (const key of names) assert.strictEqual(imported[key], required[key], key);
-  }
+const name = "quorate-client";
+const required = require(name);
+import(name).then((imported) => {
+  const names = Object.keys(required);
+  assert(names.length > 20);
+  for (const key of names) assert.strictEqual(imported[key], required[key], key);
   console.log("done");
-})();
+});
 `;
 
 /** Loads grpc-js twice, as happens when the application depends on another version, and checks a server's error. */
@@ -69,9 +58,9 @@ require("quorate-client").connect(process.env.${endpointVariable}).then(async (c
 `;
 
 /** Uses important types, so that a wrong or missing declaration fails to compile. */
-export const typedProgram = (name: PackageName): string => `${importLine(name)}
-import type { KeyValue, WatchBatch } ${from(`${name}/sdk`)};
-import { type Endpoint, HeldLock, Registry, Session } ${from(`${name}/recipes`)};
+export const typedProgram = `${importLine}
+import type { KeyValue, WatchBatch } ${from("quorate-client")};
+import { type Endpoint, HeldLock, Registry, Session } ${from("quorate-client")};
 ${program}
 export const text = (entry: KeyValue<string>): string => entry.value;
 export const revisionOf = (batch: WatchBatch<string>): bigint => batch.revision;
@@ -86,15 +75,15 @@ export const classes = [Registry, Session];
  * Checks that the framework entry points use the classes of the main one, however each is loaded. A second copy of a
  * class would be a different injection token.
  */
-export const frameworkIdentities = (name: PackageName, isEsm: boolean): string => {
+export const frameworkIdentities = (isEsm: boolean): string => {
   const load = (binding: string, specifier: string): string =>
     isEsm ? `import ${binding} ${from(specifier)};` : `const ${binding} = require(${JSON.stringify(specifier)});`;
   return `
-${load("{ QuorateModule }", `${name}/nestjs`)}
+${load("{ QuorateModule }", "quorate-client/nestjs")}
 ${load("{ Module }", "@nestjs/common")}
-${load("{ fastifyQuorate }", `${name}/fastify`)}
+${load("{ fastifyQuorate }", "quorate-client/fastify")}
 ${load("{ fastify }", "fastify")}
-${load("{ Client, QuorateService }", name)}
+${load("{ Client, QuorateService }", "quorate-client")}
 (async () => {
   if (!QuorateModule.forRoot().exports.includes(Client) || !Module) throw new Error("NestJS has a second copy");
   const app = fastify();
@@ -107,13 +96,13 @@ ${load("{ Client, QuorateService }", name)}
 };
 
 /** A NestJS application in the usual style. `main` registers it, calls it by name, runs a job and closes it. */
-export const nestProgram = (name: PackageName, adapter: "express" | "fastify"): string => `
+export const nestProgram = (adapter: "express" | "fastify"): string => `
 import assert ${from("node:assert")};
 import { Controller, Get, Injectable, Module, Param } ${from("@nestjs/common")};
 import { NestFactory } ${from("@nestjs/core")};
 import { ${adapter === "express" ? "Express" : "Fastify"}Adapter as Adapter } ${from(`@nestjs/platform-${adapter}`)};
-import { Client, QuorateService, type ScheduleContext } ${from(name)};
-import { ClusterCron, currentLock, InjectFetch, QuorateModule, WithLock } ${from(`${name}/nestjs`)};
+import { Client, QuorateService, type ScheduleContext } ${from("quorate-client")};
+import { ClusterCron, currentLock, InjectFetch, QuorateModule, WithLock } ${from("quorate-client/nestjs")};
 
 const prefix = "nest-" + process.pid + "/";
 
@@ -161,10 +150,10 @@ async function main(): Promise<void> {
 `;
 
 /** A Fastify application that compiles only if the decorator and the declared configuration are typed. */
-export const fastifyProgram = (name: PackageName): string => `
+export const fastifyProgram = `
 import { fastify } ${from("fastify")};
-import { fastifyQuorate } ${from(`${name}/fastify`)};
-declare module ${JSON.stringify(`${name}/fastify`)} {
+import { fastifyQuorate } ${from("quorate-client/fastify")};
+declare module "quorate-client/fastify" {
   interface QuorateTypes { config: { limit: number } }
 }
 export const app = fastify();

@@ -4,8 +4,6 @@ import {
   identities,
   importLine,
   nestProgram,
-  type PackageName,
-  packages,
   program,
   requireLine,
   typedProgram,
@@ -31,17 +29,17 @@ const esbuild = "esbuild@0.28.2";
 const webpack = "webpack@5.114.1";
 
 /** A program of which one part imports the package and another requires it. */
-const mixed = (name: PackageName): Project["files"] => ({
-  "part.cjs": `module.exports = require(${json(name)});`,
-  "entry.mjs": `${importLine(name)}import part ${"from"} "./part.cjs";
+const mixed: Project["files"] = {
+  "part.cjs": `module.exports = require("quorate-client");`,
+  "entry.mjs": `${importLine}import part ${"from"} "./part.cjs";
     if (part.Mutex !== Mutex || part.connect !== connect) throw new Error("there are two copies");
     console.log(typeof op, typeof IndeterminateError);`,
-});
+};
 
 const jestTest = `test("works", async () => {${work}});
 `;
 
-/** Uses `quorate/testing`, also when the client comes from `quorate-client`. */
+/** Uses `quorate/testing` with the client. */
 const memberTest = `test("works with a member of its own", async () => {
   const server = await startTestServer();
   const client = await connect(server.endpoint);
@@ -54,73 +52,73 @@ const memberTest = `test("works with a member of its own", async () => {
 const requireTesting = `const { startTestServer } = require("quorate/testing");\n`;
 const importTesting = `import { startTestServer } ${"from"} "quorate/testing";\n`;
 
-const runners = (name: PackageName): readonly Project[] => [
+const runners: readonly Project[] = [
   {
-    name: `${name}: Jest, CommonJS`,
+    name: "Jest, CommonJS",
     packages: [jest],
     files: {
       "jest.config.js": "module.exports = {};",
-      "works.test.js": requireLine(name) + requireTesting + jestTest + memberTest,
+      "works.test.js": requireLine + requireTesting + jestTest + memberTest,
     },
     command: ["jest"],
   },
   {
-    name: `${name}: Jest with ts-jest, CommonJS, moduleResolution node10`,
+    name: "Jest with ts-jest, CommonJS, moduleResolution node10",
     packages: [jest, "ts-jest@29.4.15", "typescript@5.9.3", "@types/jest@30.0.0", nodeTypes],
     files: {
       "jest.config.js": `module.exports = { preset: "ts-jest" };`,
       "tsconfig.json": json({
         compilerOptions: { module: "commonjs", moduleResolution: "node10", target: "es2022", strict: true },
       }),
-      "works.test.ts": importLine(name) + importTesting + jestTest + memberTest,
+      "works.test.ts": importLine + importTesting + jestTest + memberTest,
     },
     command: ["jest"],
   },
   {
-    name: `${name}: Jest with Babel, import made require`,
+    name: "Jest with Babel, import made require",
     packages: [jest, "@babel/core@7.29.0", "@babel/preset-env@7.29.0"],
     files: {
       "jest.config.js": "module.exports = {};",
       "babel.config.js": `module.exports = { presets: [["@babel/preset-env", { targets: { node: "current" } }]] };`,
-      "works.test.js": `${importLine(name)}${jestTest}`,
+      "works.test.js": `${importLine}${jestTest}`,
     },
     command: ["jest"],
   },
   {
-    name: `${name}: Bun, import`,
+    name: "Bun, import",
     packages: [bun],
-    files: { "works.ts": importLine(name) + program },
+    files: { "works.ts": importLine + program },
     command: ["bun", "works.ts"],
   },
   {
-    name: `${name}: Bun, require`,
+    name: "Bun, require",
     packages: [bun],
-    files: { "works.cjs": requireLine(name) + program },
+    files: { "works.cjs": requireLine + program },
     command: ["bun", "works.cjs"],
   },
   {
-    name: `${name}: Bun, each class once`,
+    name: "Bun, each class once",
     packages: [bun],
-    files: { "identities.cjs": identities(name) },
+    files: { "identities.cjs": identities },
     command: ["bun", "identities.cjs"],
   },
   {
-    name: `${name}: Deno`,
+    name: "Deno",
     packages: [deno],
-    files: { "works.mjs": `import process from "node:process";\n${importLine(name)}${program}` },
+    files: { "works.mjs": `import process from "node:process";\n${importLine}${program}` },
     command: [...runDeno, "works.mjs"],
   },
   {
-    name: `${name}: Deno, each class once`,
+    name: "Deno, each class once",
     packages: [deno],
-    files: { "identities.cjs": identities(name) },
+    files: { "identities.cjs": identities },
     command: [...runDeno, "identities.cjs"],
   },
   {
-    name: `${name}: bundled by esbuild, each class once`,
+    name: "bundled by esbuild, each class once",
     packages: [esbuild],
     files: {
-      ...mixed(name),
+      ...mixed,
       "build.mjs": `import { build } ${"from"} "esbuild";
         await build({ entryPoints: ["entry.mjs"], bundle: true, platform: "node", format: "cjs", outfile: "out/bundle.cjs" });
         const bundle = "./out/bundle.cjs";
@@ -129,10 +127,10 @@ const runners = (name: PackageName): readonly Project[] => [
     command: ["node", "build.mjs"],
   },
   {
-    name: `${name}: bundled by webpack, each class once`,
+    name: "bundled by webpack, each class once",
     packages: [webpack],
     files: {
-      ...mixed(name),
+      ...mixed,
       "build.cjs": `const options = { mode: "development", target: "node", entry: "./entry.mjs",
           output: { path: __dirname + "/out", filename: "bundle.cjs" } };
         require("webpack")(options, (error, result) => {
@@ -169,7 +167,7 @@ const typescript = (version: string): readonly Project[] =>
             ...{ strict: true, noEmit: true },
           },
         }),
-        ...Object.fromEntries(packages.map((name) => [`${name}.${ending}`, typedProgram(name)])),
+        [`typed.${ending}`]: typedProgram,
       },
       command: ["tsc", "-p", "."],
     }));
@@ -193,19 +191,19 @@ const decoratorConfig = (module: string): string =>
     },
   });
 
-function frameworks(name: PackageName): readonly Project[] {
+function frameworks(): readonly Project[] {
   const compiled = (
     version: "11.0" | "11" | "12",
     type: "commonjs" | "module",
     adapter: "express" | "fastify",
   ): Project => ({
-    name: `${name}: NestJS ${version} on ${adapter}, type ${type}`,
+    name: `NestJS ${version} on ${adapter}, type ${type}`,
     packages: { "11.0": oldestNest, "11": nest11, "12": nest12 }[version],
     files: {
       "package.json": json({ type, scripts: { start: "tsc -p . && node main.js" } }),
       "tsconfig.json": decoratorConfig("nodenext"),
-      "main.ts": `${nestProgram(name, adapter)}void main();`,
-      "typed.ts": fastifyProgram(name),
+      "main.ts": `${nestProgram(adapter)}void main();`,
+      "typed.ts": fastifyProgram,
     },
     command: ["npm", "start"],
   });
@@ -217,20 +215,16 @@ function frameworks(name: PackageName): readonly Project[] {
     compiled("12", "module", "express"),
     {
       // NestJS 12 consists of ES modules, which Jest cannot require on Node.js 20.
-      name: `${name}: NestJS 11 with Jest and ts-jest`,
+      name: "NestJS 11 with Jest and ts-jest",
       packages: nest11,
       files: {
         "jest.config.js": `module.exports = { preset: "ts-jest" };`,
         "tsconfig.json": decoratorConfig("commonjs"),
-        "app.test.ts": `${nestProgram(name, "express")}test("works", main, 60_000);`,
+        "app.test.ts": `${nestProgram("express")}test("works", main, 60_000);`,
       },
       command: ["jest"],
     },
   ];
 }
 
-export const projects: readonly Project[] = [
-  ...packages.flatMap(runners),
-  ...packages.flatMap(frameworks),
-  ...compilers.flatMap(typescript),
-];
+export const projects: readonly Project[] = [...runners, ...frameworks(), ...compilers.flatMap(typescript)];

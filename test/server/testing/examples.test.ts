@@ -10,8 +10,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 /** The imports that the examples assume, by package entry point. */
 const imports = {
   "quorate/testing": "startTestServer",
-  "quorate/sdk": "connect, op, CompactedError, DeadlineError",
-  "quorate/recipes": "LockLostError, Mutex, openSession",
+  "quorate-client": "connect, op, CompactedError, DeadlineError, LockLostError, Mutex, openSession",
 };
 
 function programOf(examples: readonly string[]): string {
@@ -32,7 +31,7 @@ test("the test server examples compile, run and let the process exit", () => {
   const scratch = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
   try {
     writeFileSync(join(scratch, "examples.ts"), programOf(examples));
-    const compilerOptions = { rootDir: repositoryRoot, outDir: join(scratch, "out"), declaration: false };
+    const compilerOptions = { rootDir: repositoryRoot, outDir: join(scratch, "out"), declaration: false, paths: {} };
     const config = {
       extends: join(repositoryRoot, "tsconfig.json"),
       compilerOptions,

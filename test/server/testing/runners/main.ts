@@ -40,10 +40,11 @@ const scratch = mkdtempSync(join(tmpdir(), "quorate-runners-"));
 let failures = 0;
 try {
   mustRun(repositoryRoot, ["npm", "pack", "--pack-destination", scratch]);
-  const archive = readdirSync(scratch).find((name) => name.endsWith(".tgz")) ?? "";
+  mustRun(join(repositoryRoot, "dist", "quorate-client"), ["npm", "pack", "--pack-destination", scratch]);
+  const archives = readdirSync(scratch).map((name) => `./${name}`);
   writeFileSync(join(scratch, "package.json"), `{ "private": true }`);
   const packages = [...new Set(projects.flatMap((project) => project.packages))];
-  mustRun(scratch, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", `./${archive}`, ...packages]);
+  mustRun(scratch, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", ...archives, ...packages]);
   const path = [join(scratch, "node_modules", ".bin"), process.env["PATH"]].join(delimiter);
   for (const [index, { name, files, command, environment }] of projects.entries()) {
     const dir = join(scratch, `project-${index + 1}`);

@@ -9,7 +9,7 @@ export interface Project {
   readonly environment?: { readonly [name: string]: string };
 }
 
-const sdk = JSON.stringify("quorate/sdk");
+const sdk = JSON.stringify("quorate-client");
 const testing = JSON.stringify("quorate/testing");
 const imports = `import { connect } from ${sdk};\nimport { startTestServer } from ${testing};\n`;
 const importsLater = `
