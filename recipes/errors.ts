@@ -1,48 +1,8 @@
-// Errors of the recipes. Like the SDK's errors, each has a stable `code`, the `outcome` of the requested change, and
-// the underlying failure as `cause`.
-import { inspect } from "node:util";
-import type { LeaseLostReason, Outcome } from "../sdk/index.ts";
+// The members of the error family (sdk/errors.ts) that only recipes throw.
 
-/**
- * Error codes of the recipes. Unlike messages, they are stable across releases.
- * - `CONFIG_INVALID`: the configuration failed validation.
- * - `CONFIG_UNAVAILABLE`: a configuration source could not be read.
- * - `CONFLICT`: the operation conflicts with the stored state or with another operation.
- * - `LEADERSHIP_LOST`: the leadership is no longer held.
- * - `LOCK_LOST`: the lock, permit, barrier handle or queue item is no longer held.
- * - `NO_ENDPOINTS`: the service has no instance to pick.
- * - `REMOVED`: the waiter's key was deleted while it was waiting.
- * - `REPLACED`: another process registered or joined with the same ID.
- * - `SESSION_LOST`: the session expired or was closed.
- * - `STALE`: the resolver's list is older than `maxStale`.
- * - `UNCONFIRMED`: the outcome of a write or delete is unknown.
- * - `WAIT_TIMEOUT`: the `timeout` elapsed.
- */
-export type RecipeErrorCode =
-  /** The configuration is malformed or does not satisfy its schema. */
-  | "CONFIG_INVALID"
-  /** A configuration source could not be read, and there is no valid fallback. */
-  | "CONFIG_UNAVAILABLE"
-  /** The stored state conflicts with the call, such as a semaphore with a different number of permits. */
-  | "CONFLICT"
-  /** The leadership has ended. */
-  | "LEADERSHIP_LOST"
-  /** The lock, permit, barrier handle or queue item is no longer held. */
-  | "LOCK_LOST"
-  /** The service has no usable instance. */
-  | "NO_ENDPOINTS"
-  /** The caller's key was deleted by another client. */
-  | "REMOVED"
-  /** Another process registered or joined with the same ID. */
-  | "REPLACED"
-  /** The session has expired, or must be assumed to have. */
-  | "SESSION_LOST"
-  /** The resolver's list is older than `maxStale`. */
-  | "STALE"
-  /** The cluster did not confirm a change, so it may have been applied. */
-  | "UNCONFIRMED"
-  /** The call's `timeout` elapsed. */
-  | "WAIT_TIMEOUT";
+import { inspect } from "node:util";
+import type { ErrorDetails } from "../sdk/errors.ts";
+import { type LeaseLostReason, QuorateError, TimeoutError } from "../sdk/errors.ts";
 
 /** Returns the message of any thrown value, including values that are not errors. */
 export function reasonOf(error: unknown): string {
@@ -51,37 +11,17 @@ export function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
 }
 
-export interface RecipeErrorDetails {
-  readonly outcome?: Outcome;
-  readonly cause?: unknown;
-}
-
-/** Base class of the errors raised by recipes. Recipes also pass through the SDK's `ClientError`. */
-export class RecipeError extends Error {
-  override readonly name: string = "RecipeError";
-  /** Stable error code. */
-  readonly code: RecipeErrorCode;
-  /** Whether the requested change was applied. `unknown` for {@link UnconfirmedError}. */
-  readonly outcome: Outcome;
-
-  constructor(code: RecipeErrorCode, message: string, details: RecipeErrorDetails = {}) {
-    super(message, details.cause === undefined ? undefined : { cause: details.cause });
-    this.code = code;
-    this.outcome = details.outcome ?? "notApplied";
-  }
-}
-
 /**
  * The session has expired, may have expired, or was closed. Everything held under it is lost. Sessions never recover.
  */
-export class SessionLostError extends RecipeError {
+export class SessionLostError extends QuorateError {
   override readonly name = "SessionLostError";
   /** ID of the lease. */
   readonly leaseId: bigint;
   /** Why the lease was lost. */
   readonly reason: LeaseLostReason;
 
-  constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: RecipeErrorDetails = {}) {
+  constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: ErrorDetails = {}) {
     super("SESSION_LOST", message, details);
     this.leaseId = leaseId;
     this.reason = reason;
@@ -101,8 +41,8 @@ export type OwnershipLostReason = "session" | "deleted" | "released";
 export type OwnershipKind = "lock" | "read lock" | "write lock" | "permit" | "barrier" | "queue item" | "election";
 
 /** A lock or leadership is no longer held. Also used as the abort reason of its `signal`. */
-export class OwnershipLostError extends RecipeError {
-  override readonly name: string = "OwnershipLostError";
+export class OwnershipLostError extends QuorateError {
+  override readonly name = "OwnershipLostError";
   /** Name of the lock or election. */
   readonly subject: string;
   /** Fencing token of the ownership that ended. */
@@ -115,7 +55,7 @@ export class OwnershipLostError extends RecipeError {
     subject: string,
     token: bigint,
     reason: OwnershipLostReason,
-    details: RecipeErrorDetails = {},
+    details: ErrorDetails = {},
   ) {
     const { cause } = details;
     const why =
@@ -144,38 +84,11 @@ const endings: { readonly [R in OwnershipLostReason]: string } = {
   released: "was released",
 };
 
-/** A lock, semaphore permit, barrier handle or queue item is no longer held. Code `LOCK_LOST`. */
-export class LockLostError extends OwnershipLostError {
-  override readonly name = "LockLostError";
-}
-
-/** The leadership is no longer held. Code `LEADERSHIP_LOST`. */
-export class LeadershipLostError extends OwnershipLostError {
-  override readonly name = "LeadershipLostError";
-}
-
 /**
- * The `timeout` elapsed. The caller's key has been removed from the wait queue. If the cluster was unavailable, `cause`
- * holds the last error and the message includes it.
+ * Returns the error of a wait whose `timeout` elapsed. `subject` completes the phrase "waiting for ...", and `cause` is
+ * the last failure, if the cluster was unavailable.
  */
-export class WaitTimeoutError extends RecipeError {
-  override readonly name = "WaitTimeoutError";
-  /** `subject` completes the phrase "waiting for ...". */
-  constructor(subject: string, timeoutMs: number, cause?: unknown) {
-    const text = `timed out after ${timeoutMs} ms waiting for ${subject}${cause === undefined ? "" : `: ${reasonOf(cause)}`}`;
-    super("WAIT_TIMEOUT", text, { cause });
-  }
-}
-
-/**
- * The outcome of a write or delete is unknown, because the cluster did not confirm it in time.
- *
- * If the call was leaving a wait queue, its key is still being deleted in the background and expires with the session
- * at the latest. Until then it may reach the head of the queue and block other waiters.
- */
-export class UnconfirmedError extends RecipeError {
-  override readonly name = "UnconfirmedError";
-  constructor(message: string, details: RecipeErrorDetails = {}) {
-    super("UNCONFIRMED", message, { ...details, outcome: "unknown" });
-  }
+export function waitTimeoutError(subject: string, timeoutMs: number, cause?: unknown): TimeoutError {
+  const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
+  return new TimeoutError(`timed out after ${timeoutMs} ms waiting for ${subject}${reason}`, { cause });
 }

@@ -69,18 +69,7 @@ export {
   Leadership,
 } from "./election/election.ts";
 export { type LeaderChange, LeaderWatch } from "./election/leader-watch.ts";
-export {
-  LeadershipLostError,
-  LockLostError,
-  type OwnershipKind,
-  OwnershipLostError,
-  type OwnershipLostReason,
-  RecipeError,
-  type RecipeErrorCode,
-  SessionLostError,
-  UnconfirmedError,
-  WaitTimeoutError,
-} from "./errors.ts";
+export { type OwnershipKind, OwnershipLostError, type OwnershipLostReason, SessionLostError } from "./errors.ts";
 export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";

@@ -21,7 +21,7 @@ import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
-import { ClientError, InvalidArgumentError, type StoreMismatchError } from "./errors.ts";
+import { InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
 import {
   type Clock,
   keepAliveDuring,
@@ -388,7 +388,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
         await lease.revoke({ signal });
       } catch (error) {
         // The lease will expire, so this must not fail `close()`.
-        const reason = error instanceof ClientError ? error.message : String(error);
+        const reason = error instanceof QuorateError ? error.message : String(error);
         this.#logger.warn({ lease: lease.id.toString(16), reason }, "failed to revoke lease");
       }
     }
@@ -455,7 +455,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
  *
  * @param options One or more endpoints, or {@link ClientOptions}.
  * @returns The client, once a member is connected; immediately with `lazy`.
- * @throws {ClientError} `UNAVAILABLE` if no member is reachable within `connectTimeout`; `INVALID_ARGUMENT` for an
+ * @throws {QuorateError} `UNAVAILABLE` if no member is reachable within `connectTimeout`; `INVALID_ARGUMENT` for an
  * invalid or unknown option.
  */
 export async function connect(options: string | readonly string[] | ClientOptions): Promise<Client> {

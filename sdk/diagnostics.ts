@@ -1,6 +1,6 @@
 // Instrumentation through node:diagnostics_channel. Messages are created only while a channel has subscribers.
 import { channel } from "node:diagnostics_channel";
-import type { ClientError, LeaseLostReason } from "./errors.ts";
+import type { LeaseLostReason, QuorateError } from "./errors.ts";
 
 /** Published on `quorate:call` when a unary call finishes. */
 export interface CallDiagnostics {
@@ -10,7 +10,7 @@ export interface CallDiagnostics {
   readonly durationMs: number;
   /** Number of attempts; 1 without retries. */
   readonly attempts: number;
-  readonly error: ClientError | undefined;
+  readonly error: QuorateError | undefined;
 }
 
 /**

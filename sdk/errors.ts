@@ -11,7 +11,7 @@
 export type Outcome = "applied" | "notApplied" | "unknown";
 
 /** Error codes. Unlike messages, they are stable across releases. */
-export type ClientErrorCode =
+export type ErrorCode =
   /** The caller's abort signal fired. */
   | "ABORTED"
   /** The user, role, member or peer URL already exists. */
@@ -19,7 +19,7 @@ export type ClientErrorCode =
   /** The username or password is wrong. */
   | "AUTH_FAILED"
   /** The client, watch, lease or collection was closed. */
-  | "CLIENT_CLOSED"
+  | "CLOSED"
   /** An endpoint belongs to a different cluster than the one that the client first connected to. */
   | "CLUSTER_MISMATCH"
   /** A value could not be encoded or decoded. */
@@ -31,7 +31,7 @@ export type ClientErrorCode =
   /** The server detected corrupt data. */
   | "DATA_LOSS"
   /** The call timed out. For a write, check `outcome`. */
-  | "DEADLINE_EXCEEDED"
+  | "TIMEOUT"
   /** The cluster's state does not allow the request. */
   | "FAILED_PRECONDITION"
   /** The requested revision is higher than the store's current revision. */
@@ -69,10 +69,30 @@ export type ClientErrorCode =
   /** The server does not support the method. */
   | "UNIMPLEMENTED"
   /** The buffer of a watch with `overflow: "error"` is full. */
-  | "WATCH_OVERFLOW";
+  | "WATCH_OVERFLOW"
+  /** The configuration is malformed or does not satisfy its schema. */
+  | "CONFIG_INVALID"
+  /** A configuration source could not be read, and there is no valid fallback. */
+  | "CONFIG_UNAVAILABLE"
+  /** The stored state conflicts with the call, such as a semaphore with a different number of permits. */
+  | "CONFLICT"
+  /** The leadership has ended. */
+  | "LEADERSHIP_LOST"
+  /** The lock, permit, barrier handle or queue item is no longer held. */
+  | "LOCK_LOST"
+  /** The service has no usable instance. */
+  | "NO_ENDPOINTS"
+  /** The caller's key was deleted by another client. */
+  | "REMOVED"
+  /** Another process registered or joined with the same ID. */
+  | "REPLACED"
+  /** The session has expired, or must be assumed to have. */
+  | "SESSION_LOST"
+  /** The resolver's list is older than `maxStale`. */
+  | "STALE";
 
-/** The optional properties of a {@link ClientError}. */
-export interface ClientErrorDetails {
+/** The optional properties of a {@link QuorateError}. */
+export interface ErrorDetails {
   readonly outcome?: Outcome;
   readonly retryable?: boolean;
   readonly cause?: unknown;
@@ -90,14 +110,14 @@ export interface ClientErrorDetails {
  * try {
  *   await client.kv.put("orders/42", "paid");
  * } catch (error) {
- *   if (error instanceof ClientError && error.outcome === "unknown") await findOutWhetherItIsPaid();
+ *   if (error instanceof QuorateError && error.outcome === "unknown") await findOutWhetherItIsPaid();
  *   else throw error;
  * }
  */
-export class ClientError extends Error {
-  override readonly name: string = "ClientError";
+export class QuorateError extends Error {
+  override readonly name: string = "QuorateError";
   /** The kind of error. */
-  readonly code: ClientErrorCode;
+  readonly code: ErrorCode;
   /** Whether the failed call changed the store. */
   readonly outcome: Outcome;
   /** True if retrying the call is safe and may succeed. */
@@ -107,7 +127,7 @@ export class ClientError extends Error {
   /** The gRPC status code, if there is one. */
   readonly grpcStatus: number | undefined;
 
-  constructor(code: ClientErrorCode, message: string, details: ClientErrorDetails = {}) {
+  constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
     this.outcome = details.outcome ?? "notApplied";
@@ -118,9 +138,9 @@ export class ClientError extends Error {
 }
 
 /** No member is reachable, or the member cannot serve requests at the moment. The store was not changed. */
-export class UnavailableError extends ClientError {
+export class UnavailableError extends QuorateError {
   override readonly name = "UnavailableError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
+  constructor(message: string, details: ErrorDetails = {}) {
     super("UNAVAILABLE", message, { retryable: true, ...details });
   }
 }
@@ -129,18 +149,18 @@ export class UnavailableError extends ClientError {
  * A write was sent but not confirmed. It may have been applied, or may be applied later. The SDK never retries it. To
  * find out, read back data that only this write could have produced.
  */
-export class IndeterminateError extends ClientError {
+export class IndeterminateError extends QuorateError {
   override readonly name = "IndeterminateError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
+  constructor(message: string, details: ErrorDetails = {}) {
     super("INDETERMINATE", message, { ...details, outcome: "unknown", retryable: false });
   }
 }
 
 /** The call timed out. If a write had already been sent, `outcome` is `unknown`; otherwise the call is retryable. */
-export class DeadlineError extends ClientError {
-  override readonly name = "DeadlineError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
-    super("DEADLINE_EXCEEDED", message, { retryable: details.outcome !== "unknown", ...details });
+export class TimeoutError extends QuorateError {
+  override readonly name = "TimeoutError";
+  constructor(message: string, details: ErrorDetails = {}) {
+    super("TIMEOUT", message, { retryable: details.outcome !== "unknown", ...details });
   }
 }
 
@@ -148,35 +168,35 @@ export class DeadlineError extends ClientError {
  * The call's `AbortSignal` was aborted; its reason is the `cause`. If a write had already been sent, `outcome` is
  * `unknown`.
  */
-export class AbortError extends ClientError {
+export class AbortError extends QuorateError {
   override readonly name = "AbortError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
+  constructor(message: string, details: ErrorDetails = {}) {
     super("ABORTED", message, details);
   }
 }
 
 /** The client, watch or collection is closed. */
-export class ClosedError extends ClientError {
+export class ClosedError extends QuorateError {
   override readonly name = "ClosedError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
-    super("CLIENT_CLOSED", message, details);
+  constructor(message: string, details: ErrorDetails = {}) {
+    super("CLOSED", message, details);
   }
 }
 
 /** The request or an option is invalid. Retrying does not help. */
-export class InvalidArgumentError extends ClientError {
+export class InvalidArgumentError extends QuorateError {
   override readonly name = "InvalidArgumentError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
+  constructor(message: string, details: ErrorDetails = {}) {
     super("INVALID_ARGUMENT", message, details);
   }
 }
 
 /** The requested revision has been compacted. */
-export class CompactedError extends ClientError {
+export class CompactedError extends QuorateError {
   override readonly name = "CompactedError";
   /** The oldest available revision, if the server reported it. */
   readonly compactRevision: bigint | undefined;
-  constructor(message: string, compactRevision: bigint | undefined, details: ClientErrorDetails = {}) {
+  constructor(message: string, compactRevision: bigint | undefined, details: ErrorDetails = {}) {
     super("COMPACTED", message, details);
     this.compactRevision = compactRevision;
   }
@@ -186,14 +206,14 @@ export class CompactedError extends ClientError {
  * Authentication or authorization failed: `UNAUTHENTICATED`, `AUTH_FAILED` or `PERMISSION_DENIED`. If a key-value request
  * or a watch was denied, the message lists the key ranges and permissions that it needs.
  */
-export class AuthError extends ClientError {
+export class AuthError extends QuorateError {
   override readonly name = "AuthError";
   /** What a denied key-value request or watch needs, such as `write permission on key "a"`. For display only. */
   readonly requiredPermissions: string | undefined;
   constructor(
-    code: ClientErrorCode,
+    code: ErrorCode,
     message: string,
-    details: ClientErrorDetails & { readonly requiredPermissions?: string | undefined } = {},
+    details: ErrorDetails & { readonly requiredPermissions?: string | undefined } = {},
   ) {
     super(code, message, details);
     this.requiredPermissions = details.requiredPermissions;
@@ -204,9 +224,9 @@ export class AuthError extends ClientError {
  * The write would exceed the quota of a key prefix, which the message names. It was not applied. It can succeed once keys
  * under the prefix are deleted or the quota is raised (`quorate quota set`).
  */
-export class QuotaExceededError extends ClientError {
+export class QuotaExceededError extends QuorateError {
   override readonly name = "QuotaExceededError";
-  constructor(message: string, details: ClientErrorDetails = {}) {
+  constructor(message: string, details: ErrorDetails = {}) {
     super("QUOTA_EXCEEDED", message, details);
   }
 }
@@ -215,11 +235,11 @@ export class QuotaExceededError extends ClientError {
  * The user has exceeded its rate limit (`quorate rate-limit set`). The request had no effect, so it is safe to retry.
  * The SDK has already done so, as far as `retry.maxAttempts` and the call's timeout allowed.
  */
-export class RateLimitError extends ClientError {
+export class RateLimitError extends QuorateError {
   override readonly name = "RateLimitError";
   /** Milliseconds until the member can accept another request from this user. */
   readonly retryAfterMs: number;
-  constructor(message: string, retryAfterMs: number, details: ClientErrorDetails = {}) {
+  constructor(message: string, retryAfterMs: number, details: ErrorDetails = {}) {
     super("RATE_LIMITED", message, { ...details, retryable: true });
     this.retryAfterMs = retryAfterMs;
   }
@@ -230,7 +250,7 @@ export class RateLimitError extends ClientError {
  * (`REVISION_REGRESSED`). It was wiped or restored from a backup, or its address was reused. The client does not use
  * such a member.
  */
-export class StoreMismatchError extends ClientError {
+export class StoreMismatchError extends QuorateError {
   override readonly name = "StoreMismatchError";
   /** The store that the member has. */
   readonly found: StoreIdentity;
@@ -238,7 +258,7 @@ export class StoreMismatchError extends ClientError {
     code: "CLUSTER_MISMATCH" | "REVISION_REGRESSED",
     message: string,
     found: StoreIdentity,
-    details: ClientErrorDetails = {},
+    details: ErrorDetails = {},
   ) {
     super(code, message, details);
     this.found = found;
@@ -257,7 +277,7 @@ export interface StoreIdentity {
 }
 
 /** A compare-and-swap conflicted with other writers on every attempt. */
-export class ContentionError extends ClientError {
+export class ContentionError extends QuorateError {
   override readonly name = "ContentionError";
   readonly attempts: number;
   constructor(message: string, attempts: number) {
@@ -267,11 +287,11 @@ export class ContentionError extends ClientError {
 }
 
 /** A value could not be encoded or decoded. */
-export class CodecError extends ClientError {
+export class CodecError extends QuorateError {
   override readonly name = "CodecError";
   /** The key of the value, if known. */
   readonly key: string | undefined;
-  constructor(message: string, details: ClientErrorDetails & { readonly key?: string | undefined } = {}) {
+  constructor(message: string, details: ErrorDetails & { readonly key?: string | undefined } = {}) {
     super("CODEC", message, details);
     this.key = details.key;
   }
@@ -289,7 +309,7 @@ export type LeaseLostReason =
   | "released";
 
 /** The lease has expired, or must be assumed to have. This is the abort reason of `lease.signal`. */
-export class LeaseLostError extends ClientError {
+export class LeaseLostError extends QuorateError {
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
   readonly reason: LeaseLostReason;
@@ -299,7 +319,7 @@ export class LeaseLostError extends ClientError {
     leaseId: bigint,
     reason: LeaseLostReason,
     message: string,
-    details: ClientErrorDetails & { readonly stalledMs?: number } = {},
+    details: ErrorDetails & { readonly stalledMs?: number } = {},
   ) {
     super("LEASE_LOST", message, details);
     this.stalledMs = details.stalledMs ?? 0;
@@ -309,7 +329,7 @@ export class LeaseLostError extends ClientError {
 }
 
 /** The buffer of a watch with `overflow: "error"` is full. */
-export class WatchOverflowError extends ClientError {
+export class WatchOverflowError extends QuorateError {
   override readonly name = "WatchOverflowError";
   constructor(message: string) {
     super("WATCH_OVERFLOW", message);

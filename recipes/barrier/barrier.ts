@@ -52,8 +52,8 @@ export class Barrier {
    * Holds the barrier.
    *
    * @returns `false` if it was already held; the existing key is left unchanged.
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
-   * @throws {UnconfirmedError} The outcome of the write is unknown.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {IndeterminateError} The outcome of the write is unknown.
    */
   async hold(options: HoldOptions = {}): Promise<boolean> {
     checkOptions(options, ["session", "signal", "timeout"], "hold");
@@ -93,8 +93,8 @@ export class Barrier {
    * Releases the barrier and unblocks all waiters.
    *
    * @returns `false` if it was not held.
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
-   * @throws {UnconfirmedError} The outcome of the delete is unknown.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {IndeterminateError} The outcome of the delete is unknown.
    */
   async release(options: CallOptions = {}): Promise<boolean> {
     return this.#withDeadline(options, async (deadline) => {
@@ -122,7 +122,7 @@ export class Barrier {
    * Waits until the barrier is released. Returns immediately if it is not held. Waiters pass on the first release, even
    * if the barrier is held again right afterwards.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    */
   async wait(options: CallOptions = {}): Promise<void> {
     const untilOpen = async (deadline: WaitDeadline): Promise<void> => {

@@ -10,9 +10,9 @@ import {
   compare,
   type KeyInfo,
   op,
+  QuorateError,
 } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { RecipeError } from "../errors.ts";
 import { anySignal, awaitWatch, retry, retryRead, type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
 import type { MutexOptions } from "../lock/mutex.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
@@ -77,7 +77,7 @@ export class DoubleBarrier {
   /**
    * Enters the barrier and waits until `count` participants have entered.
    *
-   * @throws {RecipeError} `CONFLICT` if the round is already full, or if a compaction prevents checking that. Otherwise
+   * @throws {QuorateError} `CONFLICT` if the round is already full, or if a compaction prevents checking that. Otherwise
    *   rejects like {@link Lockable.acquire}.
    */
   async enter(options: CallOptions = {}): Promise<BarrierHandle> {
@@ -106,7 +106,7 @@ export class DoubleBarrier {
     for (;;) {
       const { revision, own, others, readyRevision } = await this.#readPosition(entry, deadline);
       if (own?.createRevision !== entry.token) {
-        throw new RecipeError(
+        throw new QuorateError(
           "REMOVED",
           `failed to enter barrier ${this.name}: key ${entry.key} was deleted while waiting`,
         );
@@ -128,7 +128,7 @@ export class DoubleBarrier {
     // starts.
     const { others, readyRevision } = await this.#readPosition(entry, deadline, { revision: entry.token });
     if (readyRevision > entry.token) {
-      throw new RecipeError(
+      throw new QuorateError(
         "CONFLICT",
         `failed to enter barrier ${this.name}: the round has started and its history was compacted, so it may have been full. ` +
           "Enter the next round",
@@ -138,7 +138,7 @@ export class DoubleBarrier {
       ({ createRevision }) => createRevision > readyRevision && createRevision <= entry.token,
     );
     if (round.length <= this.count) return;
-    throw new RecipeError(
+    throw new QuorateError(
       "CONFLICT",
       `failed to enter barrier ${this.name}: the round already has ${this.count} participants`,
     );
@@ -230,7 +230,7 @@ export class BarrierHandle extends Ownership {
    * Leaves the barrier and waits until all other participants of the round have left or crashed. To leave without
    * waiting, call {@link release} or dispose of the handle.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. This participant has left in both
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. This participant has left in both
    *   cases.
    */
   async leave(options: CallOptions = {}): Promise<void> {

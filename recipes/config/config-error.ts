@@ -1,5 +1,7 @@
 // Configuration errors. They never contain secret values, so they are safe to log.
-import { RecipeError, type RecipeErrorDetails } from "../errors.ts";
+
+import type { ErrorDetails } from "../../sdk/errors.ts";
+import { QuorateError } from "../../sdk/index.ts";
 
 /** One validation problem in a configuration. */
 export interface ConfigIssue {
@@ -11,7 +13,7 @@ export interface ConfigIssue {
 }
 
 /** The configuration failed validation (`CONFIG_INVALID`) or could not be read (`CONFIG_UNAVAILABLE`). */
-export class ConfigError extends RecipeError {
+export class ConfigError extends QuorateError {
   override readonly name = "ConfigError";
   /** The individual problems; empty if the error is not about specific values. */
   readonly issues: readonly ConfigIssue[];
@@ -20,7 +22,7 @@ export class ConfigError extends RecipeError {
     code: "CONFIG_INVALID" | "CONFIG_UNAVAILABLE",
     message: string,
     issues: readonly ConfigIssue[],
-    details: RecipeErrorDetails = {},
+    details: ErrorDetails = {},
   ) {
     super(code, message, details);
     this.issues = issues;

@@ -4,11 +4,17 @@
 
 import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
-import { type CallOptions, type Duration, type StandardSchema, StoreMismatchError } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Duration,
+  type StandardSchema,
+  StoreMismatchError,
+  TimeoutError,
+} from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
-import { reasonOf, WaitTimeoutError } from "../errors.ts";
+import { reasonOf } from "../errors.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { isRetryable, systemTiming, WaitDeadline } from "../internal/waiting.ts";
@@ -41,7 +47,7 @@ const waitDefault: Duration = "5s";
 const isPermanent = (lastError: unknown): boolean => lastError !== undefined && !isRetryable(lastError);
 
 function ignoreTimeout(error: unknown): void {
-  if (!(error instanceof WaitTimeoutError)) throw error;
+  if (!(error instanceof TimeoutError)) throw error;
 }
 
 /** Placeholder state of a source that has not responded. */

@@ -69,9 +69,9 @@ export class Leadership extends Ownership {
    * Updates the leader's value without a new election. Proclamations take effect in call order. If a response is lost,
    * the call determines the outcome before it returns.
    *
-   * @throws {LeadershipLostError} The leadership is lost or may have been.
-   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed before the value was written.
-   * @throws {UnconfirmedError} `timeout` elapsed or `signal` aborted, and the value may have been written.
+   * @throws {OwnershipLostError} The leadership is lost or may have been.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed before the value was written.
+   * @throws {IndeterminateError} `timeout` elapsed or `signal` aborted, and the value may have been written.
    */
   proclaim(value: string, options: CallOptions = {}): Promise<void> {
     const previous = this.#proclaiming;
@@ -186,7 +186,7 @@ export class Election {
   /**
    * Campaigns, runs `body` as the leader, resigns, and returns the result of `body`. It does not campaign again.
    *
-   * @throws {LeadershipLostError} The leadership was lost while `body` was running. Its `signal` aborts, and the call
+   * @throws {OwnershipLostError} The leadership was lost while `body` was running. Its `signal` aborts, and the call
    *   rejects after `body` has settled.
    */
   async lead<T>(

@@ -49,7 +49,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
   /**
    * Joins the group. Resolves once the membership is stored.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
    * @throws {SchemaError} `data` does not match the schema.
    */
   async join(options: JoinOptions<SchemaInput<S>> & CallOptions = {}): Promise<Membership<SchemaInput<S>>> {
@@ -66,7 +66,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
    * Returns a live list of the members once it has loaded, even if it is empty. The caller does not have to be a
    * member.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
   async members(options: CallOptions = {}): Promise<GroupMemberList<SchemaOutput<S>>> {
     const codec = memberCodec(this.#schema) as Codec<MemberRecord<SchemaOutput<S>>, never>;

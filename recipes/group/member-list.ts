@@ -1,6 +1,6 @@
 // A live list of the members of a group.
 import { EventEmitter } from "node:events";
-import type { CallOptions, Client, ClientError, Codec, KeyValue, WatchBatch } from "../../sdk/index.ts";
+import type { CallOptions, Client, Codec, KeyValue, QuorateError, WatchBatch } from "../../sdk/index.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { LiveValue } from "../internal/live-value.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -42,7 +42,7 @@ export interface GroupEvents<T> {
   /** A key holds malformed JSON or data that fails the schema. The member's last valid version is kept. */
   invalid: [key: string, error: Error];
   /** The watch failed and is being retried. */
-  warning: [error: ClientError];
+  warning: [error: QuorateError];
 }
 
 /**

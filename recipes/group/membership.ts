@@ -113,7 +113,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
    * Replaces the member's data and resolves once it is stored. If the server rejects it, the previous data is kept.
    *
    * @throws {SchemaError} `data` does not match the group's schema.
-   * @throws {WaitTimeoutError} `timeout` elapsed. The update is still applied later.
+   * @throws {TimeoutError} `timeout` elapsed. The update is still applied later.
    */
   async update(data: T, options: CallOptions = {}): Promise<void> {
     await this.#check(data);

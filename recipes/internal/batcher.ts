@@ -4,7 +4,7 @@ import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { WaitTimeoutError } from "../errors.ts";
+import { waitTimeoutError } from "../errors.ts";
 import { cleanupTimeoutMs, connectionError, unconfirmedError, WaitDeadline, withDefaultTimeout } from "./waiting.ts";
 
 /** The pending items, as seen by the function that writes them. */
@@ -15,7 +15,7 @@ export interface Batch<Item> {
   peek(): Item | undefined;
   /**
    * Returns the pending items in call order, up to the first one that `fits` rejects. Call it immediately before
-   * sending them: from then on, a caller that times out gets `UnconfirmedError`. The result may be empty.
+   * sending them: from then on, a caller that times out gets `IndeterminateError`. The result may be empty.
    */
   take(fits?: (item: Item) => boolean): readonly Item[];
   /** Reports that the items taken were not written and never will be. They become pending again. */
@@ -61,8 +61,8 @@ export class Batcher<Item, Result> {
   /**
    * Resolves with the item's result once it is written.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed, and the item will not be written. `AbortError` if `signal` aborted.
-   * @throws {UnconfirmedError} The item may have been written.
+   * @throws {TimeoutError} `timeout` elapsed, and the item will not be written. `AbortError` if `signal` aborted.
+   * @throws {IndeterminateError} The item may have been written.
    */
   add(item: Item, options: CallOptions): Promise<Result> {
     return new Promise((resolve, reject) => {
@@ -72,7 +72,7 @@ export class Batcher<Item, Result> {
       if (signal?.aborted) throw abortError();
       const onTimeout = (): void => {
         const cause = this.#current?.deadline.lastError ?? new Error("no response from the cluster");
-        this.#expire(call, new WaitTimeoutError(this.#subject, timeoutMs, cause));
+        this.#expire(call, waitTimeoutError(this.#subject, timeoutMs, cause));
       };
       const call: Call<Item, Result> = {
         item,

@@ -3,10 +3,10 @@
 import {
   type CallOptions,
   type Client,
-  type ClientError,
   ClosedError,
   type Codec,
   type KeyOrRange,
+  type QuorateError,
   type Watch,
   type WatchBatch,
 } from "../../sdk/index.ts";
@@ -21,7 +21,7 @@ export interface ListWatchOptions<T> {
   /** Called with the full state and then with each change. The next batch waits for a returned promise. */
   readonly onBatch: (batch: WatchBatch<T>) => unknown;
   /** Called when the watch fails. It is then retried. */
-  readonly onError: (error: ClientError) => void;
+  readonly onError: (error: QuorateError) => void;
   /** Called when the client is closed. */
   readonly onEnd: () => void;
 }
@@ -98,11 +98,11 @@ export class ListWatch<T> {
         return signal.aborted ? undefined : onEnd();
       } catch (error) {
         if (signal.aborted) return;
-        if ((error as ClientError).code === "CLIENT_CLOSED") return onEnd();
+        if ((error as QuorateError).code === "CLOSED") return onEnd();
         // The SDK retries transient errors itself, so this is a revoked permission or a store mismatch.
         this.#brokenSinceMs ??= this.#client.clock.nowMs();
-        if (!isRetryable(error)) this.#onNever(error as ClientError);
-        onError(error as ClientError);
+        if (!isRetryable(error)) this.#onNever(error as QuorateError);
+        onError(error as QuorateError);
         await backoff(this.#client, attempt + 3, signal, { ref: false });
       }
     }

@@ -1,13 +1,21 @@
 // Deadlines, cancellation and retries shared by the recipes.
 
-import { AbortError, type CallOptions, type Client, ClientError, type Duration } from "../../sdk/index.ts";
+import {
+  AbortError,
+  type CallOptions,
+  type Client,
+  type Duration,
+  IndeterminateError,
+  QuorateError,
+  type TimeoutError,
+} from "../../sdk/index.ts";
 import { onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { type Clock, keepAliveDuring, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { type Random, systemRandom } from "../../sdk/internal/random.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { reasonOf, UnconfirmedError, WaitTimeoutError } from "../errors.ts";
+import { reasonOf, waitTimeoutError } from "../errors.ts";
 
 /** A signal that aborts when any of its sources does. */
 export interface CombinedSignal {
@@ -58,13 +66,13 @@ export const maxConflictBackoffMs = 50;
 /**
  * Returns whether a retry can succeed: the member is unavailable, overloaded or leaderless, or the response was lost.
  */
-export const isRetryable = (error: unknown): error is ClientError =>
-  error instanceof ClientError &&
-  (error.retryable || error.outcome === "unknown" || error.code === "DEADLINE_EXCEEDED" || error.code === "COMPACTED");
+export const isRetryable = (error: unknown): error is QuorateError =>
+  error instanceof QuorateError &&
+  (error.retryable || error.outcome === "unknown" || error.code === "TIMEOUT" || error.code === "COMPACTED");
 
 /** Returns whether a write was rejected because the store or a prefix is full. Deletes still succeed then. */
 export const isFull = (error: unknown): boolean =>
-  error instanceof ClientError && (error.code === "NO_SPACE" || error.code === "QUOTA_EXCEEDED");
+  error instanceof QuorateError && (error.code === "NO_SPACE" || error.code === "QUOTA_EXCEEDED");
 
 /**
  * Retries an idempotent call until it succeeds or `deadline` expires. `onFailure` can stop the retries by throwing. A
@@ -87,7 +95,7 @@ export async function retry<T>(
       return response;
     } catch (error) {
       onFailure?.(error);
-      if (error instanceof ClientError && error.outcome === "unknown") unconfirmed = error;
+      if (error instanceof QuorateError && error.outcome === "unknown") unconfirmed = error;
       if (limit.aborted) throw expiryError(unconfirmed, deadline);
       if (!isRetryable(error)) throw unconfirmed === undefined ? error : unconfirmedError(reasonOf(error), unconfirmed);
       deadline.onError(error);
@@ -123,10 +131,10 @@ function expiryError(unconfirmed: unknown, deadline: WaitDeadline): unknown {
 }
 
 /** Returns the error for a write whose outcome is unknown. `reason` says why the call ended. */
-export const unconfirmedError = (reason: string, cause: unknown): UnconfirmedError =>
-  new UnconfirmedError(`${reason}; the write may have been applied or may still be applied`, { cause });
+export const unconfirmedError = (reason: string, cause: unknown): IndeterminateError =>
+  new IndeterminateError(`${reason}; the write may have been applied or may still be applied`, { cause });
 
-/** Time allowed for leaving a wait queue before the call rejects with {@link UnconfirmedError}. */
+/** Time allowed for leaving a wait queue before the call rejects with {@link IndeterminateError}. */
 export const cleanupTimeoutMs = 3000;
 
 /** Delay of the first warning about an unavailable cluster, and the interval of further ones. */
@@ -195,10 +203,10 @@ export class WaitDeadline {
   }
 
   /** The error to throw once `signal` has aborted. */
-  get error(): AbortError | WaitTimeoutError {
+  get error(): AbortError | TimeoutError {
     if (!this.#isTimeout) return new AbortError("aborted by the caller", { cause: this.#given?.reason });
     const { lastError } = this;
-    return new WaitTimeoutError(this.#subject, this.#waitMs, lastError);
+    return waitTimeoutError(this.#subject, this.#waitMs, lastError);
   }
 
   /** Records the last attempt's error for the timeout message; `undefined` clears it. */

@@ -1,9 +1,8 @@
 // Runs a task, such as a migration, to completion once per cluster.
 //   <name>   completion marker: JSON with the host, process and time. The task is skipped while it exists.
 
-import { type CallOptions, type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { RecipeError } from "../errors.ts";
 import { backoff, isRetryable, readFromCluster } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { Mutex, type MutexOptions } from "../lock/mutex.ts";
@@ -22,7 +21,7 @@ export interface RunOnceContext {
    * Commits `txn` atomically with the completion marker. A task whose effects are all in `txn` therefore takes effect
    * exactly once. May be called at most once; if it is not called, the marker is written when the task returns.
    *
-   * @throws {RecipeError} `CONFLICT` if a condition of `txn` failed; nothing was written.
+   * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed; nothing was written.
    */
   readonly finish: (txn: AnyTxn) => Promise<void>;
 }
@@ -34,8 +33,8 @@ export interface RunOnceContext {
  * The task completes once but may start several times, so its effects outside the store must be idempotent.
  *
  * @returns Whether this call ran the task.
- * @throws {LockLostError} The lock was lost while the task was running, so another instance may have started it.
- * @throws {WaitTimeoutError} `timeout` elapsed before the lock was acquired. By default the call waits 30 s for the
+ * @throws {OwnershipLostError} The lock was lost while the task was running, so another instance may have started it.
+ * @throws {TimeoutError} `timeout` elapsed before the lock was acquired. By default the call waits 30 s for the
  *   cluster, and without limit for an instance that is running the task.
  *
  * @example
@@ -60,7 +59,7 @@ export async function runOnce(
     let isFinished = false;
     const finish = async (txn: AnyTxn): Promise<void> => {
       if (isFinished)
-        throw new RecipeError("CONFLICT", `failed to finish ${name}: already finished; nothing was written`);
+        throw new QuorateError("CONFLICT", `failed to finish ${name}: already finished; nothing was written`);
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };
@@ -88,7 +87,7 @@ async function commitOnce(client: Client, name: string, lock: HeldLock, txn: Any
       const result = await guarded.commit({ signal: lock.signal });
       if (result.succeeded) {
         if (result.responses[0].succeeded) return;
-        throw new RecipeError(
+        throw new QuorateError(
           "CONFLICT",
           `failed to finish ${name}: a transaction condition failed; nothing was written`,
         );

@@ -6,13 +6,13 @@
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
-import { type CallOptions, type Client, compare, type Duration, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, type Duration, op, QuorateError } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import type { Leadership } from "../election/election.ts";
-import { RecipeError, reasonOf } from "../errors.ts";
+import { reasonOf } from "../errors.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { readFromCluster, retry, WaitDeadline, waitForCompletion } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
@@ -145,7 +145,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   /**
    * Returns the most recent run in the cluster, or `undefined` if there has been none.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
   async last(options: CallOptions = {}): Promise<ScheduleRun | undefined> {
     return (await this.#read(options)).run;
@@ -155,7 +155,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
    * Stops this instance, and another one takes over. No further slot is started. A run in progress may continue for
    * `gracePeriod`; then its signal aborts, and the call waits for it to return. Idempotent.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
+   * @throws {TimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
    */
   async close(options: CallOptions = {}): Promise<void> {
     await waitForCompletion(this.#client, `job ${this.name} to stop`, options, (this.#closing ??= this.#close()));
@@ -191,7 +191,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
       await this.#retryIfInterrupted(last, record, context);
       if (last.slot.getTime() - this.#client.clock.wallMs() > maxClockDifferenceMs) {
         const text = `clock skew detected: the last run, on ${last.by}, was for ${last.slot.toISOString()}, which is in the future`;
-        this.#reportFailure(new RecipeError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
+        this.#reportFailure(new QuorateError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
       }
     }
     for (let after = last !== undefined && last.slot > since ? last.slot : since; !signal.aborted; ) {
@@ -222,7 +222,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
       context.leadership,
     );
     const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
-    this.#reportFailure(new RecipeError("CONFLICT", text), last.slot);
+    this.#reportFailure(new QuorateError("CONFLICT", text), last.slot);
   }
 
   /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
@@ -302,7 +302,7 @@ function parsed(pattern: string, timeZone: string): Cron {
     cron.nextRun();
     return cron;
   } catch (cause) {
-    throw new RecipeError(
+    throw new QuorateError(
       "CONFLICT",
       `invalid cron pattern or time zone: expected a pattern such as "0 3 * * *", got "${pattern}" in ${timeZone}: ${reasonOf(cause)}`,
       {
@@ -319,7 +319,7 @@ function parsed(pattern: string, timeZone: string): Cron {
  * Runs do not overlap: a slot that becomes due during a run counts as missed. If an instance crashes during a run,
  * another instance continues with the following slots.
  *
- * @throws {RecipeError} `CONFLICT` if the pattern or time zone is invalid.
+ * @throws {QuorateError} `CONFLICT` if the pattern or time zone is invalid.
  *
  * @example
  * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ slot, signal }) => {

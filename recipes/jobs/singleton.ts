@@ -101,7 +101,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
    * Stops this instance: aborts the task's signal, waits for the task, and resigns so that another instance takes over.
    * Idempotent.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the task returned. Closing continues.
+   * @throws {TimeoutError} `timeout` (default: no limit) elapsed before the task returned. Closing continues.
    */
   async close(options: CallOptions = {}): Promise<void> {
     this.#closing.abort();

@@ -34,11 +34,11 @@ export abstract class Lockable {
    * and emits a process warning if that takes 5 s. Retries while the cluster is unavailable.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
    *   cases.
-   * @throws {UnconfirmedError} The wait ended, but the server did not confirm that the waiter's key was deleted.
+   * @throws {IndeterminateError} The wait ended, but the server did not confirm that the waiter's key was deleted.
    * @throws {SessionLostError} The session was lost while waiting.
-   * @throws {RecipeError} `REMOVED` if another client deleted the waiter's key.
+   * @throws {QuorateError} `REMOVED` if another client deleted the waiter's key.
    */
   async acquire(options: CallOptions = {}): Promise<HeldLock> {
     const claim = this.claim();
@@ -63,7 +63,7 @@ export abstract class Lockable {
    * its `signal` aborts and the call rejects after `body` has settled, even if `body` succeeded, because it may have
    * overlapped with the next holder.
    *
-   * @throws {LockLostError} The lock was lost before `body` finished.
+   * @throws {OwnershipLostError} The lock was lost before `body` finished.
    * @throws {AggregateError} `body` threw, and the release also failed or the lock was lost for an unrelated reason.
    */
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {

@@ -1,7 +1,17 @@
 // Acquires several locks in a global order, which prevents deadlocks between callers.
-import { type CallOptions, type Client, type Compare, type Op, op, type Txn, type TxnResult } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  type Compare,
+  IndeterminateError,
+  type Op,
+  op,
+  QuorateError,
+  type Txn,
+  type TxnResult,
+} from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
-import { type OwnershipLostError, RecipeError } from "../errors.ts";
+import type { OwnershipLostError } from "../errors.ts";
 import { anySignal, WaitDeadline } from "../internal/waiting.ts";
 import type { ReleaseResult } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
@@ -72,7 +82,7 @@ export class HeldLocks implements AsyncDisposable {
       if (result.responses[index]?.[0]?.createRevision !== lock.token) lock.markNotFound();
     }
     this.throwIfLost();
-    throw new RecipeError(
+    throw new QuorateError(
       "CONFLICT",
       `failed to commit under ${this.name}: the ownership check failed although all locks are held`,
     );
@@ -81,7 +91,7 @@ export class HeldLocks implements AsyncDisposable {
   /**
    * Releases all locks in reverse order. A failure to release one does not stop the others.
    *
-   * @throws {UnconfirmedError} A release was not confirmed. Several failures are combined in an `AggregateError`.
+   * @throws {IndeterminateError} A release was not confirmed. Several failures are combined in an `AggregateError`.
    */
   async release(options: CallOptions = {}): Promise<ReleaseResult> {
     const before = this.lost;
@@ -130,9 +140,9 @@ export class HeldLocks implements AsyncDisposable {
 export async function acquireLocks(locks: readonly Lockable[], options: CallOptions = {}): Promise<HeldLocks> {
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
-  if (ordered.length === 0) throw new RecipeError("CONFLICT", "invalid locks: expected at least one lock");
+  if (ordered.length === 0) throw new QuorateError("CONFLICT", "invalid locks: expected at least one lock");
   if (twice !== undefined) {
-    throw new RecipeError("CONFLICT", `invalid locks: ${twice.name} is listed twice, which would deadlock`);
+    throw new QuorateError("CONFLICT", `invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
   const deadline = new WaitDeadline(ordered[0]!.client, ordered.map(({ name }) => name).join(", "), options);
   const held: HeldLock[] = [];
@@ -142,7 +152,7 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   } catch (error) {
     const isOver = deadline.signal.aborted;
     await Promise.allSettled(held.reverse().map((lock) => lock.release()));
-    throw isOver && !isUnconfirmed(error) ? deadline.error : error;
+    throw isOver && !(error instanceof IndeterminateError) ? deadline.error : error;
   } finally {
     deadline.dispose();
   }
@@ -160,8 +170,6 @@ async function acquireNext(lock: Lockable, held: readonly HeldLock[], given: Abo
     scope.stop();
   }
 }
-
-const isUnconfirmed = (error: unknown): boolean => error instanceof RecipeError && error.code === "UNCONFIRMED";
 
 /** Like {@link Lockable.runExclusive}, but holds several locks; see {@link acquireLocks}. */
 export const runWithLocks = async <T>(

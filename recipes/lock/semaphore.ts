@@ -2,9 +2,8 @@
 //   <name>/permits                    permit count as a big-endian int32, written by the first user, not leased
 //   <name>/holders/<lease>-<random>   one leased key per holder or waiter, served in create revision order
 
-import { type CallOptions, type Client, type Codec, compare, op } from "../../sdk/index.ts";
+import { type CallOptions, type Client, type Codec, compare, op, QuorateError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { RecipeError } from "../errors.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
@@ -150,7 +149,7 @@ export class Semaphore extends Lockable {
   #compare(agreed: number | undefined): void {
     if (agreed === undefined || agreed === this.permits || agreed === this.#previousPermits) return;
     const advice = `to change the limit, pass previousPermits: ${agreed}, or delete the key ${this.name}/permits while the semaphore is unused`;
-    throw new RecipeError("CONFLICT", `semaphore ${this.name} has ${agreed} permits, not ${this.permits}: ${advice}`);
+    throw new QuorateError("CONFLICT", `semaphore ${this.name} has ${agreed} permits, not ${this.permits}: ${advice}`);
   }
 
   /** Returns the stored permit count, storing ours if there is none. */

@@ -15,13 +15,7 @@ import {
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
-import {
-  LeadershipLostError,
-  LockLostError,
-  type OwnershipKind,
-  type OwnershipLostError,
-  type OwnershipLostReason,
-} from "../errors.ts";
+import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
 import { backoff, cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
 import type { Session, SessionState } from "../session/session.ts";
 import { addLocalHolder } from "./local-holders.ts";
@@ -158,8 +152,8 @@ export abstract class Ownership implements AsyncDisposable {
    * Releases ownership: aborts `signal`, deletes the key if it still has its original create revision, and resolves
    * once the server confirms. If ownership was already lost, changes nothing and returns `released: false`. Idempotent.
    *
-   * @throws {UnconfirmedError} The server did not respond within 3 s. The delete is retried in the background.
-   * @throws {WaitTimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
+   * @throws {IndeterminateError} The server did not respond within 3 s. The delete is retried in the background.
+   * @throws {TimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
    */
   release(options: CallOptions = {}): Promise<ReleaseResult> {
     return waitForCompletion(
@@ -212,8 +206,7 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   #lostError(reason: OwnershipLostReason, cause: unknown): OwnershipLostError {
-    const LostError = this.#kind === "election" ? LeadershipLostError : LockLostError;
-    return new LostError(this.#kind, this.name, this.token, reason, { cause });
+    return new OwnershipLostError(this.#kind, this.name, this.token, reason, { cause });
   }
 
   /** Deletes the key after a loss, in case it still exists and would block other waiters. */

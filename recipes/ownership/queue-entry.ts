@@ -6,9 +6,8 @@
 //   waiters.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { compare, type KeyValue, op } from "../../sdk/index.ts";
+import { compare, IndeterminateError, type KeyValue, op, QuorateError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { RecipeError, UnconfirmedError } from "../errors.ts";
 import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { LocalLock } from "./local-queue.ts";
@@ -61,7 +60,7 @@ export class QueueEntry {
 
   /**
    * Joins the queue and waits for ownership. Resolves with the revision at which ownership was observed. On rejection
-   * the key has been deleted, unless the error is an {@link UnconfirmedError}.
+   * the key has been deleted, unless the error is an {@link IndeterminateError}.
    */
   async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
     try {
@@ -101,7 +100,7 @@ export class QueueEntry {
    * Deletes the key and resolves once it is gone or its session is lost. `deadline` only limits the wait; the delete
    * continues in the background. Idempotent.
    *
-   * @throws {UnconfirmedError} `deadline` aborted first.
+   * @throws {IndeterminateError} `deadline` aborted first.
    */
   async leave(deadline: AbortSignal | undefined): Promise<RemovalOutcome> {
     this.#leaving ??= this.#leave();
@@ -110,7 +109,7 @@ export class QueueEntry {
       return await raceAbort(this.#leaving, deadline);
     } catch (cause) {
       if (!deadline.aborted) throw cause;
-      throw new UnconfirmedError(`failed to confirm the deletion of ${this.key}; retrying in the background`, {
+      throw new IndeterminateError(`failed to confirm the deletion of ${this.key}; retrying in the background`, {
         cause,
       });
     }
@@ -168,7 +167,7 @@ export class QueueEntry {
    */
   #adopt(createRevision: bigint, leaseId: bigint): void {
     if (!this.#localLock.hasUnknownWrite || leaseId !== this.session.id) {
-      throw new RecipeError(
+      throw new QuorateError(
         "CONFLICT",
         `failed to acquire ${this.name}: key ${this.key} already exists; another program is using the same lease`,
       );
@@ -190,7 +189,7 @@ export class QueueEntry {
     );
     const [own, ahead] = responses;
     if (own?.createRevision !== this.#token) {
-      throw new RecipeError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
+      throw new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
     }
     return { revision, blockers: await this.#findBlockers(ahead!.items, deadline) };
   }
@@ -204,7 +203,7 @@ export class QueueEntry {
   /** Fails closed if our own key looks like plain data in a response, because every other waiter would too. */
   #checkOwnKey(keys: readonly KeyWithLease[]): void {
     if (!keys.some((info) => info.key === this.key && !this.#place.isWaiter(info))) return;
-    throw new RecipeError(
+    throw new QuorateError(
       "CONFLICT",
       `failed to acquire ${this.name}: the server returned ${this.key} without its lease. ` +
         "Use a server or proxy that returns lease IDs in range responses",
@@ -256,8 +255,8 @@ export class QueueEntry {
       await this.leave(deadline.cleanupSignal);
     } catch (unconfirmed) {
       // A key that may be left behind matters more than the original error, which becomes the cause.
-      return unconfirmed instanceof UnconfirmedError
-        ? new UnconfirmedError(unconfirmed.message, { cause: isOver ? deadline.error : error })
+      return unconfirmed instanceof IndeterminateError
+        ? new IndeterminateError(unconfirmed.message, { cause: isOver ? deadline.error : error })
         : unconfirmed;
     }
     return this.session.lost ?? (isOver ? deadline.error : error);

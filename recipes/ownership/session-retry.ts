@@ -1,5 +1,5 @@
 // Retries of requests that depend on a session.
-import { ClientError } from "../../sdk/index.ts";
+import { QuorateError } from "../../sdk/index.ts";
 import { anySignal, retry, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 
@@ -18,7 +18,7 @@ export async function retryInSession<T>(
     session.throwIfLost();
     return await retry(deadline, () => call(scope.signal), {
       onFailure: (error) => {
-        if (error instanceof ClientError && error.outcome === "unknown") onUnknown();
+        if (error instanceof QuorateError && error.outcome === "unknown") onUnknown();
         throwIfNoLease(session, error);
         session.throwIfLost();
       },
@@ -30,7 +30,7 @@ export async function retryInSession<T>(
 
 /** Marks the session as lost on "lease not found", without waiting for the next keepalive, and throws. */
 export function throwIfNoLease(session: Session, error: unknown): void {
-  if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") return;
+  if (!(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") return;
   session.markNotFound(error.message, error);
   session.throwIfLost();
 }

@@ -1,7 +1,7 @@
 // Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
 // has crashed.
 
-import { type Client, ClientError, ClosedError, compare, op, QuotaExceededError } from "../../sdk/index.ts";
+import { type Client, ClosedError, compare, op, QuorateError, QuotaExceededError } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { connectionError, isRetryable, retry, retryDelayMs, WaitDeadline } from "../internal/waiting.ts";
 import { type ChangedKey, follow } from "../internal/watch-changes.ts";
@@ -283,7 +283,7 @@ export class Fetcher {
 
   /** Skips an item that can never be claimed, so that it does not block the queue. Rethrows all other errors. */
   #skip({ kv }: Candidate, error: unknown): void {
-    if (!(error instanceof ClientError) || error.code !== "INVALID_ARGUMENT") throw error;
+    if (!(error instanceof QuorateError) || error.code !== "INVALID_ARGUMENT") throw error;
     this.#finder.skip(kv);
     const text = `skipping item ${kv.key} of queue ${this.#context.name}: ${error.message}`;
     process.emitWarning(text, "QuorateJobWarning");

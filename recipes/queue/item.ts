@@ -1,9 +1,18 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
-import { type CallOptions, ClientError, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Compare,
+  compare,
+  IndeterminateError,
+  type Op,
+  op,
+  QuorateError,
+  type Txn,
+} from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
-import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
+import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { anySignal, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
@@ -43,7 +52,7 @@ export const whileSessionLives = { timeout: Number.POSITIVE_INFINITY } as const;
  * the session has ended, because the item may have been redelivered.
  *
  * All three retry while the cluster is unavailable. If `timeout` elapses or `signal` aborts, they reject with
- * `WaitTimeoutError`, `AbortError` or, if the request was sent, `UnconfirmedError`. The call can then be repeated.
+ * `TimeoutError`, `AbortError` or, if the request was sent, `IndeterminateError`. The call can then be repeated.
  */
 export class QueueItem<T = string> implements AsyncDisposable {
   /** The ID that the producer gave or received, stable across deliveries. Use it as an idempotency key. */
@@ -93,15 +102,15 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * Acknowledges the item and removes it from the queue. While the store is out of space, this still succeeds, but
    * `idRetention` does not apply to the item and a process warning is emitted.
    *
-   * @throws {LockLostError} The claim was lost; nothing was written.
-   * @throws {RecipeError} `CONFLICT` if the item is already settled.
+   * @throws {OwnershipLostError} The claim was lost; nothing was written.
+   * @throws {QuorateError} `CONFLICT` if the item is already settled.
    */
   done(options?: CallOptions): Promise<void>;
   /**
    * Acknowledges the item atomically with `txn`, so work whose effects are all in `txn` takes effect exactly once.
    *
-   * @throws {LockLostError} The claim was lost; nothing was written.
-   * @throws {RecipeError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
+   * @throws {OwnershipLostError} The claim was lost; nothing was written.
+   * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
    *   claimed), or if the item is already settled.
    */
   done(txn: AnyTxn | undefined, options?: CallOptions): Promise<void>;
@@ -115,7 +124,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       try {
         await this.#commitAndRetainId(txn, idLeases, deadline);
       } catch (error) {
-        if (!(error instanceof ClientError) || error.code !== "NO_SPACE") throw error;
+        if (!(error instanceof QuorateError) || error.code !== "NO_SPACE") throw error;
         // A full store rejects the put that retains the ID, but accepts deletes, which free space.
         await this.#commit("done", forgetting, deadline);
         const text = `failed to retain the ID of ${this.#subject}: ${error.message}; the item is done, but its ID can be added again`;
@@ -133,7 +142,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       try {
         return await this.#commit("done", txn.then(...retain), deadline);
       } catch (error) {
-        if (attempt > 1 || !(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
+        if (attempt > 1 || !(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") throw error;
         idLeases.forget(leaseId);
       }
     }
@@ -143,7 +152,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * Reports a failed attempt. The item is redelivered with exponential backoff, or dead-lettered after `maxAttempts`.
    *
    * @param reason Stored with the item, truncated to 1000 characters.
-   * @throws {LockLostError} The claim was lost.
+   * @throws {OwnershipLostError} The claim was lost.
    */
   async fail(reason: unknown, options: FailOptions = {}): Promise<void> {
     const waitOptions = checkCallOptions(options, ["delayMs"]);
@@ -162,7 +171,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /**
    * Returns the item to the queue for immediate redelivery, without counting an attempt.
    *
-   * @throws {LockLostError} The claim was lost.
+   * @throws {OwnershipLostError} The claim was lost.
    */
   async release(options: CallOptions = {}): Promise<void> {
     const { layout, record, value } = this.#claim;
@@ -238,7 +247,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   async #settle(kind: Settlement, options: CallOptions, work: (deadline: WaitDeadline) => Promise<void>) {
-    if (this.#isSettled) throw new RecipeError("CONFLICT", `${this.#subject} is already settled`);
+    if (this.#isSettled) throw new QuorateError("CONFLICT", `${this.#subject} is already settled`);
     this.#isSettled = true;
     const { session, end } = this.#claim;
     const subject = `${kind}() of ${this.#subject}`;
@@ -253,7 +262,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     this.#settling = settling.then(
       () => onEnd(true),
       // Unless the claim was lost, the item is still ours and can be settled again.
-      (error) => onEnd(error instanceof LockLostError || session.lost !== undefined),
+      (error) => onEnd(error instanceof OwnershipLostError || session.lost !== undefined),
     );
     await settling;
   }
@@ -278,24 +287,24 @@ export class QueueItem<T = string> implements AsyncDisposable {
       return "gone";
     };
     const onFailure = (error: unknown): void => {
-      if (error instanceof ClientError && error.outcome === "unknown") this.#unconfirmed.add(kind);
+      if (error instanceof QuorateError && error.outcome === "unknown") this.#unconfirmed.add(kind);
       if (session.lost === undefined) return;
       if (this.#unconfirmed.size === 0) throw this.#lostError(session.lost);
       const text = `failed to confirm ${kind}() of ${this.#subject}: ${session.lost.message}; the item is redelivered unless the write was applied`;
-      throw new UnconfirmedError(text, { cause: session.lost });
+      throw new IndeterminateError(text, { cause: session.lost });
     };
     const limit = anySignal(session.signal, deadline.signal);
     const outcome = await retry(deadline, attempt, { limit: limit.signal, onFailure }).finally(limit.stop);
     if (outcome === "held") {
-      throw new RecipeError("CONFLICT", `failed to acknowledge ${this.#subject}: a transaction condition failed`);
+      throw new QuorateError("CONFLICT", `failed to acknowledge ${this.#subject}: a transaction condition failed`);
     }
     // Only this process deletes the claim while the session lives, so an unconfirmed attempt has succeeded.
     const wasApplied = this.#unconfirmed.has(kind) && this.#unconfirmed.size === 1;
     if (outcome === "gone" && !wasApplied) throw this.#lostError(undefined);
   }
 
-  #lostError(cause: unknown): LockLostError {
+  #lostError(cause: unknown): OwnershipLostError {
     const reason = cause === undefined ? "deleted" : "session";
-    return new LockLostError("queue item", `${this.#context.name} ${this.id}`, this.token, reason, { cause });
+    return new OwnershipLostError("queue item", `${this.#context.name} ${this.id}`, this.token, reason, { cause });
   }
 }

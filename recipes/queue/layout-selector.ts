@@ -1,6 +1,6 @@
 // Selects the key layout of a queue. A process writes to one layout and reads every layout that its role permits, so
 // processes that disagree, as in a rolling deploy, still deliver each other's items and nothing has to be migrated.
-import { type Client, ClientError, op } from "../../sdk/index.ts";
+import { type Client, op, QuorateError } from "../../sdk/index.ts";
 import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
@@ -24,7 +24,7 @@ const maxCachedQueues = 1000;
 /** Shared by the `Queue` objects of a client, which may be created per request. */
 const caches = new WeakMap<Client, Map<string, Selection>>();
 
-const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";
+const isDenied = (error: unknown): boolean => error instanceof QuorateError && error.code === "PERMISSION_DENIED";
 
 export class LayoutSelector {
   readonly #client: Client;
@@ -116,7 +116,7 @@ export class LayoutSelector {
       .txn()
       .then(op.put(own.marker, ""), ...(own.kind === "go" ? [op.delete(this.#prefix.marker)] : []));
     // An unconfirmed marker says nothing about the caller's own write, which has not been sent. Neither a permanent
-    // error nor the deadline is therefore reported as `UnconfirmedError`.
+    // error nor the deadline is therefore reported as `IndeterminateError`.
     const onFailure = (error: unknown): void => {
       if (!isRetryable(error)) throw error;
     };

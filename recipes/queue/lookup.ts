@@ -2,13 +2,13 @@
 import {
   type CallOptions,
   type Client,
-  ClientError,
   type Compare,
   compare,
   type KeyInfo,
   type KeyValue,
   type Op,
   op,
+  QuorateError,
 } from "../../sdk/index.ts";
 import {
   backoff,
@@ -124,7 +124,7 @@ async function commitDirectly(client: Client, { conditions, writes }: Removal, d
     .then(...writes);
   let unconfirmed: unknown;
   const onFailure = (error: unknown): void => {
-    if (error instanceof ClientError && error.outcome === "unknown") unconfirmed = error;
+    if (error instanceof QuorateError && error.outcome === "unknown") unconfirmed = error;
   };
   const { succeeded } = await retry(deadline, (signal) => txn.commit({ signal }), { onFailure });
   if (succeeded || unconfirmed === undefined) return succeeded;

@@ -174,8 +174,8 @@ export class Queue<T = string> implements AsyncDisposable {
    *
    * @throws {CodecError} The codec rejected the value.
    * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB, or `id` is invalid.
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added.
-   * @throws {UnconfirmedError} The wait or the session ended while the outcome was unknown. With an `id`, the call can
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added.
+   * @throws {IndeterminateError} The wait or the session ended while the outcome was unknown. With an `id`, the call can
    *   be repeated safely.
    */
   async add(value: T, options: AddOptions = {}): Promise<AddResult> {
@@ -187,7 +187,7 @@ export class Queue<T = string> implements AsyncDisposable {
 
   /**
    * Adds several items in order, up to 100 per transaction, and returns a result for each. If any value or ID is
-   * invalid, none is added. Throws like {@link add}; if only some items were stored, the error is `UnconfirmedError`.
+   * invalid, none is added. Throws like {@link add}; if only some items were stored, the error is `IndeterminateError`.
    */
   async addAll(values: Iterable<T>, options: AddAllOptions<T> = {}): Promise<readonly AddResult[]> {
     const waitOptions = checkCallOptions(options, addOptionNames);
@@ -215,8 +215,8 @@ export class Queue<T = string> implements AsyncDisposable {
    * Removes an item that no live consumer holds, and frees its ID. A custom ID is found through an index.
    * A generated ID is found by scanning the queue's keys, which takes longer with a large backlog.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
-   * @throws {UnconfirmedError} The wait or the session ended while the outcome was unknown.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   * @throws {IndeterminateError} The wait or the session ended while the outcome was unknown.
    */
   async cancel(id: string, options: CallOptions = {}): Promise<CancelResult> {
     const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
@@ -228,7 +228,7 @@ export class Queue<T = string> implements AsyncDisposable {
    * Takes the next item, waiting for one if the queue is empty. The caller must settle it; see {@link QueueItem}. With
    * `timeout: 0`, only an item that is already available is returned.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
+   * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
    * @throws {ClosedError} The queue or the client is closed.
    */
   take(options: CallOptions = {}): Promise<QueueItem<T>> {
@@ -256,7 +256,7 @@ export class Queue<T = string> implements AsyncDisposable {
   /**
    * Returns the number of items in each state.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
    */
   async inspect(options: CallOptions = {}): Promise<QueueInspection> {
     const { client, layouts } = this.#context;

@@ -69,7 +69,7 @@ export class Registry {
    * Registers an instance, replacing any earlier registration with the same ID. Resolves once it is stored, which with
    * a `check` is after the first successful health check.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed; the instance is not left registered. Default: 30 s, or no limit
+   * @throws {TimeoutError} `timeout` elapsed; the instance is not left registered. Default: 30 s, or no limit
    *   with a `check`.
    * @throws {InvalidArgumentError} The service name, address, ID or zone is invalid.
    */
@@ -97,7 +97,7 @@ export class Registry {
   /**
    * Returns a live list of a service's instances once it has loaded, even if it is empty.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async resolve<S extends StandardSchema>(
     service: string,
@@ -154,7 +154,7 @@ export class Registry {
    * Returns each process and persistent instance of a service with its health and lease, sorted by key. Includes
    * unhealthy and drained instances. Intended for operators and tools.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async inspect(service: string, options: CallOptions = {}): Promise<readonly InstanceInspection[]> {
     return inspectInstances(this.client, service, options);
@@ -197,7 +197,7 @@ export class Registry {
    * availability. Requires read and write permission on `prefix`.
    *
    * @throws {InvalidArgumentError} An option, such as a rule of `allow`, is invalid.
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    * @example
    * await using checker = await registry.checker({ allow: ["10.0.0.0/8:5432"] });
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
@@ -212,7 +212,7 @@ export class Registry {
    * Returns a live list of the services that have instances once it has loaded, even if it is empty. Requires read
    * permission on `prefix`.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async services(options: ServicesOptions & CallOptions = {}): Promise<ServiceList> {
     checkOptions(options, ["prefix", "signal", "timeout"], "services");
@@ -222,7 +222,7 @@ export class Registry {
    * Returns a live view of the instances of all services once it has loaded. Uses one watch regardless of the number of
    * services. Requires read permission on `prefix`.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async catalog(options: CatalogOptions & CallOptions = {}): Promise<Catalog> {
     checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "catalog");

@@ -12,12 +12,13 @@ import {
   connect,
   InvalidArgumentError,
   type Logger,
+  QuorateError,
 } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import type { Config } from "../config/config.ts";
-import { RecipeError, reasonOf } from "../errors.ts";
+import { reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
 import { Locks } from "../lock/locks.ts";
@@ -158,7 +159,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   /**
    * Waits until the instance is registered, which NestJS and Fastify do in the background after `listen`.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed. The registration continues.
+   * @throws {TimeoutError} `timeout` (default: no limit) elapsed. The registration continues.
    * @throws {ClosedError} The shutdown started first.
    * @throws {InvalidArgumentError} The option `name` is not set.
    * @throws The error of a registration that failed permanently.
@@ -219,7 +220,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
    * client. It waits for the server's requests, so a request handler must not await it. It does not stop a framework's
    * server or exit the process. Idempotent.
    *
-   * @throws {RecipeError} `UNCONFIRMED` if a worker or resource failed to stop, after a process warning with the cause.
+   * @throws {QuorateError} `INDETERMINATE` if a worker or resource failed to stop, after a process warning with the cause.
    *   Everything else is closed nevertheless.
    */
   close(): Promise<void> {
@@ -313,7 +314,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     // During a shutdown by signal, the handlers must stay to let a second signal force the exit.
     if (!this.#signalHandlers?.signal.aborted) this.#signalHandlers?.[Symbol.dispose]();
     if (results.includes(false)) {
-      throw new RecipeError("UNCONFIRMED", "failed to close the service: a worker or resource failed to stop");
+      throw new QuorateError("INDETERMINATE", "failed to close the service: a worker or resource failed to stop");
     }
   }
 

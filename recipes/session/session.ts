@@ -241,7 +241,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
 /**
  * Opens a dedicated session. Most programs do not need one, because recipes share a session per client by default.
  *
- * @throws {ClientError} `INVALID_ARGUMENT` if the TTL is less than four election timeouts of the cluster.
+ * @throws {QuorateError} `INVALID_ARGUMENT` if the TTL is less than four election timeouts of the cluster.
  */
 export async function openSession(client: Client, options: SessionOptions & CallOptions = {}): Promise<Session> {
   const { ttl = ttlDefault, margin, ...others } = options;

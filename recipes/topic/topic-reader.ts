@@ -13,11 +13,12 @@ import {
   type KeyInfo,
   type KeyValue,
   op,
+  QuorateError,
   type Watch,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
-import { RecipeError, reasonOf } from "../errors.ts";
+import { reasonOf } from "../errors.ts";
 import {
   backoff,
   isRetryable,
@@ -43,7 +44,7 @@ export interface ReadOptions {
   /** Ends the iteration when aborted. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Maximum time to wait for the start position, after which `ready` and `next` reject with `WaitTimeoutError`. Later
+   * Maximum time to wait for the start position, after which `ready` and `next` reject with `TimeoutError`. Later
    * outages only pause the reader. Default: `"30s"`.
    */
   readonly timeout?: Duration | undefined;
@@ -155,9 +156,9 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   /**
    * Returns the next message, or `done` after {@link close}. Calls must not overlap.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted. The reader stays
+   * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted. The reader stays
    *   usable and no message is skipped.
-   * @throws {RecipeError} `CONFLICT` if the position is ahead of the store, which happens after a snapshot restore.
+   * @throws {QuorateError} `CONFLICT` if the position is ahead of the store, which happens after a snapshot restore.
    */
   async next(options?: CallOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
     this.#pending ??= this.#next().catch((error) => {
@@ -344,7 +345,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       );
     const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
     if (revision < position) {
-      throw new RecipeError(
+      throw new QuorateError(
         "CONFLICT",
         `failed to read topic ${this.#name}: position ${position} is ahead of store revision ${revision}, ` +
           "so the store was restored or copied. Delete the saved position, if any, and start a new reader",

@@ -9,11 +9,11 @@ import {
   bytesCodec,
   type CallOptions,
   type Client,
-  ClientError,
   type Codec,
   compare,
   type Duration,
   op,
+  QuorateError,
   stringCodec,
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
@@ -70,8 +70,8 @@ export class Topic<T = string> {
    * Publishes a message exactly once, even if a response is lost.
    *
    * @returns The message's position, which increases with every message.
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted. The message was not published.
-   * @throws {UnconfirmedError} The wait ended while the outcome was unknown; the message may have been published.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted. The message was not published.
+   * @throws {IndeterminateError} The wait ended while the outcome was unknown; the message may have been published.
    */
   async publish(value: T, options: CallOptions = {}): Promise<bigint> {
     const encoded = encodeValue(this.#codec, value, this.name);
@@ -100,7 +100,7 @@ export class Topic<T = string> {
         const result = await retry(deadline, (signal) => publishing.commit({ signal }));
         return result.succeeded ? result.revision : (result.responses[0][0]?.createRevision ?? result.revision);
       } catch (error) {
-        if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
+        if (!(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") throw error;
         this.#leases.forget(leaseId);
       }
     }

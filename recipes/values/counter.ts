@@ -52,7 +52,7 @@ export class Counter {
    * Returns the current value.
    *
    * @throws {CodecError} The key does not hold a decimal integer.
-   * @throws {WaitTimeoutError} `timeout` elapsed.
+   * @throws {TimeoutError} `timeout` elapsed.
    */
   async get(options: CallOptions = {}): Promise<bigint> {
     return this.#parse((await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)))?.value);
@@ -63,9 +63,9 @@ export class Counter {
    * different value.
    *
    * @throws {CodecError} The key does not hold a decimal integer.
-   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed, and nothing was added. `AbortError` if `signal`
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed, and nothing was added. `AbortError` if `signal`
    *   aborted.
-   * @throws {UnconfirmedError} The call or the session ended before the outcome could be determined.
+   * @throws {IndeterminateError} The call or the session ended before the outcome could be determined.
    */
   async add(amount: bigint | number = 1n, options: CallOptions = {}): Promise<bigint> {
     return batchers.use(this.#sessions, this.name, this.#batcher, (batcher) => batcher.add(BigInt(amount), options));

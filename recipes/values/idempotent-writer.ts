@@ -3,9 +3,18 @@
 // Each transaction writes its ID to the key, conditional on the key's previous revision. After a lost response, the
 // stored ID shows whether the transaction was applied. If it was not, the key is overwritten, so that a delayed request
 // fails its compare.
-import { type Client, ClientError, type Compare, compare, type Op, type OpResults, op } from "../../sdk/index.ts";
+import {
+  type Client,
+  type Compare,
+  compare,
+  IndeterminateError,
+  type Op,
+  type OpResults,
+  op,
+  QuorateError,
+} from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
-import { SessionLostError, UnconfirmedError } from "../errors.ts";
+import { SessionLostError } from "../errors.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
@@ -49,8 +58,8 @@ export class IdempotentWriter {
   /**
    * Commits the transaction and determines its outcome.
    *
-   * @throws {UnconfirmedError} The session or `deadline` ended before the outcome could be determined.
-   * @throws {ClientError} A permanent error occurred, such as permission denied.
+   * @throws {IndeterminateError} The session or `deadline` ended before the outcome could be determined.
+   * @throws {QuorateError} A permanent error occurred, such as permission denied.
    */
   async write<Else extends Ops>(wanted: IdempotentWrite<Else>, deadline: WaitDeadline): Promise<WriteResult<Else>> {
     const session = await this.#sessions.get(deadline.signal, deadline.onError);
@@ -84,7 +93,7 @@ export class IdempotentWriter {
       idempotencyKey.revision = receipt[0]?.modRevision ?? 0n;
       return { kind: "rejected", responses: responses as unknown as OpResults<Else> };
     } catch (error) {
-      if (!(error instanceof ClientError)) throw error;
+      if (!(error instanceof QuorateError)) throw error;
       if (error.outcome === "unknown") return this.#settle(id, idempotencyKey, deadline, error);
       if (error.code === "LEASE_NOT_FOUND") session.markNotFound(error.message, error);
       else if (!isRetryable(error)) throw error;
@@ -114,7 +123,7 @@ export class IdempotentWriter {
       return receipt?.value === id ? { kind: "written", revision: receipt.modRevision } : { kind: "notApplied" };
     } catch (error) {
       const reason = error instanceof SessionLostError ? error.message : "no response from the cluster";
-      throw new UnconfirmedError(`failed to determine the outcome of a write to ${this.#name}: ${reason}`, { cause });
+      throw new IndeterminateError(`failed to determine the outcome of a write to ${this.#name}: ${reason}`, { cause });
     }
   }
 }

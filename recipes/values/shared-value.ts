@@ -28,8 +28,8 @@ export interface SharedState<T> {
  * A value stored in one key. Unlike a plain put, each update is an atomic read-modify-write that is applied exactly
  * once, even if a response is lost.
  *
- * Reads and writes reject with {@link WaitTimeoutError} after `timeout`, and with `CodecError` if the codec rejects a
- * value. Writes reject with {@link UnconfirmedError} if their outcome cannot be determined.
+ * Reads and writes reject with {@link TimeoutError} after `timeout`, and with `CodecError` if the codec rejects a
+ * value. Writes reject with {@link IndeterminateError} if their outcome cannot be determined.
  *
  * @example
  * const limit = new SharedValue(client, "limits/uploads", { codec: jsonCodec(z.number()) });

@@ -1,4 +1,4 @@
-// Renders docs/reference/errors.md from the error code unions of the SDK and the recipes, and the server's status table.
+// Renders docs/reference/errors.md from the client's error codes and the server's status table.
 import { readFileSync } from "node:fs";
 
 const read = (path) => readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
@@ -31,13 +31,9 @@ Errors of the SDK and the recipes have a stable \`code\`; messages may change. T
 | \`applied\` | The write was applied before the failure. |
 | \`unknown\` | The write may have been applied, or may still be. Read the key before you retry. |
 
-## SDK (\`ClientError\`)
+## Client (\`QuorateError\`)
 
-${codeTable("sdk/errors.ts", "ClientErrorCode")}
-
-## Recipes (\`RecipeError\`)
-
-${codeTable("recipes/errors.ts", "RecipeErrorCode")}
+${codeTable("sdk/errors.ts", "ErrorCode")}
 
 ## Server
 

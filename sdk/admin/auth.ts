@@ -58,7 +58,7 @@ export class Auth {
   /**
    * Enables authentication (`AuthEnable`). From then on every request needs credentials.
    *
-   * @throws {ClientError} `FAILED_PRECONDITION` unless the user `root` exists and has the role `root`.
+   * @throws {QuorateError} `FAILED_PRECONDITION` unless the user `root` exists and has the role `root`.
    */
   async enable(options: CallOptions = {}): Promise<AuthResponse> {
     return headerOnly(await this.#invoker.unary(authMethods.enable, {}, options));
@@ -93,7 +93,7 @@ export class Users {
   /**
    * Creates a user (`UserAdd`). Without a password the user can authenticate only with a client certificate.
    *
-   * @throws {ClientError} `ALREADY_EXISTS` if the name is taken.
+   * @throws {QuorateError} `ALREADY_EXISTS` if the name is taken.
    */
   async add(name: string, password: string | undefined, options: CallOptions = {}): Promise<AuthResponse> {
     const request = {
@@ -108,7 +108,7 @@ export class Users {
   /**
    * Returns the names of a user's roles (`UserGet`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the user does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
    */
   async get(name: string, options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
     const { header, roles } = await this.#invoker.unary(authMethods.userGet, { name }, options);
@@ -124,7 +124,7 @@ export class Users {
   /**
    * Deletes a user (`UserDelete`). `root` cannot be deleted while auth is enabled.
    *
-   * @throws {ClientError} `NOT_FOUND` if the user does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
    */
   async remove(name: string, options: CallOptions = {}): Promise<AuthResponse> {
     return headerOnly(await this.#invoker.unary(authMethods.userDelete, { name }, options));
@@ -133,7 +133,7 @@ export class Users {
   /**
    * Sets a user's password (`UserChangePassword`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the user does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
    */
   async changePassword(name: string, password: string, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { name, password, hashedPassword: "" };
@@ -143,7 +143,7 @@ export class Users {
   /**
    * Grants a role to a user (`UserGrantRole`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the user or the role does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the user or the role does not exist.
    */
   async grantRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
     return headerOnly(await this.#invoker.unary(authMethods.userGrantRole, { user, role }, options));
@@ -152,7 +152,7 @@ export class Users {
   /**
    * Revokes a role from a user (`UserRevokeRole`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the user does not exist; `FAILED_PRECONDITION` if it does not have the role.
+   * @throws {QuorateError} `NOT_FOUND` if the user does not exist; `FAILED_PRECONDITION` if it does not have the role.
    */
   async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
     return headerOnly(await this.#invoker.unary(authMethods.userRevokeRole, { name: user, role }, options));
@@ -171,7 +171,7 @@ export class Roles {
   /**
    * Creates a role without permissions (`RoleAdd`).
    *
-   * @throws {ClientError} `ALREADY_EXISTS` if the name is taken.
+   * @throws {QuorateError} `ALREADY_EXISTS` if the name is taken.
    */
   async add(name: string, options: CallOptions = {}): Promise<AuthResponse> {
     return headerOnly(await this.#invoker.unary(authMethods.roleAdd, { name }, options));
@@ -180,7 +180,7 @@ export class Roles {
   /**
    * Returns the permissions of a role (`RoleGet`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the role does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the role does not exist.
    */
   async get(
     role: string,
@@ -205,7 +205,7 @@ export class Roles {
   /**
    * Deletes a role and revokes it from all users (`RoleDelete`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the role does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the role does not exist.
    */
   async remove(role: string, options: CallOptions = {}): Promise<AuthResponse> {
     return headerOnly(await this.#invoker.unary(authMethods.roleDelete, { role }, options));
@@ -215,7 +215,7 @@ export class Roles {
    * Grants a role access to a key or range (`RoleGrantPermission`), replacing its permission for exactly that range.
    * Keys are absolute: the client's namespace does not apply.
    *
-   * @throws {ClientError} `NOT_FOUND` if the role does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the role does not exist.
    */
   async grantPermission(
     role: string,
@@ -230,7 +230,7 @@ export class Roles {
   /**
    * Revokes a permission (`RoleRevokePermission`). `keys` must be exactly the range that was granted.
    *
-   * @throws {ClientError} `NOT_FOUND` if the role does not exist; `FAILED_PRECONDITION` if it has no such permission.
+   * @throws {QuorateError} `NOT_FOUND` if the role does not exist; `FAILED_PRECONDITION` if it has no such permission.
    */
   async revokePermission(role: string, keys: KeyOrRange, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { role, ...toWireRange(keys, noNamespace) };

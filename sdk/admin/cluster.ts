@@ -66,7 +66,7 @@ export class Cluster {
    * Adds a member (`MemberAdd`), which must then be started with `--initial-cluster-state existing`. With `isLearner`
    * it does not vote until it is promoted. Returns the new member and the full list.
    *
-   * @throws {ClientError} `ALREADY_EXISTS` if a peer URL is in use; `UNAVAILABLE` or `FAILED_PRECONDITION` if the
+   * @throws {QuorateError} `ALREADY_EXISTS` if a peer URL is in use; `UNAVAILABLE` or `FAILED_PRECONDITION` if the
    * change would endanger the quorum.
    */
   async add(
@@ -85,7 +85,7 @@ export class Cluster {
   /**
    * Removes a member permanently (`MemberRemove`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the member does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the member does not exist.
    */
   async remove(id: bigint, options: CallOptions = {}): Promise<MemberList> {
     return toMemberList(await this.#invoker.unary(clusterMethods.memberRemove, { ID: id }, options));
@@ -94,7 +94,7 @@ export class Cluster {
   /**
    * Replaces the peer URLs of a member (`MemberUpdate`).
    *
-   * @throws {ClientError} `NOT_FOUND` if the member does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the member does not exist.
    */
   async update(id: bigint, peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberList> {
     const request = { ID: id, peerURLs: [...peerUrls] };
@@ -104,7 +104,7 @@ export class Cluster {
   /**
    * Promotes a learner to a voting member (`MemberPromote`).
    *
-   * @throws {ClientError} `FAILED_PRECONDITION` if the member is not a learner or has not caught up with the leader.
+   * @throws {QuorateError} `FAILED_PRECONDITION` if the member is not a learner or has not caught up with the leader.
    */
   async promote(id: bigint, options: CallOptions = {}): Promise<MemberList> {
     return toMemberList(await this.#invoker.unary(clusterMethods.memberPromote, { ID: id }, options));

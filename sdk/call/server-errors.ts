@@ -2,20 +2,20 @@
 // not distinguish a compacted revision from a future one, or show whether a failed write can still be applied.
 
 import { type CallFailure, grpcStatus, LocalFailure } from "../connection/grpc-status.ts";
+import type { ErrorDetails } from "../errors.ts";
 import {
   AbortError,
   AuthError,
-  ClientError,
-  type ClientErrorCode,
-  type ClientErrorDetails,
   ClosedError,
   CompactedError,
-  DeadlineError,
+  type ErrorCode,
   IndeterminateError,
   InvalidArgumentError,
   type Outcome,
+  QuorateError,
   QuotaExceededError,
   RateLimitError,
+  TimeoutError,
   UnavailableError,
 } from "../errors.ts";
 
@@ -28,7 +28,7 @@ export type CallKind = "read" | "write";
  */
 const texts: readonly {
   readonly text: string;
-  readonly code: ClientErrorCode;
+  readonly code: ErrorCode;
   readonly isDefinite: boolean;
   readonly retryable?: true;
 }[] = [
@@ -70,7 +70,7 @@ const texts: readonly {
 ];
 
 /** Fallback by status code, for statuses that the server returned. Unlisted codes are not definite. */
-const statuses: { readonly [status: number]: { readonly code: ClientErrorCode; readonly isDefinite: boolean } } = {
+const statuses: { readonly [status: number]: { readonly code: ErrorCode; readonly isDefinite: boolean } } = {
   [grpcStatus.invalidArgument]: { code: "INVALID_ARGUMENT", isDefinite: true },
   [grpcStatus.notFound]: { code: "NOT_FOUND", isDefinite: true },
   [grpcStatus.alreadyExists]: { code: "ALREADY_EXISTS", isDefinite: true },
@@ -82,7 +82,7 @@ const statuses: { readonly [status: number]: { readonly code: ClientErrorCode; r
   [grpcStatus.unauthenticated]: { code: "UNAUTHENTICATED", isDefinite: true },
   [grpcStatus.dataLoss]: { code: "DATA_LOSS", isDefinite: false },
   [grpcStatus.unavailable]: { code: "UNAVAILABLE", isDefinite: false },
-  [grpcStatus.deadlineExceeded]: { code: "DEADLINE_EXCEEDED", isDefinite: false },
+  [grpcStatus.deadlineExceeded]: { code: "TIMEOUT", isDefinite: false },
   [grpcStatus.internal]: { code: "INTERNAL", isDefinite: false },
 };
 
@@ -117,7 +117,7 @@ export function outcomeOf(failure: CallFailure, kind: CallKind): Outcome {
   return failure.progress === "answered" && codeOf(failure).isDefinite ? "notApplied" : "unknown";
 }
 
-function codeOf(failure: CallFailure): { code: ClientErrorCode; isDefinite: boolean; retryable?: true } {
+function codeOf(failure: CallFailure): { code: ErrorCode; isDefinite: boolean; retryable?: true } {
   const byText = texts.find(({ text }) => failure.message.includes(text));
   return byText ?? statuses[failure.status] ?? { code: "INTERNAL", isDefinite: false };
 }
@@ -131,9 +131,9 @@ export function toClientError(
   kind: CallKind,
   endpoint: string | undefined,
   requiredPermissions?: () => string | undefined,
-): ClientError {
+): QuorateError {
   const outcome = outcomeOf(failure, kind);
-  const details: ClientErrorDetails = {
+  const details: ErrorDetails = {
     outcome,
     endpoint,
     grpcStatus: failure.status,
@@ -142,15 +142,16 @@ export function toClientError(
   const { message } = failure;
   if (failure.progress !== "answered") {
     if (failure.status === grpcStatus.canceled) return new AbortError(message, details);
-    if (failure.status === grpcStatus.deadlineExceeded) return new DeadlineError(message, details);
+    if (failure.status === grpcStatus.deadlineExceeded) return new TimeoutError(message, details);
     if (outcome === "unknown")
       return new IndeterminateError(`write outcome unknown, no response received: ${message}`, details);
-    if (failure.status === grpcStatus.resourceExhausted) return new ClientError("RESOURCE_EXHAUSTED", message, details);
-    if (failure.status !== grpcStatus.unavailable) return new ClientError("INTERNAL", message, details);
+    if (failure.status === grpcStatus.resourceExhausted)
+      return new QuorateError("RESOURCE_EXHAUSTED", message, details);
+    if (failure.status !== grpcStatus.unavailable) return new QuorateError("INTERNAL", message, details);
     return new UnavailableError(message, details);
   }
   const { code, retryable = false } = codeOf(failure);
-  if (outcome === "unknown" && code !== "DEADLINE_EXCEEDED") {
+  if (outcome === "unknown" && code !== "TIMEOUT") {
     return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
   if (code === "QUOTA_EXCEEDED") return new QuotaExceededError(message, details);
@@ -168,7 +169,7 @@ export function toClientError(
   return errorFor(code, message, { ...details, retryable });
 }
 
-function errorFor(code: ClientErrorCode, message: string, details: ClientErrorDetails): ClientError {
+function errorFor(code: ErrorCode, message: string, details: ErrorDetails): QuorateError {
   switch (code) {
     case "COMPACTED":
       return new CompactedError(message, undefined, details);
@@ -180,10 +181,10 @@ function errorFor(code: ClientErrorCode, message: string, details: ClientErrorDe
       return new AuthError(code, message, details);
     case "UNAVAILABLE":
       return new UnavailableError(message, { ...details, retryable: true });
-    case "DEADLINE_EXCEEDED":
-      return new DeadlineError(message, { ...details, retryable: details.outcome !== "unknown" });
+    case "TIMEOUT":
+      return new TimeoutError(message, { ...details, retryable: details.outcome !== "unknown" });
     default:
-      return new ClientError(code, message, details);
+      return new QuorateError(code, message, details);
   }
 }
 

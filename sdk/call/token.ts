@@ -1,7 +1,7 @@
 // Exchanges the username and password for an auth token. The token is shared by all calls and replaced when a member
 // rejects it.
 
-import { ClientError, DeadlineError } from "../errors.ts";
+import { QuorateError, TimeoutError } from "../errors.ts";
 import { createDeferred, onAbort } from "../internal/abort.ts";
 import { type Clock, sleep } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
@@ -29,7 +29,7 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
     } catch (error) {
       // Credentials may be configured before auth is enabled. Once it is, the empty token is rejected, which triggers a
       // login.
-      if (!(error instanceof ClientError) || !error.message.includes("authentication is not enabled")) throw error;
+      if (!(error instanceof QuorateError) || !error.message.includes("authentication is not enabled")) throw error;
       token = "";
     }
     timeouts = 0;
@@ -50,7 +50,7 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
     } catch (error) {
       // Keep the token through an outage: a login needs a quorum, but serializable reads do not. If the credentials
       // were rejected, drop it so that the next call reports that error.
-      if (error instanceof ClientError && error.code === "AUTH_FAILED") token = undefined;
+      if (error instanceof QuorateError && error.code === "AUTH_FAILED") token = undefined;
       logger.warn({}, `failed to renew the auth token: ${(error as Error).message}`);
     }
   };
@@ -91,7 +91,7 @@ async function within<T>(clock: Clock, promise: Promise<T>, { signal, timeout }:
   const stopListening = onAbort(signal, () => reject(abortError(signal!, "notApplied")));
   const done = new AbortController();
   void sleep(clock, timeoutMsOf(timeout, Number.POSITIVE_INFINITY), done.signal, { ref: false }).then(() =>
-    reject(new DeadlineError("timed out waiting for authentication; check that the cluster has a leader")),
+    reject(new TimeoutError("timed out waiting for authentication; check that the cluster has a leader")),
   );
   try {
     return await Promise.race([promise, over]);

@@ -9,7 +9,7 @@ import type { EndpointPool, Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { callChannel } from "../diagnostics.ts";
 import { toMs } from "../duration.ts";
-import { ClientError, DeadlineError, InvalidArgumentError, type Outcome, StoreMismatchError } from "../errors.ts";
+import { InvalidArgumentError, type Outcome, QuorateError, StoreMismatchError, TimeoutError } from "../errors.ts";
 import { type Backoff, backoffMs } from "../internal/backoff.ts";
 import { type Clock, keepAliveDuring, sleep } from "../internal/clock.ts";
 import { callOptionNames, checkOptions } from "../internal/options.ts";
@@ -146,7 +146,7 @@ export class UnaryInvoker {
     if (token !== undefined) this.#tokens?.reportTimeout(token);
   }
 
-  /** Makes the call. Every failure is reported as a {@link ClientError}. */
+  /** Makes the call. Every failure is reported as a {@link QuorateError}. */
   async unary<Request, Response extends ResponseWithHeader>(
     method: RpcMethod<Request, Response>,
     request: Request,
@@ -203,7 +203,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   }
 
   async run(): Promise<Response> {
-    let error: ClientError | undefined;
+    let error: QuorateError | undefined;
     try {
       for (;;) {
         const response = await this.#attempt();
@@ -212,7 +212,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
         else return response;
       }
     } catch (failure) {
-      error = failure as ClientError;
+      error = failure as QuorateError;
       throw error;
     } finally {
       if (callChannel.hasSubscribers) {
@@ -310,7 +310,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     } catch (cause) {
       const endpoint = this.#endpoint?.address.url;
       const text = `failed to decode the response: ${(cause as Error).message}`;
-      throw new ClientError("INTERNAL", text, {
+      throw new QuorateError("INTERNAL", text, {
         cause,
         outcome,
         endpoint,
@@ -370,10 +370,10 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     if (this.#invoker.pool.isClosed) throw closedError("the client");
     const { signal } = this.#options;
     if (signal?.aborted) throw abortError(signal, "notApplied");
-    if (this.#invoker.clock.nowMs() >= this.#endMs) throw new DeadlineError("request timed out before it was sent");
+    if (this.#invoker.clock.nowMs() >= this.#endMs) throw new TimeoutError("request timed out before it was sent");
   }
 
-  #errorOf(failure: CallFailure): ClientError {
+  #errorOf(failure: CallFailure): QuorateError {
     const url = this.#endpoint?.address.url;
     const error = toClientError(failure, this.#kind, url, () => permissionsOfRequest(this.#method.path, this.#message));
     const { signal } = this.#options;

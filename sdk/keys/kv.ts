@@ -4,7 +4,7 @@ import { kvMethods } from "../call/methods.ts";
 import { abortError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
-import { CompactedError, ContentionError, DeadlineError, InvalidArgumentError } from "../errors.ts";
+import { CompactedError, ContentionError, InvalidArgumentError, TimeoutError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
@@ -262,7 +262,7 @@ export class Kv {
     const endMs = clock.nowMs() + timeoutMsOf(options.timeout, Number.POSITIVE_INFINITY);
     const callOptions = (): CallOptions => {
       const leftMs = endMs - clock.nowMs();
-      if (leftMs <= 0) throw new DeadlineError("update timed out between attempts");
+      if (leftMs <= 0) throw new TimeoutError("update timed out between attempts");
       return { signal, timeout: Number.isFinite(leftMs) ? leftMs : undefined };
     };
     for (let attempts = 1; ; attempts++) {
@@ -319,7 +319,7 @@ export class Kv {
    * Discards the versions that were superseded at or before `revision`. With `physical`, waits until they are removed
    * from disk.
    *
-   * @throws {ClientError} `COMPACTED` if `revision` is already compacted; `FUTURE_REVISION` if it does not exist yet.
+   * @throws {QuorateError} `COMPACTED` if `revision` is already compacted; `FUTURE_REVISION` if it does not exist yet.
    */
   async compact(
     revision: bigint,

@@ -10,7 +10,7 @@ import {
   type ResponseOp,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
-import { ClientError, InvalidArgumentError } from "../errors.ts";
+import { InvalidArgumentError, QuorateError } from "../errors.ts";
 import { checkOptions } from "../internal/options.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
@@ -142,7 +142,7 @@ type ValueOf<C extends Case> = Extract<NonNullable<ResponseOp["response"]>, { $c
 export function unwrapResponse<C extends Case>(response: ResponseOp, expected: C): ValueOf<C> {
   const result = response.response;
   if (result?.$case !== expected) {
-    throw new ClientError("INTERNAL", `invalid txn response: expected ${expected}, got ${result?.$case ?? "none"}`);
+    throw new QuorateError("INTERNAL", `invalid txn response: expected ${expected}, got ${result?.$case ?? "none"}`);
   }
   return result.value as ValueOf<C>;
 }

@@ -8,7 +8,7 @@ import type {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { kvMethods } from "../call/methods.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
-import { ClientError, InvalidArgumentError } from "../errors.ts";
+import { InvalidArgumentError, QuorateError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
 import type { Compare } from "./compare.ts";
 import { type Header, toHeader } from "./key-value.ts";
@@ -139,7 +139,7 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
     const ops = succeeded ? this.#parts.success : this.#parts.failure;
     if (ops.length !== response.responses.length) {
       const found = `invalid txn response: expected ${ops.length} results, got ${response.responses.length}`;
-      throw new ClientError("INTERNAL", found, { outcome: this.#isReadOnly ? "notApplied" : "applied" });
+      throw new QuorateError("INTERNAL", found, { outcome: this.#isReadOnly ? "notApplied" : "applied" });
     }
     const responses = await Promise.all(
       ops.map((operation, index) => operation.fromWire(response.responses[index]!, header, context)),

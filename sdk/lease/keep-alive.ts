@@ -13,7 +13,7 @@ import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
 import { leaseChannel } from "../diagnostics.ts";
-import { ClientError, StoreMismatchError } from "../errors.ts";
+import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, type Timer } from "../internal/clock.ts";
 import { Heap } from "../internal/heap.ts";
@@ -278,7 +278,7 @@ export class KeepAlive {
       this.#failures += 1;
       this.#markAllLate();
       if (error instanceof StoreMismatchError) this.loseAll(error);
-      else if (!(error instanceof CallFailure) && !(error instanceof ClientError)) throw error;
+      else if (!(error instanceof CallFailure) && !(error instanceof QuorateError)) throw error;
       this.#logger.warn({ reason: error.message }, "failed to open the keepalive stream");
     }
   }

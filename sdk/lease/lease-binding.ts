@@ -9,7 +9,7 @@ import { isTokenRejected, isTransient, toClientError } from "../call/server-erro
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
-import { ClientError, StoreMismatchError } from "../errors.ts";
+import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
@@ -52,7 +52,7 @@ export class LeaseBinding {
         await this.#attempt(await invoker.pool.acquire(lease.ttlMs, signal));
       } catch (error) {
         // The keepalives report a cluster that is unreachable or was replaced, and a login that fails.
-        if (!(error instanceof CallFailure) && !(error instanceof ClientError)) throw error;
+        if (!(error instanceof CallFailure) && !(error instanceof QuorateError)) throw error;
       }
       if (this.#failures++ === 0) continue;
       await sleep(invoker.clock, backoffMs(retryBackoff, this.#failures - 1, invoker.random), signal, { ref: false });

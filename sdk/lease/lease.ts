@@ -5,7 +5,7 @@ import { abortError, closedError } from "../call/server-errors.ts";
 import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
-import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
+import { InvalidArgumentError, QuorateError, type StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { keepAliveDuring, maxTimerMs, sleep } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
@@ -165,7 +165,7 @@ export class Leases {
         return this.#keep(id, await this.#renew(id, options), marginMs);
       } catch (error) {
         // The response took so long that the lease has expired. Grant another.
-        if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
+        if (!(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") throw error;
       }
     }
   }
@@ -173,7 +173,7 @@ export class Leases {
   /**
    * Keeps an existing lease alive, which may have been granted by another client.
    *
-   * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease does not exist.
    * @throws {ClosedError} If the client has begun to close.
    */
   async adopt(id: bigint, options: { readonly margin?: Duration } & CallOptions = {}): Promise<LeaseHandle> {
@@ -199,7 +199,7 @@ export class Leases {
    * Grants a lease without keeping it alive. The client chooses the ID, which makes the grant safe to retry after a
    * lost response: "lease already exists" then proves that the first attempt succeeded.
    *
-   * @throws {ClientError} `LEASE_EXISTS` if the given `id` is taken.
+   * @throws {QuorateError} `LEASE_EXISTS` if the given `id` is taken.
    */
   async grant(options: GrantOptions): Promise<LeaseGrant> {
     checkCallOptions(options, ["ttl", "id"]);
@@ -214,7 +214,7 @@ export class Leases {
         const response = await this.#invoker.unary(leaseMethods.grant, request, left());
         return { header: toHeader(response.header), id: response.ID, ttlMs: Number(response.TTL) * 1000 };
       } catch (error) {
-        if (!(error instanceof ClientError)) throw error;
+        if (!(error instanceof QuorateError)) throw error;
         if (attempt > 1 && error.code === "LEASE_EXISTS") return this.#granted(request.ID, left());
         // After an abort or a timeout the outcome stays unknown, as the error reports.
         if (error.outcome !== "unknown" || error.code !== "INDETERMINATE") throw error;
@@ -231,14 +231,14 @@ export class Leases {
   async #granted(id: bigint, options: CallOptions): Promise<LeaseGrant> {
     const info = await this.timeToLive(id, options);
     if (info === undefined)
-      throw new ClientError("LEASE_NOT_FOUND", `lease ${id.toString(16)} expired before its grant was confirmed`);
+      throw new QuorateError("LEASE_NOT_FOUND", `lease ${id.toString(16)} expired before its grant was confirmed`);
     return { header: info.header, id, ttlMs: info.grantedTtlMs };
   }
 
   /**
    * Revokes a lease and deletes its keys atomically.
    *
-   * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease does not exist.
    */
   async revoke(id: bigint, options: CallOptions = {}): Promise<{ readonly header: Header }> {
     const response = await this.#invoker.unary(leaseMethods.revoke, { ID: id }, options);
@@ -249,14 +249,14 @@ export class Leases {
     try {
       await this.revoke(id, options);
     } catch (error) {
-      if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
+      if (!(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") throw error;
     }
   }
 
   /**
    * Renews a lease once and returns its TTL in milliseconds.
    *
-   * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease does not exist.
    */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<{ readonly ttlMs: number }> {
     const { ttlMs } = await this.#renew(id, checkCallOptions(options, []));
@@ -268,7 +268,7 @@ export class Leases {
       throw new InvalidArgumentError(`invalid lease ID: expected a signed 64-bit integer, got ${id}`);
     const { response, sentMs } = await renewOnce(this.#invoker, id, options);
     if (response.TTL > 0n) return { ttlMs: Number(response.TTL) * 1000, sentMs };
-    throw new ClientError("LEASE_NOT_FOUND", `lease ${id.toString(16)} does not exist`);
+    throw new QuorateError("LEASE_NOT_FOUND", `lease ${id.toString(16)} does not exist`);
   }
 
   /** Returns the remaining and granted TTL of a lease, or `undefined` if it does not exist. */

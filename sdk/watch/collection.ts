@@ -1,7 +1,7 @@
 // A local cache of a key range, kept up to date by a watch.
 import { EventEmitter } from "node:events";
 import { closedError } from "../call/server-errors.ts";
-import type { ClientError, CodecError } from "../errors.ts";
+import type { CodecError, QuorateError } from "../errors.ts";
 import { keepAliveDuring } from "../internal/clock.ts";
 import type { KeyValue } from "../keys/key-value.ts";
 import type { Watch } from "./watch.ts";
@@ -28,7 +28,7 @@ export interface CollectionEvents<T> {
   /** The codec rejected a value. The last valid value is kept. */
   invalid: [key: string, error: CodecError];
   /** The collection has stopped updating because it was closed (`undefined`) or failed. */
-  end: [error: ClientError | undefined];
+  end: [error: QuorateError | undefined];
 }
 
 /**
@@ -47,7 +47,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
   readonly #items = new Map<string, KeyValue<T>>();
   readonly #invalid = new Map<string, CodecError>();
   #revision = 0n;
-  #failure: ClientError | undefined;
+  #failure: QuorateError | undefined;
 
   /** @internal Takes a watch that starts with a snapshot. */
   constructor(watch: Watch<T>) {
@@ -78,7 +78,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
   }
 
   /** The error that ended the collection, if any. */
-  get failure(): ClientError | undefined {
+  get failure(): QuorateError | undefined {
     return this.#failure;
   }
 
@@ -139,7 +139,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
         onReady();
       }
     } catch (error) {
-      this.#failure = error as ClientError;
+      this.#failure = error as QuorateError;
     }
     this.emit("end", this.#failure);
   }

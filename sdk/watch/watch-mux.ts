@@ -14,7 +14,7 @@ import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
-import { ClientError, StoreMismatchError } from "../errors.ts";
+import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep, type Timer } from "../internal/clock.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
@@ -35,7 +35,7 @@ export interface MuxWatcher {
   /** The requested revision has been compacted. The watch is now detached. */
   onCompacted(compactRevision: bigint): void;
   /** The watch failed permanently and is now detached. */
-  onFailed(error: ClientError): void;
+  onFailed(error: QuorateError): void;
 }
 
 interface Attached {
@@ -222,9 +222,9 @@ export class WatchMux {
     this.#failures += 1;
     if (error instanceof CallFailure) return;
     // Retrying would hide an authentication failure or a store mismatch.
-    const isFinal = error instanceof StoreMismatchError || (error instanceof ClientError && !error.retryable);
-    if (isFinal) this.#failAll(error as ClientError);
-    else if (!(error instanceof ClientError)) throw error;
+    const isFinal = error instanceof StoreMismatchError || (error instanceof QuorateError && !error.retryable);
+    if (isFinal) this.#failAll(error as QuorateError);
+    else if (!(error instanceof QuorateError)) throw error;
   }
 
   #onEnd(failure: CallFailure, stream: OpenStream): void {
@@ -251,7 +251,7 @@ export class WatchMux {
     for (const { watcher } of [...this.#attached.values()]) watcher.onInterrupted();
   }
 
-  #failAll(error: ClientError): void {
+  #failAll(error: QuorateError): void {
     const watchers = [...this.#ids.keys()];
     this.#attached.clear();
     this.#ids.clear();

@@ -9,7 +9,7 @@ import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
 import { abortError, closedError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { watchChannel } from "../diagnostics.ts";
-import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
+import { CompactedError, type QuorateError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../internal/clock.ts";
@@ -40,7 +40,7 @@ type Phase =
   /** The range is being listed. `after` is the phase that follows, which the reader changes by catching up. */
   | { readonly kind: "listing"; after: "watching" | "paused" }
   /** Final. `failure` is undefined if the watch was closed. */
-  | { readonly kind: "ended"; readonly failure: ClientError | undefined };
+  | { readonly kind: "ended"; readonly failure: QuorateError | undefined };
 
 /**
  * A watch, read with `for await`. It starts when it is created, and ends on `close()`, on leaving the loop, on
@@ -254,7 +254,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#attach();
     } catch (error) {
       if (this.isEnded || listing !== this.#listing) return;
-      const code = (error as ClientError).code;
+      const code = (error as QuorateError).code;
       if (code === "FUTURE_REVISION") {
         // Use the current keys as the initial state. Events before the start update it without being delivered.
         this.#startNow(state);
@@ -395,10 +395,10 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
           return;
         } catch (error) {
           if (isOver()) return;
-          const { retryable, code } = error as ClientError;
+          const { retryable, code } = error as QuorateError;
           // After a compaction during a long listing, the next attempt reads a newer revision.
           const mayWork = retryable || code === "COMPACTED";
-          if (!mayWork) this.#end(error as ClientError);
+          if (!mayWork) this.#end(error as QuorateError);
           else await sleep(clock, backoffMs(listBackoff, attempt, random), this.#ending.signal, { ref: false });
         }
       }
@@ -473,7 +473,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#attach();
   }
 
-  #end(failure: ClientError | undefined): void {
+  #end(failure: QuorateError | undefined): void {
     if (this.isEnded) return;
     this.#phase = { kind: "ended", failure };
     this.#staleness.onDetached();
@@ -488,7 +488,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   /** @internal Ends the watch because the client is closing. */
-  endWith(failure: ClientError | undefined): void {
+  endWith(failure: QuorateError | undefined): void {
     this.#end(failure);
   }
 

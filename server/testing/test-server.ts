@@ -194,7 +194,7 @@ export class TestServer implements AsyncDisposable {
    * const lock = await new Mutex(client, "orders/42", { session }).acquire();
    * await server.expire(session.id);
    * const write = lock.commit(client.txn().then(op.put("orders/42/state", "shipped")));
-   * await assert.rejects(write, LockLostError);
+   * await assert.rejects(write, OwnershipLostError);
    */
   async expire(leaseId: bigint): Promise<void> {
     const replica = await this.#activeReplica("expire");
@@ -244,7 +244,7 @@ export class TestServer implements AsyncDisposable {
    * await using server = await startTestServer();
    * await using client = await connect(server.clientOptions);
    * server.pause();
-   * await assert.rejects(client.kv.get("a", { timeout: "100ms" }), DeadlineError);
+   * await assert.rejects(client.kv.get("a", { timeout: "100ms" }), TimeoutError);
    * server.resume();
    * await client.kv.get("a");
    */

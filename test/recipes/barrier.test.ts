@@ -2,15 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  Barrier,
-  type BarrierHandle,
-  DoubleBarrier,
-  openSession,
-  RecipeError,
-  UnconfirmedError,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
+import { Barrier, type BarrierHandle, DoubleBarrier, openSession } from "../../recipes/index.ts";
+import { IndeterminateError, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -31,7 +24,7 @@ eachTarget((world) => {
     const waiting = [barrier.wait(), new Barrier(other, name).wait()];
     await waitFor("both wait", () => [client, other].every((each) => each.inspect().watches.length > 0));
     for (const one of waiting) assert(!(await isSettled(one)));
-    assert((await rejection(barrier.wait({ timeout: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(barrier.wait({ timeout: 50 }))) instanceof TimeoutError);
     assert.equal(await barrier.release(), true);
     // Waiters pass even if the barrier is held again immediately.
     await barrier.hold();
@@ -94,7 +87,7 @@ eachTarget((world) => {
     const barrier = new Barrier(faulty.client, `${world.prefix()}import`);
     const giveUp = new AbortController();
     void faulty.faults.holdResponse("KV/Txn").reached.then(() => giveUp.abort());
-    assert((await rejection(barrier.hold({ signal: giveUp.signal }))) instanceof UnconfirmedError);
+    assert((await rejection(barrier.hold({ signal: giveUp.signal }))) instanceof IndeterminateError);
     await barrier.release();
     await barrier.wait();
   });
@@ -146,7 +139,7 @@ simulate("an extra participant is rejected, and a crashed one counts as having l
   assert(victim.signal.aborted);
   // The ready key of an older round does not admit a new participant.
   await client.kv.put(`${name}/ready`, "");
-  assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof WaitTimeoutError);
+  assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof TimeoutError);
   // A full round writes a new ready key.
   const { revision } = await client.kv.put(`${name}3/ready`, "");
   const pair = new DoubleBarrier(client, `${name}3`, { count: 2 });
@@ -169,7 +162,7 @@ simulate("a participant that crashes before the round starts is not counted", as
   const first = barrier.enter();
   await waitFor("two have come", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
   await session.close();
-  assert((await rejection(lost)) instanceof RecipeError);
+  assert((await rejection(lost)) instanceof QuorateError);
   const second = barrier.enter();
   await waitFor("two are there again", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
   await sleep(50);

@@ -1,7 +1,8 @@
 // Tests of the service list, the catalog and instance inspection.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Registry, type ServiceList, WaitTimeoutError } from "../../recipes/index.ts";
+import { Registry, type ServiceList } from "../../recipes/index.ts";
+import { TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
@@ -101,7 +102,7 @@ eachTarget((world) => {
     const three = await direct.register({ service: `${prefix}c`, address: "a:1" });
     assert.equal(shown(list), "a:1 b:1");
     const error = await rejection(new Registry(cut.client).services({ prefix, timeout: 100 }));
-    assert(error instanceof WaitTimeoutError, String(error));
+    assert(error instanceof TimeoutError, String(error));
     await cut.proxy.accept();
     await waitFor("it has caught up", () => shown(list) === "b:1 c:1");
     await Promise.all([two!.close(), three.close()]);

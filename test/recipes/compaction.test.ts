@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
-import { LockLostError, Mutex } from "../../recipes/index.ts";
+import { Mutex, OwnershipLostError } from "../../recipes/index.ts";
 import type { CallDiagnostics, WatchDiagnostics } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -68,5 +68,5 @@ simulate("a holder detects the deletion of its key even if reads fail after a co
   await direct.kv.delete(lock.key);
   await waitFor("the loss is known", () => lock.signal.aborted);
   const { lost } = lock;
-  assert(lost instanceof LockLostError && lost.reason === "deleted");
+  assert(lost instanceof OwnershipLostError && lost.reason === "deleted");
 });

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type DrainResult, RecipeError, type RegistrationState, Registry } from "../../recipes/index.ts";
+import { type DrainResult, type RegistrationState, Registry } from "../../recipes/index.ts";
 import type { CallOptions } from "../../sdk/index.ts";
+import { QuorateError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
@@ -15,7 +16,7 @@ async function onceSent(send: (options: CallOptions) => Promise<DrainResult>): P
     try {
       return await send({ timeout });
     } catch (error) {
-      if (!(error instanceof RecipeError) || timeout > 30_000) throw error;
+      if (!(error instanceof QuorateError) || timeout > 30_000) throw error;
     }
   }
 }

@@ -2,16 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  Election,
-  Elections,
-  type LeaderChange,
-  LeadershipLostError,
-  openSession,
-  RecipeError,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
-import { op } from "../../sdk/index.ts";
+import { Election, Elections, type LeaderChange, OwnershipLostError, openSession } from "../../recipes/index.ts";
+import { op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
@@ -86,7 +78,7 @@ eachTarget((world) => {
     await one.kv.put(key, "forged", { leaseId: session.id });
     await leader.resign();
     const error = await rejection(campaign);
-    assert(error instanceof RecipeError && error.code === "REMOVED", String(error));
+    assert(error instanceof QuorateError && error.code === "REMOVED", String(error));
   });
 
   test("a deposed leader's guarded writes are rejected", async () => {
@@ -101,7 +93,7 @@ eachTarget((world) => {
     assert(second.epoch > first.epoch);
     assert(!(await late.commit()).succeeded);
     for (const error of await Promise.all([first.commit(write("x")), first.proclaim("still me")].map(rejection))) {
-      assert(error instanceof LeadershipLostError && error.outcome === "notApplied", String(error));
+      assert(error instanceof OwnershipLostError && error.outcome === "notApplied", String(error));
     }
     const resigned = await first.resign();
     assert(!resigned.released, "and its resignation does not depose the new one");
@@ -186,7 +178,7 @@ eachTarget((world) => {
     const elections = new Elections(client, { prefix: world.prefix() });
     const leadership = await elections.campaign("e", "one");
     const other = new Elections(await world.connect(), { prefix: leadership.name.slice(0, -1) });
-    assert((await rejection(other.campaign("e", "two", { timeout: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(other.campaign("e", "two", { timeout: 50 }))) instanceof TimeoutError);
     const { leader, candidates } = await other.election("e").inspect();
     assert.equal(leader?.value, "one");
     assert.deepEqual(candidates, []);
@@ -260,6 +252,6 @@ simulate("a partitioned leader's signal aborts before its successor is elected",
   await waitFor("another stands", async () => (await keysBelow(other, `${name}/`)).length === 2);
   cut.proxy.blackhole();
   const [error] = await Promise.all([rejection(first), second]);
-  assert(error instanceof LeadershipLostError && error.reason === "session");
+  assert(error instanceof OwnershipLostError && error.reason === "session");
   assert.deepEqual(events, ["first leads", "first stops", "second leads"]);
 });

@@ -5,7 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
-import { RecipeError, Registry, type Resolver, registerGrpcResolver, WaitTimeoutError } from "../../recipes/index.ts";
+import { Registry, type Resolver, registerGrpcResolver } from "../../recipes/index.ts";
+import { QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
@@ -50,7 +51,7 @@ eachTarget((world) => {
     assert(resolver.staleForMs() >= 3_600_000);
     assert.throws(
       () => resolver.pick(),
-      (error) => error instanceof RecipeError && error.code === "STALE",
+      (error) => error instanceof QuorateError && error.code === "STALE",
     );
     await waitFor("it is told", () =>
       warnings.some((text) => text.includes(file) && /2 instances, 36\d\d s old/.test(text)),
@@ -90,10 +91,10 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const { registrations, cut } = await savedAndCut(service, cacheDir);
     const registry = new Registry(cut.client, { cacheDir });
-    assert((await rejection(registry.resolve("unknown", { timeout: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(registry.resolve("unknown", { timeout: 100 }))) instanceof TimeoutError);
     const file = join(cacheDir, `${encodeURIComponent(service)}.json`);
     writeFileSync(file, readFileSync(file, "utf8").slice(0, -10));
-    assert((await rejection(registry.resolve(service, { timeout: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(registry.resolve(service, { timeout: 100 }))) instanceof TimeoutError);
     await waitFor("it is told", () =>
       warnings.some((text) => text.startsWith(`${service}: failed to read the endpoint cache ${file}`)),
     );

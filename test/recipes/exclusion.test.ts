@@ -32,7 +32,7 @@ eachTarget((world) => {
       const { a, b, name } = await setUp();
       await using _held = await create(a, name).acquire();
       assert.equal((await create(b, name).tryAcquire())?.key, undefined);
-      await assert.rejects(create(b, name).acquire({ timeout: 100 }), { code: "WAIT_TIMEOUT" });
+      await assert.rejects(create(b, name).acquire({ timeout: 100 }), { code: "TIMEOUT" });
     });
 
     test(`a ${kind} stays held when a put detaches its lease`, async () => {
@@ -80,7 +80,7 @@ eachTarget((world) => {
   test("an election has one leader", async () => {
     const { a, b, name } = await setUp();
     await using _leader = await new Election(a, name).campaign("a");
-    await assert.rejects(new Election(b, name).campaign("b", { timeout: 100 }), { code: "WAIT_TIMEOUT" });
+    await assert.rejects(new Election(b, name).campaign("b", { timeout: 100 }), { code: "TIMEOUT" });
   });
 
   test("20 fenced increments give 20", async () => {

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { Group, type GroupMemberList, openSession, WaitTimeoutError } from "../../recipes/index.ts";
-import { InvalidArgumentError, SchemaError } from "../../sdk/index.ts";
+import { Group, type GroupMemberList, openSession } from "../../recipes/index.ts";
+import { InvalidArgumentError, SchemaError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -119,7 +119,7 @@ simulate("a member rejoins after losing its session in a partition", async (worl
   assert.equal(ids(own.members), "a", "a partitioned member keeps its last list");
   assert(own.staleForMs() > 0);
   const waiting = await rejection(group.join({ id: "late", timeout: 100 }));
-  assert(waiting instanceof WaitTimeoutError, String(waiting));
+  assert(waiting instanceof TimeoutError, String(waiting));
   assert.match(waiting.message, /after 100 ms waiting for membership late in group .*: .*127\.0\.0\./);
   cut.proxy.heal();
   await waitFor("it is back", () => ids(list.members) === "a" && membership.state === "joined");

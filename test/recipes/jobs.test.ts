@@ -4,18 +4,16 @@ import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
 import {
-  LockLostError,
+  OwnershipLostError,
   openSession,
-  RecipeError,
   runOnce,
   type ScheduleContext,
   type ScheduleOptions,
   type SingletonContext,
   startSchedule,
   startSingleton,
-  WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { type Client, op } from "../../sdk/index.ts";
+import { type Client, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -85,7 +83,7 @@ eachTarget((world) => {
       await client.kv.delete(lock.key);
       await finish(client.txn().then(op.put(counter, "2")));
     });
-    assert((await rejection(lost)) instanceof LockLostError);
+    assert((await rejection(lost)) instanceof OwnershipLostError);
     assert.equal((await client.kv.get(counter))?.value, "1");
     assert.equal(await client.kv.get(`${name}2`), undefined);
   });
@@ -100,7 +98,7 @@ eachTarget((world) => {
     const working = runOnce(client, name, () => ended);
     await waitFor("it has begun", async () => (await client.kv.keys({ prefix: `${name}/` })).length > 0);
     const error = await rejection(runOnce(client, name, () => undefined, { timeout: 50 }));
-    assert(error instanceof WaitTimeoutError);
+    assert(error instanceof TimeoutError);
     end();
     assert.equal(await working, true);
   });
@@ -225,11 +223,11 @@ eachTarget((world) => {
     assert.throws(
       () => startSchedule(client, name, "61 * * * *", body),
       (error) => {
-        assert(error instanceof RecipeError);
+        assert(error instanceof QuorateError);
         return /invalid cron pattern.* got "61 \* \* \* \*" in UTC/.test(error.message);
       },
     );
-    assert.throws(() => startSchedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), RecipeError);
+    assert.throws(() => startSchedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), QuorateError);
   });
 
   test("once: a second finish() is rejected", async () => {
@@ -239,7 +237,7 @@ eachTarget((world) => {
     await runOnce(client, name, async ({ finish }) => {
       await finish(put("1"));
       const error = await rejection(finish(put("2")));
-      assert(error instanceof RecipeError && error.code === "CONFLICT", String(error));
+      assert(error instanceof QuorateError && error.code === "CONFLICT", String(error));
     });
     assert.equal((await client.kv.get(`${name}-data`))?.value, "1");
   });

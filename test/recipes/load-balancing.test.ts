@@ -107,7 +107,7 @@ eachTarget((world) => {
     controller.abort();
     assert.equal((await canceled).name, "AbortError");
     assert.equal(Object.keys(await shares(resolver, 4)).length, 2);
-    assert.equal((await rejection(resolver.run(hang, { timeout: 1 }))).name, "WaitTimeoutError");
+    assert.equal((await rejection(resolver.run(hang, { timeout: 1 }))).name, "TimeoutError");
     assert.deepEqual(
       signals.map((signal) => signal?.aborted),
       [true, true],
@@ -118,7 +118,7 @@ eachTarget((world) => {
   test("waitForEndpoints waits for the first deploy", async () => {
     const { registry, service } = await setUp();
     await using resolver = await registry.resolve(service);
-    assert.equal((await rejection(resolver.waitForEndpoints({ timeout: 1 }))).name, "WaitTimeoutError");
+    assert.equal((await rejection(resolver.waitForEndpoints({ timeout: 1 }))).name, "TimeoutError");
     const waiting = resolver.waitForEndpoints();
     await registry.register({ service, address: "a:1" });
     assert.equal((await waiting)[0]?.address, "a:1");

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LockLostError, Mutex, openSession, SessionLostError, UnconfirmedError } from "../../recipes/index.ts";
-import { AbortError, op } from "../../sdk/index.ts";
+import { Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
+import { AbortError, IndeterminateError, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
@@ -57,7 +57,7 @@ eachTarget((world) => {
     const successor = await next;
     assert.equal(lostFirst, true, "two believed to hold the lock at the same time");
     assert(successor.token > lock.token);
-    assert(lock.lost instanceof LockLostError && lock.lost.cause instanceof SessionLostError);
+    assert(lock.lost instanceof OwnershipLostError && lock.lost.cause instanceof SessionLostError);
     cut.proxy.heal();
     await cut.client.waitForReady({ timeout: "30s" });
     // Built while held and sent after the loss, so the server must reject it.
@@ -110,7 +110,7 @@ simulate("a delayed join leaves no key behind after its caller gave up", async (
   proxy.blackhole("toServer");
   giveUp.abort();
   const error = await joining;
-  assert(error instanceof UnconfirmedError && error.outcome === "unknown", String(error));
+  assert(error instanceof IndeterminateError && error.outcome === "unknown", String(error));
   assert(error.cause instanceof AbortError);
   proxy.heal();
   await sleep(5000);
@@ -156,7 +156,7 @@ simulate(
     cut.proxy.blackhole();
     const releasing = lock.release();
     assert(lock.signal.aborted, "the signal of the lock aborts first");
-    assert((await rejection(releasing)) instanceof UnconfirmedError);
+    assert((await rejection(releasing)) instanceof IndeterminateError);
     const next = new Mutex(cut.client, name, { session }).acquire();
     next.catch(() => undefined);
     await sleep(50);

@@ -3,18 +3,8 @@
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { test } from "node:test";
-import {
-  type HeldLock,
-  LockLostError,
-  Locks,
-  Mutex,
-  OwnershipLostError,
-  openSession,
-  RecipeError,
-  SessionLostError,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
-import { AbortError, type Client, compare, op } from "../../sdk/index.ts";
+import { type HeldLock, Locks, Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
+import { AbortError, type Client, compare, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
@@ -131,7 +121,7 @@ eachTarget((world) => {
     await holder!.kv.put(key, "", { leaseId: session.id });
     await held.release();
     const error = await rejection(waiting);
-    assert(error instanceof RecipeError && error.code === "REMOVED", String(error));
+    assert(error instanceof QuorateError && error.code === "REMOVED", String(error));
     assert(await holder!.kv.get(key), "what it did not make it does not delete");
   });
 
@@ -144,7 +134,7 @@ eachTarget((world) => {
     await waitFor("it waits", async () => (await keysBelow(holder!, `${name}/`)).length === 2);
     await holder!.kv.delete((await keysBelow(holder!, `${name}/`))[1]!);
     await held.release();
-    assert(((await rejection(waiting)) as RecipeError).code === "REMOVED");
+    assert(((await rejection(waiting)) as QuorateError).code === "REMOVED");
   });
 
   test("a lease revoked just after the predecessor's release never yields a lasting lock", async () => {
@@ -158,11 +148,11 @@ eachTarget((world) => {
       await waitFor("it waits", async () => (await keysBelow(holder!, `${name}/`)).length === 2);
       await Promise.all([holder!.lease.revoke(session.id), held.release()]);
       const outcome = await waiting.catch((error: unknown) => error as Error);
-      if (outcome instanceof Error) assert(outcome instanceof RecipeError, String(outcome));
+      if (outcome instanceof Error) assert(outcome instanceof QuorateError, String(outcome));
       else {
         // The release won the race, so the lock was held briefly. It must be lost now.
         await waitFor("it is lost", () => outcome.signal.aborted);
-        assert(outcome.lost instanceof LockLostError);
+        assert(outcome.lost instanceof OwnershipLostError);
       }
       assert.deepEqual(await keysBelow(holder!, `${name}/`), []);
     }
@@ -197,10 +187,10 @@ eachTarget((world) => {
     const key = `${name}/${formatLeaseId(session.id)}`;
     await client.kv.put(key, "", { leaseId: session.id });
     const error = await rejection(new Mutex(client, name, { session }).acquire());
-    assert(error instanceof RecipeError && error.code === "CONFLICT");
+    assert(error instanceof QuorateError && error.code === "CONFLICT");
     assert(await client.kv.get(key), "and not taken away");
     assert.equal(
-      ((await rejection(new Mutex(client, name, { session }).tryAcquire())) as RecipeError).code,
+      ((await rejection(new Mutex(client, name, { session }).tryAcquire())) as QuorateError).code,
       "CONFLICT",
     );
   });
@@ -237,15 +227,15 @@ eachTarget((world) => {
     await (await new Mutex(other!, name).tryAcquire())?.release();
   });
 
-  test("a timeout rejects with WaitTimeoutError and leaves no key", async () => {
+  test("a timeout rejects with TimeoutError and leaves no key", async () => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name).acquire();
     const error = await rejection(new Mutex(other!, name).acquire({ timeout: 50 }));
-    assert(error instanceof WaitTimeoutError && error.code === "WAIT_TIMEOUT" && error.outcome === "notApplied");
+    assert(error instanceof TimeoutError && error.code === "TIMEOUT" && error.outcome === "notApplied");
     assert.deepEqual(await keysBelow(one!, `${name}/`), [held.key]);
     // Also for those who wait inside this process.
-    assert((await rejection(new Mutex(one!, name).acquire({ timeout: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(new Mutex(one!, name).acquire({ timeout: 50 }))) instanceof TimeoutError);
     await held.release();
     await (await new Mutex(one!, name).acquire({ timeout: "30s" })).release();
   });
@@ -257,7 +247,7 @@ eachTarget((world) => {
     const lock = await new Mutex(client, name, { session }).acquire();
     await client.kv.delete(lock.key);
     await waitFor("it is lost", () => lock.signal.aborted);
-    assert(lock.lost instanceof LockLostError && lock.lost.reason === "deleted");
+    assert(lock.lost instanceof OwnershipLostError && lock.lost.reason === "deleted");
     assert.deepEqual([lock.state, lock.remainingMs(), session.state], ["lost", 0, "held"]);
     const release = await lock.release();
     assert(!release.released && release.lost === lock.lost);
@@ -320,7 +310,7 @@ eachTarget((world) => {
     await other.kv.delete(lock.key);
     assert(!(await late.commit()).succeeded);
     const error = await rejection(lock.commit(write("4")));
-    assert(error instanceof LockLostError && error.reason === "deleted" && error.outcome === "notApplied");
+    assert(error instanceof OwnershipLostError && error.reason === "deleted" && error.outcome === "notApplied");
     assert(lock.signal.aborted);
     assert.throws(() => lock.guard(write("5")), OwnershipLostError);
     assert.equal((await client.kv.get(`${prefix}x`))?.value, "2");
@@ -354,13 +344,13 @@ eachTarget((world) => {
       await remove(lock);
       return "done";
     });
-    assert((await rejection(unnoticed)) instanceof LockLostError, "work that outlived its lock is not a success");
+    assert((await rejection(unnoticed)) instanceof OwnershipLostError, "work that outlived its lock is not a success");
     const heeded = mutex.runExclusive(async (lock) => {
       await remove(lock);
       await untilLost(lock);
       lock.signal.throwIfAborted();
     });
-    assert((await rejection(heeded)) instanceof LockLostError);
+    assert((await rejection(heeded)) instanceof OwnershipLostError);
     const both = await rejection(
       mutex.runExclusive(async (lock) => {
         await remove(lock);
@@ -368,7 +358,9 @@ eachTarget((world) => {
         throw ownError;
       }),
     );
-    assert(both instanceof AggregateError && both.errors[0] === ownError && both.errors[1] instanceof LockLostError);
+    assert(
+      both instanceof AggregateError && both.errors[0] === ownError && both.errors[1] instanceof OwnershipLostError,
+    );
     assert.deepEqual(await keysBelow(client, `${name}/`), []);
   });
 

@@ -42,7 +42,7 @@ test("invalid instances, checks and checker options are rejected, and calls time
   const ref = { service: "s", id: "a:1" };
   const instance = { service: "s", key: "s/a:1", address: "a:1", instanceId: "x" };
   for (const [wait, code] of [
-    [{ timeout: 20 }, "WAIT_TIMEOUT"],
+    [{ timeout: 20 }, "TIMEOUT"],
     [{ signal: AbortSignal.abort() }, "ABORTED"],
   ] as const) {
     const calls = [

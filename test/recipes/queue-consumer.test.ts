@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { LockLostError, openSession, Queue, type QueueItem } from "../../recipes/index.ts";
+import { OwnershipLostError, openSession, Queue, type QueueItem } from "../../recipes/index.ts";
 import type { Client } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -102,7 +102,7 @@ eachTarget((world) => {
     const attempts: number[] = [];
     await using consumer = queue.consume(({ attempt }) => {
       attempts.push(attempt);
-      if (attempt === 1) throw new LockLostError("lock", "other", 1n, "deleted");
+      if (attempt === 1) throw new OwnershipLostError("lock", "other", 1n, "deleted");
     });
     consumer.on("failure", () => undefined);
     await waitFor("the item is redelivered", () => attempts.length === 2);

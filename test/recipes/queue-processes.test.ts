@@ -33,7 +33,7 @@ eachTarget((world) => {
       await using sweeper = new Queue(client, queue.name);
       await sweeper.take({ timeout: 0 }).then(
         (item) => item.release(),
-        (error) => assert.equal(error.code, "WAIT_TIMEOUT"),
+        (error) => assert.equal(error.code, "TIMEOUT"),
       );
       assert.equal((await queue.inspect()).claimed, 0);
     }

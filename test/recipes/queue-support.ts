@@ -11,5 +11,5 @@ export async function assertDelivers(queue: Queue, expected: readonly string[]):
     assert.equal(item.value, value);
     await item.done();
   }
-  await assert.rejects(queue.take({ timeout: 0 }), { code: "WAIT_TIMEOUT" });
+  await assert.rejects(queue.take({ timeout: 0 }), { code: "TIMEOUT" });
 }

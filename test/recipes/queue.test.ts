@@ -3,15 +3,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
+import { OwnershipLostError, openSession, Queue, type QueueItem } from "../../recipes/index.ts";
 import {
-  LockLostError,
-  openSession,
-  Queue,
-  type QueueItem,
-  RecipeError,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
-import { type CallOptions, type Client, ClosedError, CodecError, compare, jsonCodec, op } from "../../sdk/index.ts";
+  type CallOptions,
+  type Client,
+  ClosedError,
+  CodecError,
+  compare,
+  jsonCodec,
+  op,
+  QuorateError,
+  TimeoutError,
+} from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -31,7 +34,7 @@ eachTarget((world) => {
     await held.reached;
     await (await world.connect()).lease.revoke(session.id);
     held.drop();
-    assert.match(String(await error), /UnconfirmedError.*session lost/);
+    assert.match(String(await error), /IndeterminateError.*session lost/);
   });
 
   test("items come in the order in which they were added, lower priorities first, delayed ones when they are due", async () => {
@@ -59,7 +62,7 @@ eachTarget((world) => {
     assert.equal((await queue.inspect()).claimed, items.length);
     for (const item of items) await item.done();
     assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
-    assert((await rejection(queue.take({ timeout: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(queue.take({ timeout: 50 }))) instanceof TimeoutError);
   });
 
   test("items with one delay are delivered in FIFO order", async () => {
@@ -97,7 +100,7 @@ eachTarget((world) => {
     const item = await queue.take();
     proxy.blackhole("toClient");
     const stop = new AbortController();
-    const unconfirmed = assert.rejects(item.done({ signal: stop.signal }), { code: "UNCONFIRMED" });
+    const unconfirmed = assert.rejects(item.done({ signal: stop.signal }), { code: "INDETERMINATE" });
     const direct = new Queue(await world.connect(), queue.name);
     await waitFor("the acknowledgment is applied", async () => (await direct.inspect()).claimed === 0);
     stop.abort();
@@ -117,7 +120,7 @@ eachTarget((world) => {
       (options: CallOptions) => held.release(options),
     ];
     for (const call of calls) {
-      await assert.rejects(call({ timeout: 20 }), { code: "WAIT_TIMEOUT", outcome: "notApplied" });
+      await assert.rejects(call({ timeout: 20 }), { code: "TIMEOUT", outcome: "notApplied" });
       await assert.rejects(call({ signal: AbortSignal.timeout(20) }), { name: "AbortError" });
     }
     const pending = queue.add("c", { timeout: "120s" });
@@ -209,7 +212,7 @@ eachTarget((world) => {
         .then(op.put(`${prefix}x`, "1")),
     );
     const error = await rejection(refused);
-    assert(error instanceof RecipeError && error.code === "CONFLICT");
+    assert(error instanceof QuorateError && error.code === "CONFLICT");
     // Drop the response: the transaction must be applied once.
     faulty.faults.holdResponse("KV/Txn").drop();
     await item.done(client.txn().then(op.put(`${prefix}x`, "2")));
@@ -288,7 +291,7 @@ eachTarget((world) => {
     assert.equal((await queue.inspect()).deadLetters, 1);
     const other = new Queue(client, `${name}/of-others`);
     await other.add("theirs");
-    assert((await rejection(queue.take({ timeout: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(queue.take({ timeout: 100 }))) instanceof TimeoutError);
     const waiting = queue.take();
     await queue.close();
     await assert.rejects(waiting, /closed/);
@@ -382,7 +385,7 @@ simulate("a partitioned consumer's items are redelivered, and its late acknowled
   assert.deepEqual([again.value, again.id, again.attempt], ["a", item.id, 2]);
   assert(again.token > item.token);
   const late = item.done(mine.txn().then(op.put(`${prefix}result`, "late")));
-  assert((await rejection(late)) instanceof LockLostError);
+  assert((await rejection(late)) instanceof OwnershipLostError);
   await again.done(other.txn().then(op.put(`${prefix}result`, "good")));
   assert.equal((await other.kv.get(`${prefix}result`))?.value, "good");
 });

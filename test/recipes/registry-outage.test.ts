@@ -3,15 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import {
-  ConfigError,
-  clusterSource,
-  loadConfig,
-  openSession,
-  Registry,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
-import { AuthError } from "../../sdk/index.ts";
+import { ConfigError, clusterSource, loadConfig, openSession, Registry } from "../../recipes/index.ts";
+import { AuthError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -89,10 +82,10 @@ simulate("register() and resolve() time out with the cause", async (world) => {
   cut.proxy.refuse();
   await waitFor("it is cut off", () => cut.client.status !== "connected");
   const registering = await rejection(registry.register({ service, address: "a:1", timeout: "300ms" }));
-  assert(registering instanceof WaitTimeoutError, String(registering));
+  assert(registering instanceof TimeoutError, String(registering));
   assert.match(registering.message, /after 300 ms waiting for the registration of .* at a:1: .*127\.0\.0\./);
   const resolving = await rejection(registry.resolve(service, { timeout: "300ms" }));
-  assert(resolving instanceof WaitTimeoutError, String(resolving));
+  assert(resolving instanceof TimeoutError, String(resolving));
   assert.match(resolving.message, /after 300 ms waiting for the endpoints of .*: .*127\.0\.0\./);
 });
 
@@ -122,6 +115,6 @@ simulate("a registration timeout reports the failing health check", async (world
   };
   const options = { service: "s", address: "a:1", check: { run, interval: 10 }, timeout: 100 };
   const error = await rejection(new Registry(client).register(options));
-  assert(error instanceof WaitTimeoutError, String(error));
+  assert(error instanceof TimeoutError, String(error));
   assert.match(error.message, /after 100 ms waiting for the health check of .*: no database/);
 });

@@ -2,15 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  openSession,
-  RecipeError,
-  type Registration,
-  type RegistrationState,
-  Registry,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
-import { AbortError, type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
+import { openSession, type Registration, type RegistrationState, Registry } from "../../recipes/index.ts";
+import { AbortError, type Client, connect, InvalidArgumentError, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection, type World } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -207,7 +200,7 @@ eachTarget((world) => {
     const second = await new Registry(other).register({ service, address: "a:1", id: "one" });
     await waitFor("the first knows", () => first.state === "replaced");
     assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
-    assert.equal(((await rejection(first.update({ weight: 2 }))) as RecipeError).code, "REPLACED");
+    assert.equal(((await rejection(first.update({ weight: 2 }))) as QuorateError).code, "REPLACED");
     await first.close();
     await sleep(100);
     assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
@@ -239,7 +232,7 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const first = await registry.register({ service, address: "a:1", id: "one" });
     const error = await rejection(registry.register({ service, address: "a:1", id: "one" }));
-    assert(error instanceof RecipeError && error.code === "CONFLICT", String(error));
+    assert(error instanceof QuorateError && error.code === "CONFLICT", String(error));
     assert.equal((await stored(client, first.key))?.Instance.id, first.instanceId);
     await first.close();
     const again = await registry.register({ service, address: "a:1", id: "one" });
@@ -286,7 +279,7 @@ eachTarget((world) => {
     await registration.close();
     result = () => false;
     const sick = new Registry(client).register({ service, address: "b:1", check, timeout: 100 });
-    assert((await rejection(sick)) instanceof WaitTimeoutError);
+    assert((await rejection(sick)) instanceof TimeoutError);
     assert.deepEqual(await keysBelow(client, `${service}/`), []);
   });
 
@@ -340,7 +333,7 @@ eachTarget((world) => {
     await waitFor("it has failed", () => registration.state === "failed");
     assert.equal(await client.kv.get(registration.key), undefined);
     const error = await rejection(new Registry(client, { session }).register({ service, address: "b:1" }));
-    assert(error instanceof RecipeError && error.code === "SESSION_LOST");
+    assert(error instanceof QuorateError && error.code === "SESSION_LOST");
   });
 });
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Group, Registry } from "../../recipes/index.ts";
-import { type Client, ClientError, ClosedError } from "../../sdk/index.ts";
+import { type Client, ClosedError, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
@@ -146,7 +146,7 @@ eachTarget((world) => {
     };
     await allow("read");
     const error = await rejection(registration.update({ weight: 2 }));
-    assert(error instanceof ClientError && error.code === "PERMISSION_DENIED", String(error));
+    assert(error instanceof QuorateError && error.code === "PERMISSION_DENIED", String(error));
     assert.deepEqual([registration.state, registration.weight], ["registered", 1]);
     await allow("readwrite");
     await registration.update({ weight: 3 });

@@ -7,13 +7,12 @@ import {
   type Endpoint,
   leastPendingStrategy,
   openSession,
-  RecipeError,
   type Registration,
   Registry,
   type Resolver,
   weightedStrategy,
 } from "../../recipes/index.ts";
-import { AbortError, type Client, ClosedError, InvalidArgumentError, op } from "../../sdk/index.ts";
+import { AbortError, type Client, ClosedError, InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";
 import { simulate } from "../support/simulation.ts";
@@ -158,7 +157,7 @@ eachTarget((world) => {
     assert.throws(
       () => resolver.pick(),
       (error: unknown) =>
-        error instanceof RecipeError && error.code === "STALE" && /ms old, .*: .*127\.0\.0\.1/.test(error.message),
+        error instanceof QuorateError && error.code === "STALE" && /ms old, .*: .*127\.0\.0\.1/.test(error.message),
     );
     assert.equal(addresses(resolver.endpoints), "a:1 b:1");
     await cut.proxy.accept();
@@ -186,7 +185,7 @@ eachTarget((world) => {
     await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && keeping.staleForMs() > 0);
     assert.equal(addresses(keeping.endpoints), "a:1");
     assert.equal(keeping.pick().endpoint.address, "a:1");
-    const isNobody = (error: unknown): boolean => error instanceof RecipeError && error.code === "NO_ENDPOINTS";
+    const isNobody = (error: unknown): boolean => error instanceof QuorateError && error.code === "NO_ENDPOINTS";
     assert.throws(() => trusting.pick(), isNobody);
     await waitFor("the strict one knows", () => {
       try {

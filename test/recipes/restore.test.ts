@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { clusterSource, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
-import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
+import { type Client, type ClientOptions, connect, type QuorateError, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
 import { fastArgs, fastClient, lenientLiveness } from "../sdk/harness.ts";
 import { goValue, startDiscovery } from "../server/tools/discovery/http-support.ts";
@@ -119,8 +119,8 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await waitFor("a read succeeds", () =>
           client.kv.get("config/color", options()).then(
             (kv) => kv?.value === "saved",
-            (error: ClientError) => {
-              assert.match(error.code, /^(DEADLINE_EXCEEDED|ABORTED|UNAVAILABLE|CLUSTER_MISMATCH)$/);
+            (error: QuorateError) => {
+              assert.match(error.code, /^(TIMEOUT|ABORTED|UNAVAILABLE|CLUSTER_MISMATCH)$/);
               return false;
             },
           ),

@@ -6,17 +6,15 @@ import {
   acquireLocks,
   type HeldLock,
   type Lockable,
-  LockLostError,
   Locks,
   Mutex,
+  OwnershipLostError,
   openSession,
   ReadWriteLock,
-  RecipeError,
   runWithLocks,
   Semaphore,
-  WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { AbortError, type Client, op } from "../../sdk/index.ts";
+import { AbortError, type Client, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -65,7 +63,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}exports`;
     await (await new Semaphore(client, name, { permits: 2 }).acquire()).release();
     const error = await rejection(new Semaphore(client, name, { permits: 3 }).acquire());
-    assert(error instanceof RecipeError && error.code === "CONFLICT");
+    assert(error instanceof QuorateError && error.code === "CONFLICT");
     assert.match(error.message, /has 2 permits, not 3: .*delete the key/);
     assert.throws(() => new Semaphore(client, name, { permits: 0 }), RangeError);
     // While nobody uses it the number may be changed, also for those who used it before.
@@ -86,9 +84,9 @@ eachTarget((world) => {
     await other.lease.revoke(session.id);
     const next = await waiting;
     await waitFor("the loss is known", () => permit.signal.aborted);
-    assert(permit.lost instanceof LockLostError);
+    assert(permit.lost instanceof OwnershipLostError);
     assert.match(permit.lost.message, /^permit of semaphore .*exports \(token \d+\) was lost/);
-    await assert.rejects(permit.commit(mine.txn().then(op.put(`${name}-x`, "late"))), LockLostError);
+    await assert.rejects(permit.commit(mine.txn().then(op.put(`${name}-x`, "late"))), OwnershipLostError);
     await next.release();
   });
 
@@ -97,7 +95,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}exports`;
     const semaphore = new Semaphore(client, name, { permits: 1 });
     const held = await semaphore.acquire();
-    assert((await rejection(semaphore.acquire({ timeout: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(semaphore.acquire({ timeout: 100 }))) instanceof TimeoutError);
     const giveUp = new AbortController();
     const waiting = semaphore.acquire({ signal: giveUp.signal });
     giveUp.abort();
@@ -161,7 +159,7 @@ eachTarget((world) => {
     // One lock is unavailable, so none stays held.
     const taken = await new Mutex(other, `${prefix}b`).acquire();
     const locks = new Locks(mine, { prefix });
-    assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof WaitTimeoutError);
+    assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof TimeoutError);
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     // On a slow machine the timeout elapses before the first lock is held, so also give up at the second one.
     const giveUp = new AbortController();
@@ -172,7 +170,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     await taken.release();
     await assert.rejects(acquireLocks([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /listed twice/);
-    await assert.rejects(acquireLocks([]), RecipeError);
+    await assert.rejects(acquireLocks([]), QuorateError);
   });
 
   test("losing one of several locks loses the set and rejects its writes", async () => {
@@ -182,7 +180,7 @@ eachTarget((world) => {
     const late = client.txn().then(op.put(`${prefix}x`, "late"));
     await client.kv.delete(held.locks[1]!.key);
     const error = await rejection(held.commit(late));
-    assert(error instanceof LockLostError && error.subject === `${prefix}b`);
+    assert(error instanceof OwnershipLostError && error.subject === `${prefix}b`);
     assert(held.signal.aborted);
     assert.equal(await client.kv.get(`${prefix}x`), undefined);
     const released = await held.release();

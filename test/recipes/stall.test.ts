@@ -1,6 +1,6 @@
 // After an event loop stall longer than the TTL, the loss must be visible before any timer has run.
 import assert from "node:assert/strict";
-import { LockLostError, Mutex, openSession, SessionLostError } from "../../recipes/index.ts";
+import { Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
 
@@ -18,7 +18,7 @@ simulate(
     const { client, stall } = await world.start();
     const lock = await new Mutex(client, "lock", { session: { ttl: "6s" } }).acquire();
     await stall(lock.remainingMs() + 200);
-    assert.throws(() => lock.guard(client.txn().then(op.put("x", "1"))), LockLostError);
+    assert.throws(() => lock.guard(client.txn().then(op.put("x", "1"))), OwnershipLostError);
     assert.deepEqual(
       [lock.signal.aborted, lock.state, lock.remainingMs(), lock.lost?.reason],
       [true, "lost", 0, "session"],

@@ -18,7 +18,7 @@ import {
   Registry,
   traceSpans,
 } from "../../recipes/index.ts";
-import { ClientError, connect } from "../../sdk/index.ts";
+import { connect, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
@@ -97,7 +97,7 @@ eachTarget(
       const client = await connect(world.server.endpoint);
       const prefix = world.prefix();
       const failure = await rejection(client.kv.put(`${prefix}key`, "value", { leaseId: 4711n }));
-      assert(failure instanceof ClientError);
+      assert(failure instanceof QuorateError);
       await client.kv.put(`${prefix}key`, "value");
       const watch = client.watch(`${prefix}key`);
       await watch.ready;

@@ -78,7 +78,7 @@ test("every call honors its timeout and signal while the cluster is unavailable"
   await using client = await unreachable();
   await Promise.all(
     Object.entries({ ...waitsForCluster, ...waitsForOthers }).map(async ([name, call]) => {
-      await assert.rejects(call(client, { timeout: 20 }), { code: "WAIT_TIMEOUT", outcome: "notApplied" }, name);
+      await assert.rejects(call(client, { timeout: 20 }), { code: "TIMEOUT", outcome: "notApplied" }, name);
       await assert.rejects(call(client, { signal: AbortSignal.timeout(20) }), { name: "AbortError" }, name);
       await assert.rejects(call(client, { signal: AbortSignal.abort() }), { name: "AbortError" }, name);
     }),
@@ -111,7 +111,7 @@ eachTarget((world) => {
     await using leadership = await election.campaign("a");
     const held = faulty.faults.holdResponse("KV/Txn");
     const first = leadership.proclaim("b");
-    await assert.rejects(leadership.proclaim("c", { timeout: 1 }), { code: "WAIT_TIMEOUT" });
+    await assert.rejects(leadership.proclaim("c", { timeout: 1 }), { code: "TIMEOUT" });
     await held.release();
     await first;
     assert.equal((await election.leader())?.value, "b");
@@ -154,8 +154,8 @@ simulate(
     assert.equal(await direct.get(), 11n);
     const pending = rejection(counter.add(100, { timeout: 1 }));
     const unlimited = counter.add(1000, { timeout: Number.POSITIVE_INFINITY });
-    assert.match(String(await pending), /WaitTimeoutError/);
-    assert.match(String(await sent), /UnconfirmedError.*may have been applied/);
+    assert.match(String(await pending), /TimeoutError/);
+    assert.match(String(await sent), /IndeterminateError.*may have been applied/);
     await held.release();
     assert.equal(await unlimited, 1011n);
   },

@@ -128,7 +128,7 @@ eachTarget((world) => {
     const topic = new Topic(await world.connect(), `${world.prefix()}prices`);
     await using reader = topic.read();
     await reader.ready;
-    await assert.rejects(reader.next({ timeout: 10 }), { code: "WAIT_TIMEOUT" });
+    await assert.rejects(reader.next({ timeout: 10 }), { code: "TIMEOUT" });
     await assert.rejects(reader.next({ signal: AbortSignal.abort() }), { name: "AbortError" });
     for (const value of ["a", "b"]) await topic.publish(value);
     assert.deepEqual(await take(reader, 2), ["a", "b"]);

@@ -115,7 +115,7 @@ eachTarget((world) => {
     await waitFor("it is noticed", () => cut.client.status !== "connected");
     const untimed = value.set("b");
     const timed = [value.get({ timeout: 200 }), value.set("c", { timeout: 200 })].map(rejection);
-    for (const error of await Promise.all(timed)) assert.equal(error.name, "WaitTimeoutError");
+    for (const error of await Promise.all(timed)) assert.equal(error.name, "TimeoutError");
     await cut.proxy.accept();
     await untimed;
     const changes = value.changes();

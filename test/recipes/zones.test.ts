@@ -3,14 +3,8 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { z } from "zod";
-import {
-  type GrpcResolverOptions,
-  RecipeError,
-  Registry,
-  type Resolver,
-  registerGrpcResolver,
-} from "../../recipes/index.ts";
-import { InvalidArgumentError } from "../../sdk/index.ts";
+import { type GrpcResolverOptions, Registry, type Resolver, registerGrpcResolver } from "../../recipes/index.ts";
+import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -116,7 +110,7 @@ eachTarget((world) => {
     await waitFor("none passes", () => resolver.endpoints.length === 0);
     assert.throws(
       () => resolver.pick(),
-      (error) => error instanceof RecipeError && /no instances that match `filter` \(2 excluded\)/.test(error.message),
+      (error) => error instanceof QuorateError && /no instances that match `filter` \(2 excluded\)/.test(error.message),
     );
     await Promise.all([old.close(), young.close()]);
   });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AuthenticateResponse, PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { AuthError, ClientError, connect } from "../../sdk/index.ts";
+import { AuthError, connect, QuorateError } from "../../sdk/index.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
@@ -18,7 +18,7 @@ eachTarget(
         await admin.kv.put("app/a", "1");
         await admin.auth.users.add("root", "secret");
       } catch (error) {
-        if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
+        if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
         t.diagnostic(`${world.target.name} does not authenticate yet`);
         return;
       }

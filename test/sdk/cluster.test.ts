@@ -1,7 +1,7 @@
 // The client against a three-member cluster with leader failures and paused members.
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { type Client, ClientError, compare, connect, op } from "../../sdk/index.ts";
+import { type Client, compare, connect, op, QuorateError } from "../../sdk/index.ts";
 import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { rejection } from "./harness.ts";
@@ -37,7 +37,7 @@ for (const target of targets()) {
         try {
           return await call();
         } catch (error) {
-          if (!(error instanceof ClientError) || performance.now() > endMs) throw error;
+          if (!(error instanceof QuorateError) || performance.now() > endMs) throw error;
           await sleep(50);
         }
       }
@@ -82,7 +82,7 @@ for (const target of targets()) {
               await writer.kv.put(key, "x", { timeout: "5s" });
               outcomes.set(key, "applied");
             } catch (error) {
-              assert(error instanceof ClientError, String(error));
+              assert(error instanceof QuorateError, String(error));
               outcomes.set(key, error.outcome);
             }
             await sleep(5);
@@ -199,7 +199,7 @@ for (const target of targets()) {
           single.txn().commit(deadline),
           single.txn().then(single.txn().if(exists).asOp()).commit(deadline),
         ];
-        for (const error of await Promise.all(unfounded.map(rejection))) assert(error instanceof ClientError);
+        for (const error of await Promise.all(unfounded.map(rejection))) assert(error instanceof QuorateError);
       } finally {
         for (const server of others) server.resume();
       }

@@ -14,7 +14,7 @@ import {
   type ClientOptions,
   ClosedError,
   connect,
-  DeadlineError,
+  TimeoutError,
   UnavailableError,
 } from "../../sdk/index.ts";
 import { timeoutSignal } from "../../sdk/internal/clock.ts";
@@ -359,5 +359,5 @@ simulate("a write that is aborted while it waits for a health check is notApplie
     rejection(client.kv.put("a", "1", { timeout: "50ms" })),
   ]);
   assert(aborted instanceof AbortError && aborted.outcome === "notApplied", String(aborted));
-  assert(late instanceof DeadlineError && late.outcome === "notApplied", String(late));
+  assert(late instanceof TimeoutError && late.outcome === "notApplied", String(late));
 });

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { z } from "zod";
 import {
   bytesCodec,
-  ClientError,
   type Codec,
   CodecError,
   CompactedError,
@@ -14,6 +13,7 @@ import {
   InvalidArgumentError,
   jsonCodec,
   op,
+  QuorateError,
   SchemaError,
 } from "../../sdk/index.ts";
 import { eachTarget, rejection } from "./harness.ts";
@@ -348,7 +348,7 @@ eachTarget((world) => {
     ];
     for (const [run, code, message] of cases) {
       const error = await rejection(run());
-      assert(error instanceof ClientError, String(error));
+      assert(error instanceof QuorateError, String(error));
       assert.deepEqual([error.code, error.outcome], [code, "notApplied"]);
       assert.match(error.message, message);
     }
@@ -386,14 +386,14 @@ eachTarget((world) => {
     const key = `${world.prefix()}x`;
     const reason = new Error("enough");
     const aborted = await rejection(kv.put(key, "1", { signal: AbortSignal.abort(reason) }));
-    assert(aborted instanceof ClientError);
+    assert(aborted instanceof QuorateError);
     assert.deepEqual(
       [aborted.name, aborted.code, aborted.outcome, aborted.cause],
       ["AbortError", "ABORTED", "notApplied", reason],
     );
     const late = await rejection(kv.put(key, "1", { timeout: 0 }));
-    assert(late instanceof ClientError);
-    assert.deepEqual([late.code, late.outcome], ["DEADLINE_EXCEEDED", "notApplied"]);
+    assert(late instanceof QuorateError);
+    assert.deepEqual([late.code, late.outcome], ["TIMEOUT", "notApplied"]);
     await assert.rejects(kv.put(key, "1", { timeout: -5 }), InvalidArgumentError);
     await assert.rejects(kv.get(key, { revision: 2n ** 70n }), InvalidArgumentError);
     await assert.rejects(kv.put(key, "1", { leaseId: 2n ** 64n }), InvalidArgumentError);

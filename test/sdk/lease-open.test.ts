@@ -25,8 +25,8 @@ eachTarget((world) => {
       void client.close();
       return granted;
     });
-    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLIENT_CLOSED" });
-    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLIENT_CLOSED" });
+    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLOSED" });
+    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLOSED" });
     assert.equal(granting.mock.callCount(), 1);
   });
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { ClientError, type LeaseHandle, LeaseLostError } from "../../sdk/index.ts";
+import { type LeaseHandle, LeaseLostError, QuorateError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import type { Route, ScriptedStream } from "../robustness/sim/recipes/client-network.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
@@ -37,7 +37,7 @@ function againstServers(world: World): void {
     assert.equal(await client.kv.get(key), undefined);
     assert.equal(await client.lease.timeToLive(id), undefined);
     const error = await rejection(client.lease.keepAliveOnce(id));
-    assert(error instanceof ClientError && error.code === "LEASE_NOT_FOUND");
+    assert(error instanceof QuorateError && error.code === "LEASE_NOT_FOUND");
     const negative = await client.lease.grant({ ttl: "60s", id: -5n });
     assert.deepEqual([negative.id, formatLeaseId(negative.id)], [-5n, "-5"]);
     await client.lease.revoke(-5n);
@@ -64,7 +64,7 @@ function againstServers(world: World): void {
     assert.deepEqual([lease.state], ["lost"]);
     await waitFor("the lease has expired", async () => (await client.lease.timeToLive(id)) === undefined);
     const error = await rejection(client.lease.adopt(id));
-    assert(error instanceof ClientError && error.code === "LEASE_NOT_FOUND");
+    assert(error instanceof QuorateError && error.code === "LEASE_NOT_FOUND");
   });
 
   test("a lease survives the restart of its server", async () => {

@@ -10,12 +10,12 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
   AbortError,
-  ClientError,
   compare,
   connect,
-  DeadlineError,
   IndeterminateError,
   op,
+  QuorateError,
+  TimeoutError,
   UnavailableError,
 } from "../../sdk/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
@@ -94,7 +94,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     proxy.blackhole("toClient");
     const late = await rejection(client.kv.put(`${prefix}late`, "1", { timeout: "1s" }));
-    assert(late instanceof DeadlineError);
+    assert(late instanceof TimeoutError);
     assert.equal(late.outcome, "unknown");
     const controller = new AbortController();
     const aborted = rejection(client.kv.put(`${prefix}aborted`, "1", { signal: controller.signal }));
@@ -225,6 +225,6 @@ test("a grant whose response is lost is confirmed by retrying with the same ID",
     const lease = await client.lease.grant({ ttl: "60s" });
     assert.deepEqual([lease.ttlMs, ids.length], [60_000, 2]);
     const error = await rejection(client.lease.grant({ ttl: "60s", id: 5n }));
-    assert(error instanceof ClientError);
+    assert(error instanceof QuorateError);
     assert.equal(error.code, "LEASE_EXISTS", "an id that was taken before is an error");
   }));

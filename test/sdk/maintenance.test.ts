@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { type TestContext, test } from "node:test";
-import { ClientError } from "../../sdk/index.ts";
+import { QuorateError } from "../../sdk/index.ts";
 import { sleep } from "../support/wait.ts";
 import { eachTarget } from "./harness.ts";
 
@@ -11,7 +11,7 @@ async function offered(t: TestContext, what: string, body: () => Promise<void>):
   try {
     await body();
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
+    if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
     t.diagnostic(`${what} is not offered yet: ${error.message}`);
   }
 }
@@ -48,7 +48,7 @@ eachTarget((world) => {
       assert.deepEqual((await client.maintenance.alarms()).alarms, [{ memberId, alarm: "NOSPACE" }]);
       await assert.rejects(
         client.kv.put("a", "3"),
-        (error) => error instanceof ClientError && error.code === "NO_SPACE",
+        (error) => error instanceof QuorateError && error.code === "NO_SPACE",
       );
       await client.maintenance.disarm({ memberId, alarm: "NOSPACE" });
       await client.kv.put("a", "3");

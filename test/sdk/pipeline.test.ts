@@ -5,7 +5,7 @@ import { type ClientMiddleware, ClientError as GrpcError, Metadata } from "nice-
 import { PipelineRequest, PipelineResponse, type PipelineResult } from "../../proto/gen/quoratepb/pipeline.ts";
 import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
 import { Pipeline } from "../../sdk/connection/pipeline.ts";
-import { bytesCodec, type ClientError, connect, op } from "../../sdk/index.ts";
+import { bytesCodec, connect, op, type QuorateError } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../sdk/internal/transport.ts";
 import { ManualClock } from "../server/transport/support/memory-link.ts";
@@ -278,7 +278,7 @@ test("a graceful restart under load leaves no write unknown", async () => {
   await using client = await connect({ endpoints: server.endpoint, ...options });
   let isRestarting = true;
   let applied = 0n;
-  const onError = (error: ClientError): void => assert.equal(error.outcome, "notApplied", error.message);
+  const onError = (error: QuorateError): void => assert.equal(error.outcome, "notApplied", error.message);
   const write = async (): Promise<void> => {
     while (isRestarting) await client.kv.put("counted", "v").then(() => applied++, onError);
   };

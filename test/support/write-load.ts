@@ -1,6 +1,6 @@
 // Writes unique keys in the background, for checking afterwards that a cluster kept every acknowledged write.
 import assert from "node:assert/strict";
-import { type Client, ClientError, connect } from "../../sdk/index.ts";
+import { type Client, connect, QuorateError } from "../../sdk/index.ts";
 import { sleep, waitFor } from "./wait.ts";
 
 export class WriteLoad {
@@ -21,7 +21,7 @@ export class WriteLoad {
         await client.kv.put(`load/${count}`, "value");
         this.#acknowledged.push(`load/${count}`);
       } catch (error) {
-        if (!(error instanceof ClientError)) throw error;
+        if (!(error instanceof QuorateError)) throw error;
       }
       await sleep(30);
     }

@@ -1,12 +1,11 @@
 // The publisher's API for configuration releases.
 import { hostname, userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
-import { type CallOptions, type Client, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
-import { RecipeError, WaitTimeoutError } from "../../errors.ts";
 import { waitForCluster } from "../../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "../config-error.ts";
 import { type ConfigTree, maskSecrets, pathText } from "../config-tree.ts";
@@ -73,8 +72,8 @@ type Drafter = (context: DraftContext) => Promise<Draft>;
  * Publishes and inspects the releases of one configuration. A release is an immutable set of values that the
  * {@link releaseSource} source applies as a whole. The object holds no resources.
  *
- * All calls retry while the cluster is unavailable. They reject with {@link WaitTimeoutError} after `timeout`, or with
- * {@link UnconfirmedError} if a write may have been applied.
+ * All calls retry while the cluster is unavailable. They reject with {@link TimeoutError} after `timeout`, or with
+ * {@link IndeterminateError} if a write may have been applied.
  *
  * @example
  * const shop = new ConfigReleases(client, "releases/shop");
@@ -130,7 +129,7 @@ export class ConfigReleases {
    * Compares new values, or the release with the version `to`, with the stable release, and validates them as
    * {@link publish} would. Writes nothing.
    *
-   * @throws {RecipeError} `CONFLICT` if a version is not in the history.
+   * @throws {QuorateError} `CONFLICT` if a version is not in the history.
    */
   async diff(to: ConfigTree | number, options: DiffOptions = {}): Promise<ReleaseDiff> {
     checkOptions(options, [...callOptionNames, "from", "secrets", "plainText"], "diff");
@@ -171,7 +170,7 @@ export class ConfigReleases {
    *
    * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the values, a secret cannot be
    *   encrypted or would be stored in plain text, or the values exceed 256 KiB.
-   * @throws {RecipeError} `CONFLICT` if another release was published first, a canary is in progress, `canary`
+   * @throws {QuorateError} `CONFLICT` if another release was published first, a canary is in progress, `canary`
    *   selects no instance, or `create` is `false` and the configuration does not exist.
    */
   async publish(values: ConfigTree, options: PublishOptions = {}): Promise<PublishResult> {
@@ -186,7 +185,7 @@ export class ConfigReleases {
    *
    * @throws {ConfigError} As `publish`, and if a path leads through a value that is no object, or past the end of an
    *   array.
-   * @throws {RecipeError} As `publish`, and `CONFLICT` if the rollout of the stable release is unfinished.
+   * @throws {QuorateError} As `publish`, and `CONFLICT` if the rollout of the stable release is unfinished.
    *
    * @example
    * await new ConfigReleases(client, "releases/shop").set({ "db.poolSize": 20 }, { wait: true });
@@ -203,7 +202,7 @@ export class ConfigReleases {
    * Publishes the stable release without the values at `paths`, like {@link set}.
    *
    * @throws {ConfigError} As `publish`, and if a path has no value or is an element of an array.
-   * @throws {RecipeError} As `set`.
+   * @throws {QuorateError} As `set`.
    */
   async unset(paths: readonly string[], options: PublishOptions = {}): Promise<PublishResult> {
     checkOptions(options, publishNames, "unset");
@@ -235,7 +234,7 @@ export class ConfigReleases {
    *
    * @throws {ConfigError} As `publish`, and if there is no secret to keep, a secret to copy cannot be decrypted, or,
    *   without `force`, the release has not completed its rollout in `source`.
-   * @throws {RecipeError} As `publish`, and `CONFLICT` if `source` does not have the release.
+   * @throws {QuorateError} As `publish`, and `CONFLICT` if `source` does not have the release.
    *
    * @example
    * const staging = new ConfigReleases(client, "staging/releases/shop");
@@ -254,7 +253,7 @@ export class ConfigReleases {
    * Returns what {@link copy} would change, and why it would be rejected. Writes nothing. To copy exactly that, pass
    * `baseVersion` and `sourceVersion` of the result to `copy`.
    *
-   * @throws {RecipeError} `CONFLICT` if `source` does not have the release.
+   * @throws {QuorateError} `CONFLICT` if `source` does not have the release.
    */
   async previewCopy(
     source: ConfigReleases,
@@ -272,7 +271,7 @@ export class ConfigReleases {
    * is a secret in either configuration is masked in both. Secrets that cannot be decrypted count as different, and are
    * listed in `warnings`.
    *
-   * @throws {RecipeError} `CONFLICT` if either configuration does not have the release.
+   * @throws {QuorateError} `CONFLICT` if either configuration does not have the release.
    */
   async compare(source: ConfigReleases, options: CompareOptions = {}): Promise<EnvironmentDiff> {
     checkOptions(options, [...callOptionNames, "from", "sourceVersion"], "compare");
@@ -293,7 +292,7 @@ export class ConfigReleases {
       const version = options.sourceVersion ?? snapshot.current.stable?.version;
       const keyring = source.#keyring;
       if (version === undefined) {
-        throw new RecipeError(
+        throw new QuorateError(
           "CONFLICT",
           `failed to read ${keyring.absoluteName}: it has no stable release; publish or copy one first`,
         );
@@ -369,7 +368,7 @@ export class ConfigReleases {
    * Releases the canary to the instances that `selector` selects too. A `percent` includes the present canaries, and
    * no instance loses the canary. Every present canary must have applied the release.
    *
-   * @throws {RecipeError} `CONFLICT` if there is no canary, `selector` selects no instance or has a lower `percent`
+   * @throws {QuorateError} `CONFLICT` if there is no canary, `selector` selects no instance or has a lower `percent`
    *   than before, or, without `wait`, the canary has failed or has not been applied yet.
    * @throws {ConfigError} `CONFIG_INVALID`, without `wait`, if an application that has started since would reject it.
    *
@@ -405,7 +404,7 @@ export class ConfigReleases {
   /**
    * Releases the canary to all instances. Every canary must have applied it, but its bake time need not have elapsed.
    *
-   * @throws {RecipeError} `CONFLICT` if there is no canary, or it has failed or has not been applied yet.
+   * @throws {QuorateError} `CONFLICT` if there is no canary, or it has failed or has not been applied yet.
    * @throws {ConfigError} `CONFIG_INVALID` if an application that has started since would reject it.
    */
   async promote(options: PromoteOptions = {}): Promise<PublishResult> {
@@ -434,7 +433,7 @@ export class ConfigReleases {
    * Withdraws the canary. Without one, publishes the values of an earlier release as a new release; repeated calls go
    * further back.
    *
-   * @throws {RecipeError} `CONFLICT` if there is no earlier release, or `to` was itself rolled back.
+   * @throws {QuorateError} `CONFLICT` if there is no earlier release, or `to` was itself rolled back.
    * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the earlier values, or if they have a
    *   secret in plain text and there are no `keys` to encrypt it.
    */
@@ -484,7 +483,7 @@ export class ConfigReleases {
    * unhealthy, or if all of them crash. Concurrent calls are safe.
    *
    * There is no default timeout. A canary that has not passed within `timeout` is rolled back; after promotion, the
-   * call rejects with {@link WaitTimeoutError} instead. Aborting `signal` leaves the rollout unfinished.
+   * call rejects with {@link TimeoutError} instead. Aborting `signal` leaves the rollout unfinished.
    *
    * @throws {ConfigError} `CONFIG_INVALID` if the values to restore have a secret in plain text and there are no `keys`
    *   to encrypt it. The rollout stays unfinished.
@@ -534,7 +533,7 @@ export class ConfigReleases {
     try {
       return await watchStatus(this.#client, this.#keys, options, step);
     } catch (error) {
-      if (!(error instanceof WaitTimeoutError)) throw error;
+      if (!(error instanceof TimeoutError)) throw error;
       return this.#run({ timeout: withdrawTimeout, signal: options.signal }, async (store) => {
         for (;;) {
           const snapshot = await store.read();
@@ -669,12 +668,12 @@ export class ConfigReleases {
     if (issues.length > 0) throw ConfigError.of(issues, `failed to ${verb} ${this.name}`);
   }
 
-  #noCanary(verb: string, version: number | undefined): RecipeError {
+  #noCanary(verb: string, version: number | undefined): QuorateError {
     return this.#conflict(verb, `no canary${version ? ` of version ${version}` : ""} is in progress`);
   }
 
-  #conflict(verb: string, cause: string): RecipeError {
-    return new RecipeError("CONFLICT", `failed to ${verb} ${this.name}: ${cause}`);
+  #conflict(verb: string, cause: string): QuorateError {
+    return new QuorateError("CONFLICT", `failed to ${verb} ${this.name}: ${cause}`);
   }
 }
 

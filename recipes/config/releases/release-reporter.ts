@@ -3,7 +3,7 @@
 // The instance, not the publisher, times the bake and then says so. A canary that has crashed or is partitioned
 // therefore never passes, although its earlier report lasts until its lease expires.
 import { createHash } from "node:crypto";
-import { type Client, ClientError, ClosedError, type Compare, compare, type Op, op } from "../../../sdk/index.ts";
+import { type Client, ClosedError, type Compare, compare, type Op, op, QuorateError } from "../../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";
@@ -255,7 +255,7 @@ export class Reporter {
         return;
       } catch (error) {
         // A write cannot arrive for a lease that has expired, so it needs no fence.
-        if (fence.length > 0 && error instanceof ClientError && error.code === "LEASE_NOT_FOUND")
+        if (fence.length > 0 && error instanceof QuorateError && error.code === "LEASE_NOT_FOUND")
           this.#unconfirmed = undefined;
         else if (!isRetryable(error) || !isLive(this.#session)) return;
         await backoff(this.#client, attempt, undefined, { ref: false });

@@ -1,6 +1,6 @@
 // The source that follows releases.
 import { hostname } from "node:os";
-import { type Client, ClientError, InvalidArgumentError, type WatchBatch } from "../../../sdk/index.ts";
+import { type Client, InvalidArgumentError, QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { connectionError } from "../../internal/waiting.ts";
@@ -185,7 +185,7 @@ async function* earlierReleases(
       return (await client.kv.get(versionKey(keys.releases, version), { codec: codecs.release, signal }))?.value;
     } catch (error) {
       // The caller reports why the stable release was rejected, which matters more than a history that is out of reach.
-      if (error instanceof ClientError && !signal?.aborted) return undefined;
+      if (error instanceof QuorateError && !signal?.aborted) return undefined;
       throw error;
     }
   };

@@ -2,9 +2,8 @@
 // keeps no state of its own, so any process can finish a rollout.
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { InvalidArgumentError } from "../../../sdk/index.ts";
+import { InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { RecipeError } from "../../errors.ts";
 import { isTree } from "../config-tree.ts";
 import { anyInstance, type Canary, hasLabels, infoOf, type Report, releaseFor } from "./release-layout.ts";
 import type { Snapshot } from "./release-store.ts";
@@ -122,7 +121,10 @@ export function audienceOf(
   const { instances = [], joinLabels = [] } = before ?? {};
   if (before && "percent" in before.selector && "percent" in selector && selector.percent < before.selector.percent) {
     const cause = `the canary already covers ${before.selector.percent}% and cannot be narrowed`;
-    throw new RecipeError("CONFLICT", `failed to select canaries: ${cause}; give a higher percentage, or roll it back`);
+    throw new QuorateError(
+      "CONFLICT",
+      `failed to select canaries: ${cause}; give a higher percentage, or roll it back`,
+    );
   }
   const isNew = "labels" in selector && !joinLabels.some((labels) => isDeepStrictEqual(labels, selector.labels));
   return {
@@ -146,7 +148,7 @@ function selectCanaries(
     ids = [...new Set(selector.instances)];
     const absent = ids.filter((id) => !running.includes(id));
     if (absent.length > 0)
-      throw new RecipeError("CONFLICT", `failed to select canaries: not running: ${listIds(absent)}`);
+      throw new QuorateError("CONFLICT", `failed to select canaries: not running: ${listIds(absent)}`);
   } else if ("labels" in selector) {
     ids = idsOf(reports.filter(({ labels }) => hasLabels(labels, selector.labels)));
   } else {
@@ -159,5 +161,5 @@ function selectCanaries(
   }
   if (ids.length > 0) return ids;
   const text = `${JSON.stringify(selector)} matches none of the ${running.length} running instances`;
-  throw new RecipeError("CONFLICT", `failed to select canaries: ${text}`);
+  throw new QuorateError("CONFLICT", `failed to select canaries: ${text}`);
 }

@@ -1,8 +1,16 @@
 // Reads and transactions of a publisher. Every step of a rollout is one transaction that compares the revision of
 // `current`, so a publisher that is killed leaves a consistent state, and concurrent publishers cannot overwrite each
 // other.
-import { type Client, type Compare, compare, type KeyValue, type Op, type OpResults, op } from "../../../sdk/index.ts";
-import { RecipeError } from "../../errors.ts";
+import {
+  type Client,
+  type Compare,
+  compare,
+  type KeyValue,
+  type Op,
+  type OpResults,
+  op,
+  QuorateError,
+} from "../../../sdk/index.ts";
 import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import { ConfigError } from "../config-error.ts";
 import { noSecrets, remember, trim } from "./known-secrets.ts";
@@ -162,7 +170,7 @@ export class ReleaseStore {
   async requireRelease(version: number): Promise<{ release: StoredRelease; info: ReleaseInfo }> {
     const found = await this.release(version);
     if (found !== undefined) return found;
-    throw new RecipeError(
+    throw new QuorateError(
       "CONFLICT",
       `failed to read version ${version} of ${this.#keys.name}: it is not in the history`,
     );

@@ -1,9 +1,11 @@
 // Waits for the instances of a configuration.
+
 import { isDeepStrictEqual } from "node:util";
 import type { Client } from "../../../sdk/index.ts";
+import { TimeoutError } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
 import { toMs } from "../../../sdk/internal.ts";
-import { WaitTimeoutError } from "../../errors.ts";
+import { waitTimeoutError } from "../../errors.ts";
 import { Condition } from "../../internal/condition.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { type WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
@@ -54,8 +56,8 @@ export async function watchStatus<T>(
   try {
     return await waitForOthers(client, subject, { timeout, signal }, run);
   } catch (error) {
-    if (!(error instanceof WaitTimeoutError) || error.cause !== undefined || shown === undefined) throw error;
-    throw new WaitTimeoutError(subject, toMs(timeout ?? 0, "timeout"), shown.rollout?.reason ?? shown.summary);
+    if (!(error instanceof TimeoutError) || error.cause !== undefined || shown === undefined) throw error;
+    throw waitTimeoutError(subject, toMs(timeout ?? 0, "timeout"), shown.rollout?.reason ?? shown.summary);
   } finally {
     done.abort();
   }

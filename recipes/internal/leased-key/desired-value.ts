@@ -1,6 +1,6 @@
 // The desired content of a leased key, with the history needed to roll back a change that the server rejects.
-import { ClientError, type ClientErrorCode } from "../../../sdk/index.ts";
-import { RecipeError, SessionLostError } from "../../errors.ts";
+import { type ErrorCode, QuorateError } from "../../../sdk/index.ts";
+import { SessionLostError } from "../../errors.ts";
 import { isRetryable } from "../waiting.ts";
 
 /**
@@ -71,17 +71,11 @@ export class DesiredValue<C> {
 }
 
 /** Errors that are also transient here: the lease expired, space may be freed, or a lost session aborted the call. */
-const transientCodes: ReadonlySet<ClientErrorCode> = new Set([
-  "LEASE_NOT_FOUND",
-  "NO_SPACE",
-  "QUOTA_EXCEEDED",
-  "ABORTED",
-]);
+const transientCodes: ReadonlySet<ErrorCode> = new Set(["LEASE_NOT_FOUND", "NO_SPACE", "QUOTA_EXCEEDED", "ABORTED"]);
 
 /** Returns whether retrying cannot help. A lost session is not permanent, because a new one is opened. */
 export function isPermanent(error: unknown): boolean {
   if (error instanceof SessionLostError) return false;
-  if (error instanceof RecipeError) return true;
-  if (!(error instanceof ClientError)) return true;
+  if (!(error instanceof QuorateError)) return true;
   return !transientCodes.has(error.code) && !isRetryable(error);
 }

@@ -4,17 +4,17 @@
 
 import {
   bytesCodec,
-  ClientError,
   ClosedError,
   compare,
   type KeyRange,
   type KeyValue,
   type Op,
   op,
+  QuorateError,
   type Watch,
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { RecipeError, SessionLostError } from "../../errors.ts";
+import { SessionLostError } from "../../errors.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../../ownership/local-queue.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
@@ -180,7 +180,7 @@ export class LeasedKeyReconciler<C> {
     this.#changed.notifyAll();
     this.#notify();
     await this.#until(() => this.#isGone || this.#isWanted, signal);
-    if (this.#isWanted) throw new RecipeError("CONFLICT", `${this.#options.key} was resumed concurrently`);
+    if (this.#isWanted) throw new QuorateError("CONFLICT", `${this.#options.key} was resumed concurrently`);
   }
 
   /** Deletes the key and stops. `deadline` only limits the wait; the delete is retried until the session ends. */
@@ -312,7 +312,7 @@ export class LeasedKeyReconciler<C> {
       return await this.#options.sessions.get(this.#ending.signal, this.#options.onError);
     } catch (error) {
       // A fixed session cannot be replaced, so this is permanent.
-      if (error instanceof SessionLostError) throw new RecipeError("SESSION_LOST", error.message, { cause: error });
+      if (error instanceof SessionLostError) throw new QuorateError("SESSION_LOST", error.message, { cause: error });
       throw error;
     }
   }
@@ -324,7 +324,7 @@ export class LeasedKeyReconciler<C> {
     this.#localLock = undefined;
     const lock = await tryAcquireLocalLock(session, this.#options.key);
     if (lock === undefined) {
-      throw new RecipeError("CONFLICT", `${this.#options.key} is already registered by this process`);
+      throw new QuorateError("CONFLICT", `${this.#options.key} is already registered by this process`);
     }
     this.#localLock = { session, lock };
   }
@@ -437,7 +437,7 @@ export class LeasedKeyReconciler<C> {
       try {
         return await txn.commit({ signal: session.signal });
       } catch (error) {
-        if (error instanceof ClientError && error.outcome === "unknown") this.#localLock?.lock.markUnknownWrite();
+        if (error instanceof QuorateError && error.outcome === "unknown") this.#localLock?.lock.markUnknownWrite();
         throwIfNoLease(session, error);
         session.throwIfLost();
         if (!isRetryable(error)) throw error;
@@ -459,7 +459,7 @@ export class LeasedKeyReconciler<C> {
 
   #onReplaced(): void {
     this.#options.onReplaced();
-    this.#fail(new RecipeError("REPLACED", `${this.#options.key} was replaced by another process`));
+    this.#fail(new QuorateError("REPLACED", `${this.#options.key} was replaced by another process`));
   }
 
   // --- watching the key ---

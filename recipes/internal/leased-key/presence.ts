@@ -1,8 +1,10 @@
 // The part shared by registrations and group memberships: combines a leased key with the state of its session, and
 // reports whether the key is present.
+
 import type { CallOptions, Client } from "../../../sdk/index.ts";
+import { IndeterminateError } from "../../../sdk/index.ts";
 import { toMs } from "../../../sdk/internal.ts";
-import { reasonOf, UnconfirmedError } from "../../errors.ts";
+import { reasonOf } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import { anySignal, cleanupTimeoutMs, connectionError, timeLimit } from "../waiting.ts";
 import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
@@ -14,7 +16,7 @@ export type RemovalResult =
    * The cluster did not confirm the removal in time. It is retried in the background, and the key expires with its
    * session at the latest. Until then other clients may still see it.
    */
-  | { readonly removed: false; readonly error: UnconfirmedError };
+  | { readonly removed: false; readonly error: IndeterminateError };
 
 /**
  * Why a presence ended.
@@ -127,7 +129,7 @@ export class Presence<C> {
       const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
       return {
         removed: false,
-        error: new UnconfirmedError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause }),
+        error: new IndeterminateError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause }),
       };
     } finally {
       deadline.stop();

@@ -1,12 +1,13 @@
 // `fetch` by service name: routes each URL to a service or to the global fetch, and follows redirects.
+
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
-import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type Duration, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
-import { RecipeError, reasonOf } from "../../errors.ts";
+import { reasonOf } from "../../errors.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { httpVerdict } from "../resolver/outlier-detection.ts";
 import type { Attempt, AttemptEnd } from "./connection-race.ts";
@@ -260,7 +261,7 @@ class FetchClient {
       const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
       throw new ServiceFetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
-      const code = cause instanceof RecipeError && cause.code === "NO_ENDPOINTS" ? cause.code : "RESOLVE_FAILED";
+      const code = cause instanceof QuorateError && cause.code === "NO_ENDPOINTS" ? cause.code : "RESOLVE_FAILED";
       const failure = attempts > 0 ? cause : new ServiceFetchError(code, url, reasonOf(cause), isSent, cause);
       const error = signal?.aborted ? signal.reason : failure;
       publish({ status: undefined, error });

@@ -1,6 +1,6 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 import { EventEmitter } from "node:events";
-import { bytesCodec, type CallOptions, type Client, type ClientError, type WatchBatch } from "../../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
@@ -47,7 +47,7 @@ export interface CatalogEvents {
   /** Emitted after each change has been applied. */
   change: [change: CatalogChange];
   /** The watch failed and is being retried. */
-  warning: [error: ClientError];
+  warning: [error: QuorateError];
   /** The catalog or its client was closed. */
   close: [];
 }

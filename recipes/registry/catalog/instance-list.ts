@@ -1,6 +1,14 @@
 // Mirrors the stored instances of a service with a list and watch. Filtering and staleness policy belong to the
 // resolver.
-import type { Client, ClientError, Codec, InvalidEvent, KeyValue, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
+import type {
+  Client,
+  Codec,
+  InvalidEvent,
+  KeyValue,
+  QuorateError,
+  WatchBatch,
+  WatchEvent,
+} from "../../../sdk/index.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import {
   type EndpointRecord,
@@ -48,7 +56,7 @@ export interface InstanceListOptions<M> {
   /** Called for a malformed record or one that the codec rejects. The key's last valid version is kept. */
   readonly onInvalid: (key: string, error: Error) => void;
   /** Called when the watch fails. The watch is then retried. */
-  readonly onError: (error: ClientError) => void;
+  readonly onError: (error: QuorateError) => void;
   /** Called when the client is closed. */
   readonly onEnd: () => void;
 }

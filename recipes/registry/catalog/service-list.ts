@@ -1,6 +1,6 @@
 // A live list of services and their instance counts.
 import { EventEmitter } from "node:events";
-import type { CallOptions, Client, ClientError } from "../../../sdk/index.ts";
+import type { CallOptions, Client, QuorateError } from "../../../sdk/index.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { Catalog, type CatalogChange, type ServicesOptions } from "./catalog.ts";
@@ -40,7 +40,7 @@ export interface ServiceListEvents {
   /** Emitted after each change has been applied. */
   change: [change: ServicesChange];
   /** The watch failed and is being retried. */
-  warning: [error: ClientError];
+  warning: [error: QuorateError];
 }
 
 /**

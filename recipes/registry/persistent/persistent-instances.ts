@@ -1,8 +1,7 @@
 // Instances that stay registered without a process of their own, such as a database.
-import { type CallOptions, type Client, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
-import { RecipeError } from "../../errors.ts";
 import { readFromCluster, retry, waitForCluster } from "../../internal/waiting.ts";
 import { advertisedAddress } from "../records/address.ts";
 import {
@@ -73,7 +72,7 @@ export interface PersistentInstanceChange {
  * {@link Registry.persistent}. It holds no state, so any process can change any instance.
  *
  * Every method requires read and write permission on `<service>/`, retries while the cluster is unavailable, and rejects
- * with {@link WaitTimeoutError} or {@link UnconfirmedError} after `timeout`. All of them can be repeated safely.
+ * with {@link TimeoutError} or {@link IndeterminateError} after `timeout`. All of them can be repeated safely.
  *
  * @example
  * await registry.persistent.add({ service: "db", address: "10.0.0.5:5432", checks: [{ tcp: "10.0.0.5:5432" }] });
@@ -91,7 +90,7 @@ export class PersistentInstances {
    * keep their status, unless their target or the instance's address has changed, and their TTLs restart.
    *
    * @throws {InvalidArgumentError} An option is invalid.
-   * @throws {RecipeError} `CONFLICT` if a process is registered with that ID.
+   * @throws {QuorateError} `CONFLICT` if a process is registered with that ID.
    */
   async add(options: PersistentInstanceOptions & CallOptions): Promise<PersistentRef> {
     const names = ["service", "address", "port", "id", "metadata", "zone", "weight", "checks", "annotations"];
@@ -112,7 +111,7 @@ export class PersistentInstances {
     await this.#change(ref, options, async (stored, signal) => {
       if (stored.isIdTaken) {
         const reason = "a process is registered with that ID; stop it, or choose another ID";
-        throw new RecipeError("CONFLICT", `failed to add instance ${ref.id} of ${ref.service}: ${reason}`);
+        throw new QuorateError("CONFLICT", `failed to add instance ${ref.id} of ${ref.service}: ${reason}`);
       }
       const before = stored.record;
       const heartbeats = new Map<string, Heartbeat>();

@@ -1,7 +1,7 @@
 // Transactions on one persistent instance. Its endpoint key is derived from its record and heartbeats: the key exists
 // only while the instance is routable, and is written in the same transaction as the change that makes it so. Every
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
-import { bytesCodec, type Client, ClientError, compare, type KeyValue, type Op, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, type KeyValue, type Op, op, QuorateError } from "../../../sdk/index.ts";
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";
@@ -63,7 +63,7 @@ export async function readState(client: Client, ref: PersistentRef, signal: Abor
       op.list({ prefix }, { codec: bytesCodec }),
     )
     .commit({ signal });
-  if (responses.length !== 3) throw new ClientError("INTERNAL", "invalid txn response: expected three results");
+  if (responses.length !== 3) throw new QuorateError("INTERNAL", "invalid txn response: expected three results");
   const [record, endpoint, { items }] = responses;
   const heartbeats = new Map<string, Heartbeat>();
   for (const { key, value, leaseId } of items) {
@@ -135,7 +135,7 @@ async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undefined> {
   try {
     return await call;
   } catch (error) {
-    if (error instanceof ClientError && error.code === "LEASE_NOT_FOUND") return undefined;
+    if (error instanceof QuorateError && error.code === "LEASE_NOT_FOUND") return undefined;
     throw error;
   }
 }

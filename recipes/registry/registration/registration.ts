@@ -2,13 +2,14 @@
 
 import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Duration } from "../../../sdk/index.ts";
+import { TimeoutError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { sleep, timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
-import { WaitTimeoutError } from "../../errors.ts";
+import { waitTimeoutError } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../../internal/leased-key/presence.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
@@ -230,7 +231,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    * immediately if the instance is drained or unhealthy. If the server rejects the change, the previous values are
    * kept.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. The change is still applied later.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. The change is still applied later.
    * @throws {ClosedError} The registration is closed.
    */
   async update(
@@ -278,7 +279,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   /**
    * Registers a drained instance again. An unhealthy instance is registered once its health check passes.
    *
-   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    * @throws {ClosedError} The registration is closed.
    */
   async resume(options: CallOptions = {}): Promise<void> {
@@ -335,8 +336,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
         () => this.#getLastError(),
       );
     } catch (error) {
-      if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
-      throw new WaitTimeoutError(
+      if (!(error instanceof TimeoutError) || this.#isHealthy) throw error;
+      throw waitTimeoutError(
         `the health check of ${this.service} at ${this.address}`,
         toMs(timeout, "timeout"),
         this.#probe?.failure,

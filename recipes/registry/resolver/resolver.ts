@@ -5,18 +5,19 @@ import { EventEmitter } from "node:events";
 import {
   type CallOptions,
   type Client,
-  type ClientError,
   ClosedError,
   type Codec,
   type Duration,
+  QuorateError,
   type SchemaOutput,
   type StandardSchema,
+  TimeoutError,
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
-import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
+import { reasonOf } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
@@ -122,7 +123,7 @@ export interface ResolverEvents<M> {
   /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
   invalid: [key: string, error: Error];
   /** The watch failed and is being retried. */
-  warning: [error: ClientError];
+  warning: [error: QuorateError];
 }
 
 /**
@@ -220,7 +221,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     try {
       await range.untilFirst(subject, { ...options, timeout: options.timeout ?? savedAfterMs });
     } catch (error) {
-      if (!(error instanceof WaitTimeoutError)) throw error;
+      if (!(error instanceof TimeoutError)) throw error;
       if (await this.useSaved()) return;
       if (options.timeout !== undefined) throw error;
       await range.untilFirst(subject, options);
@@ -250,7 +251,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   /**
    * The endpoints, sorted by key.
    *
-   * @throws {RecipeError} `NO_ENDPOINTS` if the list is empty and `whenEmpty` is `"error"`.
+   * @throws {QuorateError} `NO_ENDPOINTS` if the list is empty and `whenEmpty` is `"error"`.
    */
   get endpoints(): readonly Endpoint<M>[] {
     if (this.#isEmptyAnError && this.list.length === 0) throw this.#noEndpointsError();
@@ -291,7 +292,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * Picks an endpoint for one call. With the {@link stickyStrategy} strategy, calls with the same `affinity`, such as a
    * customer ID, go to the same endpoint.
    *
-   * @throws {RecipeError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
+   * @throws {QuorateError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
    *
    * @example
    * using pick = billing.pick();
@@ -310,7 +311,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     if (staleMs > this.#maxStaleMs) {
       const cause = connectionError(this.client);
       const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
-      throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
+      throw new QuorateError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
     }
     const pick = this.#balancer.pick(affinity, tried);
     if (pick === undefined) throw this.#noEndpointsError();
@@ -330,7 +331,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do. Throws like {@link pick}.
    *
    * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
-   * @throws {WaitTimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
+   * @throws {TimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
    */
   async run<T>(
     call: (endpoint: Endpoint<M>, signal: AbortSignal | undefined) => Promise<T>,
@@ -362,7 +363,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * Waits until the service has an instance, for example when it is deployed together with its caller.
    *
    * @returns The endpoints.
-   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {TimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    * @throws {ClosedError} The resolver was closed.
    */
   async waitForEndpoints(options: CallOptions = {}): Promise<readonly Endpoint<M>[]> {
@@ -398,9 +399,9 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     await this.close();
   }
 
-  #noEndpointsError(): RecipeError {
+  #noEndpointsError(): QuorateError {
     const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
-    return new RecipeError("NO_ENDPOINTS", `${this.service} has no instances${others}`);
+    return new QuorateError("NO_ENDPOINTS", `${this.service} has no instances${others}`);
   }
 
   // --- list updates ---

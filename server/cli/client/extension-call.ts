@@ -1,5 +1,5 @@
 // Calls the RPCs that Quorate adds to etcd's API.
-import { ClientError, type RpcMethod } from "../../../sdk/index.ts";
+import { QuorateError, type RpcMethod } from "../../../sdk/index.ts";
 import type { Done } from "../printers/printable.ts";
 import { CommandError } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";
@@ -18,7 +18,7 @@ export async function callExtension<Request, Response extends Done>(
   try {
     return await context.call(method, request);
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
+    if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
     throw new CommandError(`failed to use ${feature}: the server is not Quorate 0.3 or later`);
   }
 }

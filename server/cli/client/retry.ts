@@ -1,6 +1,6 @@
 // Retries the calls of a long-running command with backoff while a cluster is unavailable, and logs each outage once.
 
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
@@ -15,11 +15,8 @@ const backoff: Backoff = { initialMs: 100, maxMs: 5_000 };
 
 /** Writes with an unknown outcome are retryable too, because callers pass only calls that are safe to repeat. */
 const isRetryable = (error: unknown): boolean =>
-  error instanceof ClientError &&
-  (error.retryable ||
-    error.outcome === "unknown" ||
-    error.code === "UNAVAILABLE" ||
-    error.code === "DEADLINE_EXCEEDED");
+  error instanceof QuorateError &&
+  (error.retryable || error.outcome === "unknown" || error.code === "UNAVAILABLE" || error.code === "TIMEOUT");
 
 /** Retries `call` until it succeeds. Rejects on a non-retryable error or when the signal aborts. */
 export async function retry<Result>(call: () => Promise<Result>, options: RetryOptions): Promise<Result> {

@@ -1,5 +1,5 @@
 // Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
-import { AuthError, ClientError } from "../../../sdk/index.ts";
+import { AuthError, QuorateError } from "../../../sdk/index.ts";
 import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { createPrinter } from "../printers/printer.ts";
@@ -107,16 +107,16 @@ function messageOf(error: unknown): string {
   // Use the server's message: the SDK's wrapper refers to client options, not to flags.
   if (error instanceof AuthError && error.cause instanceof Error) return error.cause.message;
   if (error instanceof CommandError) return error.message;
-  if (error instanceof ClientError) return withTlsFlags(error.message, "");
+  if (error instanceof QuorateError) return withTlsFlags(error.message, "");
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }
 
 function statusOf(error: unknown): number {
   if (error instanceof CommandError) return error.status;
-  if (!(error instanceof ClientError)) return exitStatus.error;
+  if (!(error instanceof QuorateError)) return exitStatus.error;
   return isUnreachable(error) || error.code === "AUTH_FAILED" ? exitStatus.badConnection : exitStatus.error;
 }
 
 /** Whether no member was reached. An UNAVAILABLE status returned by a member has no `cause`. */
 const isUnreachable = (error: unknown): boolean =>
-  error instanceof ClientError && error.code === "UNAVAILABLE" && error.cause !== undefined;
+  error instanceof QuorateError && error.code === "UNAVAILABLE" && error.cause !== undefined;

@@ -1,6 +1,6 @@
 // `auth enable|disable|status`.
 
-import { ClientError, rpcMethods } from "../../../sdk/index.ts";
+import { QuorateError, rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -12,7 +12,7 @@ function expectNothing(context: CommandContext, name: string): void {
 const ignoring =
   (text: string) =>
   (error: unknown): "ignored" => {
-    if (error instanceof ClientError && error.message.includes(text)) return "ignored";
+    if (error instanceof QuorateError && error.message.includes(text)) return "ignored";
     throw error;
   };
 

@@ -1,6 +1,6 @@
 // `doctor`: checks every member of a cluster and reports problems, warnings and suggested fixes.
 
-import { type Client, ClientError } from "../../../sdk/index.ts";
+import { type Client, QuorateError } from "../../../sdk/index.ts";
 import { runDoctor } from "../../tools/diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { SilentExit } from "../client/command-error.ts";
@@ -23,7 +23,7 @@ export const commands: readonly Command[] = [
 function hasRootRole(client: Client, timeout: number): Promise<boolean | undefined> {
   return client.auth.roles.list({ timeout }).then(
     () => true,
-    (error: unknown) => (error instanceof ClientError && error.code === "PERMISSION_DENIED" ? false : undefined),
+    (error: unknown) => (error instanceof QuorateError && error.code === "PERMISSION_DENIED" ? false : undefined),
   );
 }
 

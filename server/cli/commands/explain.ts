@@ -8,7 +8,7 @@ import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-o
 
 /** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
 function suggestDoctor(context: CommandContext, error: unknown): never {
-  if (!hasCode(error, "UNAVAILABLE", "DEADLINE_EXCEEDED")) throw error;
+  if (!hasCode(error, "UNAVAILABLE", "TIMEOUT")) throw error;
   const doctor = adviceWithFlags(context, "quorate doctor");
   throw new CommandError(`${error.message}; run ${doctor} to diagnose the cluster`, exitStatus.badConnection, {
     cause: error,

@@ -1,7 +1,7 @@
 // `make-mirror`: replicates a key prefix to another cluster until interrupted.
 
 import { checkNamespace } from "../../../sdk/context.ts";
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -106,7 +106,7 @@ function isOverlapping(one: Uint8Array, other: Uint8Array): boolean {
 }
 
 const isInterruption = (error: unknown): boolean =>
-  (error instanceof ClientError && error.code === "ABORTED") || (error as Error).message === "interrupted";
+  (error instanceof QuorateError && error.code === "ABORTED") || (error as Error).message === "interrupted";
 
 function reportProgress(context: CommandContext, { written, revision }: Mirror): void {
   const keys = `${written} keys written or deleted`;

@@ -1,7 +1,7 @@
 // `undo`: returns the keys under a prefix to an earlier revision, after a preview.
 
 import { rm } from "node:fs/promises";
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -94,7 +94,7 @@ async function run(context: CommandContext): Promise<void> {
         yield difference;
       }
     } catch (error) {
-      if (!(error instanceof ClientError) || error.code !== "COMPACTED") stop.rethrow(error);
+      if (!(error instanceof QuorateError) || error.code !== "COMPACTED") stop.rethrow(error);
       throw new CommandError(
         `failed to undo to revision ${to}: it has been compacted, and nothing was written. ` +
           "Choose a later revision, or copy the keys from a restored backup with make-mirror.",

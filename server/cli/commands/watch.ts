@@ -4,8 +4,8 @@
 import { constants } from "node:os";
 import {
   bytesCodec,
-  ClientError,
   type KeyOrRange,
+  QuorateError,
   type Watch,
   type WatchBatch,
   type WatchEvent,
@@ -172,7 +172,7 @@ async function readEvents(
       if (context.out.isGone) return;
     }
   } catch (error) {
-    if (!(error instanceof ClientError)) throw error;
+    if (!(error instanceof QuorateError)) throw error;
     const reason =
       error.code === "COMPACTED" ? "etcdserver: mvcc: required revision has been compacted" : error.message;
     context.warn(`watch was canceled (${reason})`);

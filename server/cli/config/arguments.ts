@@ -1,6 +1,6 @@
 // Arguments, flags and errors that the `config` commands share.
-import { ConfigError, RecipeError } from "../../../recipes/index.ts";
-import { ClientError, InvalidArgumentError } from "../../../sdk/index.ts";
+import { ConfigError } from "../../../recipes/index.ts";
+import { AuthError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -69,13 +69,14 @@ export const configCommand = ({ maxArguments = 1, run, ...description }: ConfigC
 export function toCommandError(error: unknown): unknown {
   if (error instanceof InvalidArgumentError) return badArguments(error.message);
   // Unlike the server's message, which other commands print, the SDK's names the key ranges.
-  if (error instanceof ClientError && error.code === "PERMISSION_DENIED") return new CommandError(error.message);
-  if (!(error instanceof RecipeError)) return error;
+  if (error instanceof QuorateError && error.code === "PERMISSION_DENIED") return new CommandError(error.message);
+  // Connection and authentication failures have the same message and status in every command.
+  if (!(error instanceof QuorateError) || error instanceof AuthError || error.code === "UNAVAILABLE") return error;
   return new CommandError(escapeControls(error.message), statusOf(error), { cause: error });
 }
 
-function statusOf(error: RecipeError): number {
+function statusOf(error: QuorateError): number {
   if (error instanceof ConfigError) return error.code === "CONFIG_INVALID" ? exitStatus.invalidInput : exitStatus.error;
   if (error.code === "CONFLICT") return exitStatus.conflict;
-  return error.code === "WAIT_TIMEOUT" || error.code === "UNCONFIRMED" ? exitStatus.unfinished : exitStatus.error;
+  return error.code === "TIMEOUT" || error.code === "INDETERMINATE" ? exitStatus.unfinished : exitStatus.error;
 }

@@ -1,4 +1,5 @@
 // The `config` commands that change releases, and their progress.
+
 import {
   type CanarySelector,
   ConfigReleases,
@@ -6,10 +7,10 @@ import {
   generateConfigKey,
   type PublishOptions,
   type PublishResult,
-  RecipeError,
   type ReleaseStatus,
 } from "../../../recipes/index.ts";
 import { parseValue } from "../../../recipes/internal.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -98,7 +99,7 @@ async function change(
   const options = isWaiting ? { timeout, onProgress } : context.callOptions;
   const result = await call({ ...options, signal: stop.signal })
     .catch((error: unknown) => {
-      const isUnknown = error instanceof RecipeError && ["WAIT_TIMEOUT", "UNCONFIRMED"].includes(error.code);
+      const isUnknown = error instanceof QuorateError && ["TIMEOUT", "INDETERMINATE"].includes(error.code);
       if (!isUnknown && !stop.signal.aborted) throw error;
       const reason = isUnknown ? escapeControls(error.message) : "interrupted";
       const advice = `To see whether a rollout is unfinished, run ${suggestCommand(context, "status", name)}`;

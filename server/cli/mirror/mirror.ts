@@ -3,8 +3,8 @@
 import {
   bytesCodec,
   type Client,
-  ClientError,
   type KeyValue,
+  QuorateError,
   rpcMethods,
   type WatchEvent,
   type wire,
@@ -195,7 +195,7 @@ async function* longScan(
       try {
         next = await scan.next();
       } catch (error) {
-        const canResume = error instanceof ClientError && (error.code === "COMPACTED" || error.retryable);
+        const canResume = error instanceof QuorateError && (error.code === "COMPACTED" || error.retryable);
         if (!canResume || signal.aborted) throw error;
         break;
       }

@@ -3,7 +3,7 @@ import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
 import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
 import { checkedId, checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -72,7 +72,7 @@ export function checked<T>(read: () => T): T {
 export const advise =
   ({ namespace }: CommandContext, permission: "read" | "readwrite", prefix: string) =>
   (error: unknown): never => {
-    if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
+    if (!(error instanceof QuorateError) || error.code !== "PERMISSION_DENIED") throw error;
     const grant = `quorate role grant-permission ROLE ${permission} "${namespace}${prefix}" --prefix`;
     const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
     throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);

@@ -49,7 +49,7 @@ const keysUnder = (prefix: Uint8Array) => (prefix.length === 0 ? { from: new Uin
 
 /**
  * Yields the keys that differ between the two revisions, in key order, with constant memory.
- * @throws ClientError `COMPACTED` if `to` is compacted before the last key has been read.
+ * @throws QuorateError `COMPACTED` if `to` is compacted before the last key has been read.
  */
 export async function* differences(
   client: Client,

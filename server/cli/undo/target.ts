@@ -2,7 +2,7 @@
 
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import { parseDurationMs } from "../../lib/go-text.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -26,7 +26,7 @@ export async function resolveTarget(context: CommandContext, text: string): Prom
   try {
     return (await callExtension(context, "a time as --to", revisionAt, { timeMs: BigInt(timeMs) })).revision;
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== "INVALID_ARGUMENT") throw error;
+    if (!(error instanceof QuorateError) || error.code !== "INVALID_ARGUMENT") throw error;
     throw new CommandError(
       `failed to undo to ${new Date(timeMs).toISOString()}: the time is older than the recorded history, and nothing ` +
         "was written. Choose a later time, or find the revision with `quorate history`.",

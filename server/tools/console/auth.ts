@@ -1,7 +1,7 @@
 // Authenticates console users. If auth is disabled, all requests share one anonymous client. If it is enabled, each
 // session has its own client with the user's credentials.
 import { setMaxListeners } from "node:events";
-import { type Client, ClientError, type ClientOptions, type Credentials } from "../../../sdk/index.ts";
+import { type Client, type ClientOptions, type Credentials, QuorateError } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { ignoreCodes } from "../diagnostics/client-errors.ts";
@@ -175,7 +175,7 @@ async function probeAuth(client: Client): Promise<boolean> {
     return (await client.auth.status({ timeout: authStatusTimeoutMs })).isEnabled;
   } catch (error) {
     if (isRejection(error)) return true;
-    if (error instanceof ClientError && error.code === "UNIMPLEMENTED") {
+    if (error instanceof QuorateError && error.code === "UNIMPLEMENTED") {
       throw new ApiError("FAILED", `unsupported server version: ${versionRequirement}`);
     }
     if (toApiError(error)?.code !== "UNAVAILABLE") throw error;

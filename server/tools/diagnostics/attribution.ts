@@ -1,7 +1,7 @@
 // Reads revision metadata: when a key was changed, by whom, and why. Only Quorate 0.3 and later record it.
 import { HistoryDefinition, RevisionMetadata_Cause } from "../../../proto/gen/quoratepb/history.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { type Client, ClientError, type Key } from "../../../sdk/index.ts";
+import { type Client, type Key, QuorateError } from "../../../sdk/index.ts";
 import { type Finding, finding } from "./finding.ts";
 import type { Attribution } from "./history-types.ts";
 
@@ -41,7 +41,7 @@ export async function readAttributions(
       }
     }
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
+    if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
   }
   return found;
 }

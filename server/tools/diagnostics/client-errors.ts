@@ -1,13 +1,13 @@
 // Recognizes the SDK errors that diagnostics, the console and the CLI expect.
-import { ClientError, type ClientErrorCode } from "../../../sdk/index.ts";
+import { type ErrorCode, QuorateError } from "../../../sdk/index.ts";
 
-export const hasCode = (error: unknown, ...codes: readonly ClientErrorCode[]): error is ClientError =>
-  error instanceof ClientError && codes.includes(error.code);
+export const hasCode = (error: unknown, ...codes: readonly ErrorCode[]): error is QuorateError =>
+  error instanceof QuorateError && codes.includes(error.code);
 
 export const isDenied = (error: unknown): boolean => hasCode(error, "PERMISSION_DENIED");
 
 /** Returns a rejection handler that resolves to `undefined` for an error with one of `codes`, and rethrows any other. */
-export function ignoreCodes(...codes: readonly ClientErrorCode[]): (error: unknown) => undefined {
+export function ignoreCodes(...codes: readonly ErrorCode[]): (error: unknown) => undefined {
   return (error) => {
     if (!hasCode(error, ...codes)) throw error;
   };

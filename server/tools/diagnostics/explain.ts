@@ -36,7 +36,7 @@ const explainers: { readonly [kind in Kind]: Explainer } = {
 /**
  * Explains the object with the given name. A missing object and a missing permission are reported as findings.
  *
- * @throws ClientError if the cluster is unreachable.
+ * @throws QuorateError if the cluster is unreachable.
  */
 export async function explain(
   client: Client,

@@ -5,11 +5,11 @@ import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
 import {
   bytesCodec,
   type Client,
-  ClientError,
   compare,
   type KeyInfo,
   type KeyOrRange,
   type LeaseInfo,
+  QuorateError,
 } from "../../../sdk/index.ts";
 import { isDenied } from "./client-errors.ts";
 
@@ -59,12 +59,12 @@ export async function readLease(client: Client, id: bigint, signal?: AbortSignal
 /**
  * Leases belong to the whole cluster, so a tool must check a lease ID from its user before it acts on that lease.
  *
- * @throws ClientError `FAILED_PRECONDITION` if the lease has keys outside the client's namespace.
+ * @throws QuorateError `FAILED_PRECONDITION` if the lease has keys outside the client's namespace.
  */
 export async function checkLeaseNamespace(client: Client, id: bigint, signal?: AbortSignal): Promise<void> {
   if (client.prefix === "") return;
   if (!(await client.lease.timeToLive(id, { keys: true, signal }))?.outsideKeyCount) return;
-  throw new ClientError("FAILED_PRECONDITION", `the lease has keys outside the namespace ${client.prefix}`);
+  throw new QuorateError("FAILED_PRECONDITION", `the lease has keys outside the namespace ${client.prefix}`);
 }
 
 export type VisibleLease = LeaseInfo & { readonly areKeysHidden?: true };

@@ -1,7 +1,7 @@
 // Tests whether an address accepts connections from this host.
 
 import { connect } from "node:net";
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 
 /** The TCP address or Unix socket of a URL. */
 export type Target = { readonly host: string; readonly port: number } | { readonly path: string };
@@ -76,7 +76,7 @@ export async function tryPort(
 
 export interface Failure {
   /**
-   * A {@link ClientError} code, a Node.js system error code, or a diagnosis: `STARTING`, `NOT_STARTED`, `OTHER_MEMBER`,
+   * A {@link QuorateError} code, a Node.js system error code, or a diagnosis: `STARTING`, `NOT_STARTED`, `OTHER_MEMBER`,
    * `OTHER_CLUSTER`, `TLS_REQUIRED`, `TLS_UNSUPPORTED`, `TLS_CLIENT_REJECTED`, `TLS_SERVER_REJECTED` or `TLS_CLOCK`.
    */
   readonly code: string;

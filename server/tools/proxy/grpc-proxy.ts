@@ -2,7 +2,7 @@
 
 import { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { ClientError } from "../../../sdk/index.ts";
+import { QuorateError } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type AllowedSites, noOtherSites } from "../../lib/foreign-requests.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -211,7 +211,8 @@ function createRoutes({ client, metrics, endpoints, tls }: PagesOptions): HttpHa
     try {
       await client.kv.get("health", { timeout: healthMs });
     } catch (error) {
-      const isAuthError = error instanceof ClientError && ["PERMISSION_DENIED", "UNAUTHENTICATED"].includes(error.code);
+      const isAuthError =
+        error instanceof QuorateError && ["PERMISSION_DENIED", "UNAUTHENTICATED"].includes(error.code);
       if (!isAuthError) reason = (error as Error).message;
     }
     const isHealthy = reason === "";

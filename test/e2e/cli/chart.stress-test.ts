@@ -17,12 +17,12 @@ const image = "--set=image.repository=quorate";
 
 /** Prints each key whose put was acknowledged. */
 const application = `
-  const { connect, clientOptionsFromEnv, ClientError } = await import(${JSON.stringify(new URL("../../../sdk/index.js", import.meta.url))});
+  const { connect, clientOptionsFromEnv, QuorateError } = await import(${JSON.stringify(new URL("../../../sdk/index.js", import.meta.url))});
   const client = await connect(clientOptionsFromEnv());
   for (let count = 0; ; count++) {
     await client.kv.put("shop/" + count, "").then(
       () => console.log("shop/" + count),
-      (error) => { if (!(error instanceof ClientError)) throw error; },
+      (error) => { if (!(error instanceof QuorateError)) throw error; },
     );
     await new Promise((resolve) => setTimeout(resolve, 50));
   }`;

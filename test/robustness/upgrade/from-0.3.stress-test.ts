@@ -95,7 +95,7 @@ describe("from 0.3", { concurrency: true }, () => {
           assert.equal(++holders, 1);
           await cluster.moreWrites();
           holders--;
-          await held.release().catch((error: { code: string }) => assert.equal(error.code, "UNCONFIRMED"));
+          await held.release().catch((error: { code: string }) => assert.equal(error.code, "INDETERMINATE"));
         }
       };
       const upgrade = async (): Promise<void> => {

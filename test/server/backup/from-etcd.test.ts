@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { Mutex, Registry } from "../../../recipes/index.ts";
-import { ClientError, connect } from "../../../sdk/index.ts";
+import { connect, QuorateError } from "../../../sdk/index.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { iterations } from "../../support/iterations.ts";
@@ -54,7 +54,7 @@ for (const dir of dirs.slice(0, iterations(1, 2))) {
           await client.kv.put(`app/log/${count}`, "");
           acknowledged.push(`app/log/${count}`);
         } catch (error) {
-          assert(error instanceof ClientError && (error.retryable || error.outcome === "unknown"), String(error));
+          assert(error instanceof QuorateError && (error.retryable || error.outcome === "unknown"), String(error));
         }
         await sleep(20);
       }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { type Client, ClientError, op } from "../../../sdk/index.ts";
+import { type Client, op, QuorateError } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { defaultMemoryBudgetBytes, MemberMemory, minMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import { fill } from "../../support/fill.ts";
@@ -194,7 +194,7 @@ test("large responses stay within the budget", linuxOnly, async (t) => {
       const list = op.list({ prefix: "large/" });
       await assert.rejects(
         client.txn().then(list, list, list, op.put("written", "yes")).commit(),
-        (error) => error instanceof ClientError && error.outcome === "unknown" && /was applied/.test(error.message),
+        (error) => error instanceof QuorateError && error.outcome === "unknown" && /was applied/.test(error.message),
       );
       assert.equal((await client.kv.get("written"))?.value, "yes");
     }),

@@ -10,7 +10,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 /** The imports that the examples assume, by package entry point. */
 const imports = {
   "quorate/testing": "startTestServer",
-  "quorate-client": "connect, op, CompactedError, DeadlineError, LockLostError, Mutex, openSession",
+  "quorate-client": "connect, op, CompactedError, TimeoutError, OwnershipLostError, Mutex, openSession",
 };
 
 function programOf(examples: readonly string[]): string {
@@ -18,7 +18,7 @@ function programOf(examples: readonly string[]): string {
   const functions = examples.map((code) => `async () => {\n${code}\n}`);
   return `import assert from ${JSON.stringify("node:assert/strict")};
 ${lines.join("\n")}
-export const used = [op, CompactedError, DeadlineError, LockLostError, Mutex, openSession];
+export const used = [op, CompactedError, TimeoutError, OwnershipLostError, Mutex, openSession];
 for (const example of [${functions.join(",\n")}]) await example();
 `;
 }

@@ -51,11 +51,11 @@ for (const as of ["reset", "silence"] as const) {
 test("timeouts fire for the clients while the server is paused", async (t) => {
   const { server, client, open } = await start(t);
   await new Mutex(await open(), "a", { session: { ttl: "1h" } }).acquire();
-  const waiting = assert.rejects(new Mutex(client, "a").acquire({ timeout: "1m" }), { name: "WaitTimeoutError" });
+  const waiting = assert.rejects(new Mutex(client, "a").acquire({ timeout: "1m" }), { name: "TimeoutError" });
   await server.advance("1m");
   await waiting;
   server.pause();
-  const reading = assert.rejects(client.kv.get("a", { timeout: "10m" }), /DeadlineError|UnavailableError/);
+  const reading = assert.rejects(client.kv.get("a", { timeout: "10m" }), /TimeoutError|UnavailableError/);
   await server.advance("30s");
   await reading;
 });

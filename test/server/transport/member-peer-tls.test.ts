@@ -5,7 +5,7 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
-import { ClientError, connect } from "../../../sdk/index.ts";
+import { connect, QuorateError } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { readyText } from "../../support/server-under-test.ts";
@@ -34,7 +34,7 @@ async function put(member: ServerUnderTest, key: string, value: string): Promise
       await client.kv.put(key, value);
       return true;
     } catch (error) {
-      if (error instanceof ClientError) return false;
+      if (error instanceof QuorateError) return false;
       throw error;
     }
   });

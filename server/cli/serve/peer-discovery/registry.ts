@@ -5,7 +5,7 @@
 //   /_etcd/registry/TOKEN/members/ID       name=http://10.0.1.10:2380
 
 import { readFileSync } from "node:fs";
-import { AuthError, type Client, ClientError, type ClientOptions, connect } from "../../../../sdk/index.ts";
+import { AuthError, type Client, type ClientOptions, connect, QuorateError } from "../../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
 import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../config.ts";
@@ -40,7 +40,7 @@ export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own,
       try {
         return await join(client, settings.token, own, logger);
       } catch (error) {
-        if (!(error instanceof ClientError)) throw error;
+        if (!(error instanceof QuorateError)) throw error;
         if (error instanceof AuthError)
           throw new StartError(`failed to authenticate with the discovery service: ${error.message}`, { cause: error });
         logger.log("warn", "retry connecting to discovery service", {

@@ -1,7 +1,7 @@
 // API routes for listing, inspecting and revoking leases.
 
 import { z } from "zod";
-import { type Client, ClientError } from "../../../../sdk/index.ts";
+import { type Client, QuorateError } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
 import { checkLeaseNamespace, listKeyLeases } from "../../diagnostics/key-leases.ts";
@@ -71,7 +71,7 @@ export const leaseRoutes: readonly Route[] = [
         await checkLeaseNamespace(context.client, id, context.signal);
         await context.client.lease.revoke(id, { signal: context.signal });
       } catch (error) {
-        if (error instanceof ClientError && error.code === "LEASE_NOT_FOUND") throw notFound(context);
+        if (error instanceof QuorateError && error.code === "LEASE_NOT_FOUND") throw notFound(context);
         throw error;
       } finally {
         readerOf(context).forget(id);

@@ -1,6 +1,6 @@
 // API route for the cluster overview. All users share one health monitor, which runs with one user's credentials, so
 // each user is authorized separately before seeing its data.
-import { type Client, ClientError } from "../../../../sdk/index.ts";
+import { type Client, QuorateError } from "../../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import type { Overview } from "../shared/overview.ts";
@@ -28,13 +28,13 @@ async function authorize(client: Client, nowMs: number, signal: AbortSignal): Pr
   try {
     await client.maintenance.status({ signal });
   } catch (error) {
-    const code = error instanceof ClientError ? error.code : "";
+    const code = error instanceof QuorateError ? error.code : "";
     if (code === "PERMISSION_DENIED") {
       throw new ApiError("FORBIDDEN", "permission denied: viewing cluster status requires the root role");
     }
     // A user who was authorized earlier keeps access while the cluster is unavailable, and can therefore see the
     // outage.
-    if (lastMs === undefined || (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED")) throw error;
+    if (lastMs === undefined || (code !== "UNAVAILABLE" && code !== "TIMEOUT")) throw error;
   }
   authorizedAtMs.set(client, nowMs);
 }

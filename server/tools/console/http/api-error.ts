@@ -1,6 +1,5 @@
 // Errors of the console API: an HTTP status, a machine-readable code and a message.
-import { RecipeError } from "../../../../recipes/index.ts";
-import { ClientError, type ClientErrorCode, CodecError } from "../../../../sdk/index.ts";
+import { type ErrorCode, QuorateError } from "../../../../sdk/index.ts";
 import { CodedError } from "../../../lib/coded-error.ts";
 
 const statuses = {
@@ -34,14 +33,14 @@ export class ApiError extends CodedError<ApiErrorCode> {
   }
 }
 
-const codes: { readonly [Code in ClientErrorCode]?: ApiErrorCode } = {
+const codes: { readonly [Code in ErrorCode]?: ApiErrorCode } = {
   ABORTED: "UNAVAILABLE",
   ALREADY_EXISTS: "INVALID",
   AUTH_FAILED: "LOGIN_REQUIRED",
-  CLIENT_CLOSED: "LOGIN_REQUIRED",
+  CLOSED: "LOGIN_REQUIRED",
   CODEC: "INVALID",
   COMPACTED: "NOT_FOUND",
-  DEADLINE_EXCEEDED: "UNAVAILABLE",
+  TIMEOUT: "UNAVAILABLE",
   FAILED_PRECONDITION: "INVALID",
   FUTURE_REVISION: "INVALID",
   INVALID_ARGUMENT: "INVALID",
@@ -55,22 +54,13 @@ const codes: { readonly [Code in ClientErrorCode]?: ApiErrorCode } = {
   RESOURCE_EXHAUSTED: "UNAVAILABLE",
   UNAUTHENTICATED: "LOGIN_REQUIRED",
   UNAVAILABLE: "UNAVAILABLE",
-};
-
-const recipeCodes: { readonly [Code in RecipeError["code"]]?: ApiErrorCode } = {
   CONFIG_INVALID: "INVALID",
   CONFLICT: "CONFLICT",
-  UNCONFIRMED: "UNAVAILABLE",
-  WAIT_TIMEOUT: "UNAVAILABLE",
+  INDETERMINATE: "UNAVAILABLE",
 };
 
 /** Maps an SDK or recipe error to an API error. Returns `undefined` for an unexpected error, which indicates a bug. */
 export function toApiError(error: unknown): ApiError | undefined {
   if (error instanceof ApiError) return error;
-  if (error instanceof CodecError || error instanceof ClientError) {
-    return new ApiError(codes[error.code] ?? "FAILED", error.message);
-  }
-  if (!(error instanceof RecipeError)) return undefined;
-  const code = recipeCodes[error.code];
-  return code === undefined ? undefined : new ApiError(code, error.message);
+  return error instanceof QuorateError ? new ApiError(codes[error.code] ?? "FAILED", error.message) : undefined;
 }

@@ -159,7 +159,7 @@ const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, 
 /**
  * Acquires the shared view of the services under `prefix`, including the service that the prefix itself names.
  *
- * @throws {ClientError} `PERMISSION_DENIED` if the user cannot read the whole prefix.
+ * @throws {QuorateError} `PERMISSION_DENIED` if the user cannot read the whole prefix.
  */
 export async function acquireServiceView(client: Client, prefix: string, clock: Clock) {
   const taken = await views.acquire(client, prefix, clock);

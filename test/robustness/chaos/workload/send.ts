@@ -1,6 +1,6 @@
 // Sends requests through the SDK, whose outcome classification is trusted and thereby tested, or through plain gRPC,
 // where only known rejections count as not applied.
-import { type Client, ClientError, rpcMethods } from "../../../../sdk/index.ts";
+import { type Client, QuorateError, rpcMethods } from "../../../../sdk/index.ts";
 import type { WireClient } from "../../../compat/conformance/wire-client.ts";
 import type { Refusal, Request } from "../../linearizability/operation.ts";
 import type { Answer } from "./recorder.ts";
@@ -37,7 +37,7 @@ export async function askSdk(client: Client, request: Request, deadlineMs: numbe
     const response = await client.raw.call(sdkMethods[method] as never, message as never, { timeout: deadlineMs });
     return { kind: "returned", result: fromWire(request, response as object) };
   } catch (error) {
-    if (!(error instanceof ClientError)) throw error;
+    if (!(error instanceof QuorateError)) throw error;
     const refused = refusals.find(({ text }) => error.message.includes(text));
     if (refused !== undefined) return { kind: "returned", result: { kind: "refused", reason: refused.reason } };
     return { kind: error.outcome === "notApplied" ? "failed" : "unknown" };

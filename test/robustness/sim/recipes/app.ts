@@ -1,8 +1,7 @@
 // A simulated application process with one SDK client, and the interface of the workloads that run in it.
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
-import { RecipeError } from "../../../../recipes/index.ts";
-import { Client, ClientError, type ClientOptions } from "../../../../sdk/index.ts";
+import { Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
 import { systemClock } from "../../../../sdk/internal/clock.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import { Faults } from "../../../support/faults.ts";
@@ -62,9 +61,9 @@ export async function runIsolated(
 /** Whether an outage explains the error. Any other error of a recipe is a violation. */
 export function isOutage(error: unknown): boolean {
   if (error instanceof AggregateError) return error.errors.every(isOutage);
-  if (error instanceof ClientError) return error.retryable || error.outcome === "unknown" || error.code === "NO_SPACE";
-  const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "UNCONFIRMED", "WAIT_TIMEOUT"];
-  return error instanceof RecipeError && codes.includes(error.code);
+  if (!(error instanceof QuorateError)) return false;
+  const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "NO_SPACE"];
+  return error.retryable || error.outcome === "unknown" || codes.includes(error.code);
 }
 
 export class App {

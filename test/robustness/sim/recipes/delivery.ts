@@ -1,8 +1,8 @@
 // Queues, counters and topics. An operation takes effect once if it was confirmed, never if it failed with a known
 // outcome, and at most once otherwise.
 import assert from "node:assert/strict";
-import { Counter, Queue, type QueueItem, Topic, UnconfirmedError } from "../../../../recipes/index.ts";
-import { ClientError, op } from "../../../../sdk/index.ts";
+import { Counter, Queue, type QueueItem, Topic } from "../../../../recipes/index.ts";
+import { op, QuorateError } from "../../../../sdk/index.ts";
 import { type App, valuesOf, type Workload } from "./app.ts";
 
 /** What callers were told about their operations. One that is pending when its process crashes stays `unknown`. */
@@ -16,8 +16,7 @@ export class Outcomes {
       this.told.set(id, "applied");
       return result;
     } catch (error) {
-      if (!(error instanceof UnconfirmedError))
-        this.told.set(id, error instanceof ClientError ? error.outcome : "notApplied");
+      this.told.set(id, error instanceof QuorateError ? error.outcome : "notApplied");
       throw error;
     }
   }

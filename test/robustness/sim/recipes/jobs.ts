@@ -1,14 +1,7 @@
 // Run-once tasks, singletons, schedules and barriers.
 import assert from "node:assert/strict";
-import {
-  Barrier,
-  DoubleBarrier,
-  RecipeError,
-  runOnce,
-  startSchedule,
-  startSingleton,
-} from "../../../../recipes/index.ts";
-import { ClientError, op } from "../../../../sdk/index.ts";
+import { Barrier, DoubleBarrier, runOnce, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import { op, QuorateError } from "../../../../sdk/index.ts";
 import { type App, changesOf, isOutage, valuesOf, type Workload } from "./app.ts";
 import { Outcomes } from "./delivery.ts";
 
@@ -101,7 +94,7 @@ async function passDoubleBarrier(app: App): Promise<void> {
   const barrier = new DoubleBarrier(app.client, "barrier", { ...app.options, count: 2 });
   const handle = await barrier.enter({ timeout: 2000 }).catch((error: unknown) => {
     // The round is full.
-    if (!(error instanceof RecipeError && error.code === "CONFLICT")) throw error;
+    if (!(error instanceof QuorateError && error.code === "CONFLICT")) throw error;
   });
   await app.dwell();
   await handle?.leave({ timeout: 2000 });
@@ -112,7 +105,7 @@ async function holdBarrier(app: App, name: string): Promise<void> {
   const barrier = new Barrier(app.client, name);
   const forever = { timeout: Number.POSITIVE_INFINITY };
   await barrier.hold({ ...app.options, ...forever }).catch((error: unknown) => {
-    if (!(error instanceof ClientError && error.code === "LEASE_NOT_FOUND")) throw error;
+    if (!(error instanceof QuorateError && error.code === "LEASE_NOT_FOUND")) throw error;
   });
   await app.dwell();
   await barrier.release(forever);

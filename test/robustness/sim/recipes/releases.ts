@@ -9,11 +9,11 @@ import {
   ConfigReleases,
   type ConfigTree,
   loadConfig,
-  RecipeError,
   type ReleaseStatus,
   releaseSource,
 } from "../../../../recipes/index.ts";
 import type { StandardSchema } from "../../../../sdk/index.ts";
+import { QuorateError } from "../../../../sdk/index.ts";
 import { type App, hostNames, valuesOf, type Workload } from "./app.ts";
 
 interface Published {
@@ -36,7 +36,7 @@ function schemaFor(host: string): StandardSchema<ConfigTree> {
 
 /** Hosts publish concurrently, and a canary may not be running. */
 function ignoreConflict(error: unknown): undefined {
-  if (!(error instanceof RecipeError && error.code === "CONFLICT")) throw error;
+  if (!(error instanceof QuorateError && error.code === "CONFLICT")) throw error;
 }
 
 export const config: Workload = (cluster) => {

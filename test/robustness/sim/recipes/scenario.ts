@@ -1,7 +1,7 @@
 // One run of the recipes scenario: three application hosts run the SDK and the recipes against three members, while
 // both sides and the network between them fail. Then the faults end, and each workload verifies its guarantees.
 import { crc32 } from "node:zlib";
-import { ClientError } from "../../../../sdk/index.ts";
+import { QuorateError } from "../../../../sdk/index.ts";
 import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { endFaults } from "../convergence.ts";
 import { drawFaultProfile, forRecipes } from "../fault-profile.ts";
@@ -142,7 +142,7 @@ class RecipesScenario {
     },
     compaction: ({ app: { client } }) =>
       void client.kv.compact(client.revision || 1n).catch((error: unknown) => {
-        if (!isOutage(error) && !(error instanceof ClientError && error.code === "COMPACTED")) throw error;
+        if (!isOutage(error) && !(error instanceof QuorateError && error.code === "COMPACTED")) throw error;
       }),
   };
 

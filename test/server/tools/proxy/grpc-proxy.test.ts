@@ -7,9 +7,9 @@ import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/
 import {
   bytesCodec,
   type Client,
-  type ClientError,
   type ClientOptions,
   connect,
+  type QuorateError,
   type RpcMethod,
   rpcMethods,
   type Watch,
@@ -102,7 +102,7 @@ test("joining a watch checks the current permissions", async (t) => {
   try {
     await can("roleAdd", { name: "reader" });
   } catch (error) {
-    if ((error as ClientError).code !== "UNIMPLEMENTED") throw error;
+    if ((error as QuorateError).code !== "UNIMPLEMENTED") throw error;
     t.diagnostic("left out: no server with users is there");
     return;
   }

@@ -1,10 +1,10 @@
 // Consul's agent endpoints: registration, heartbeats and maintenance mode. A registration is a persistent instance, so
 // it outlives its TTL, and any registry server can take its next heartbeat.
 import { createHash } from "node:crypto";
-import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../../recipes/index.ts";
+import { type CheckStatus, type PersistentInstances, Registry } from "../../../../../recipes/index.ts";
 import { isLoopback } from "../../../../../recipes/registry/records/address.ts";
 import { needsRunOn, warningWeightAnnotation } from "../../../../../recipes/registry/records/check-options.ts";
-import { ClientError, InvalidArgumentError } from "../../../../../sdk/index.ts";
+import { InvalidArgumentError, QuorateError } from "../../../../../sdk/index.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import { annotationsOf, type Instance } from "../../instance.ts";
@@ -306,7 +306,7 @@ function toHttpError(error: unknown, view: RegistryView): HttpError {
     // A stale view may lack the ID, and 404 would tell the client that its registration is gone.
     return error.status === 404 && view.staleForMs() > 0 ? unavailable("the cluster is unavailable") : error;
   }
-  if (!(error instanceof ClientError || error instanceof RecipeError)) throw error;
+  if (!(error instanceof QuorateError)) throw error;
   if (error.code === "INVALID_ARGUMENT") return new HttpError(400, error.message);
   return error.code === "CONFLICT" ? new HttpError(409, error.message) : unavailable(error.message);
 }

@@ -1,7 +1,7 @@
 // Maps a request's Consul token to a cluster client with that user's identity. Registrations and KV reads use only
 // these clients, so the cluster enforces RBAC and no caller acts with the registry server's own permissions.
 import { createHash } from "node:crypto";
-import { type Client, ClientError, type ClientOptions } from "../../../../../sdk/index.ts";
+import { type Client, type ClientOptions, QuorateError } from "../../../../../sdk/index.ts";
 import type { Clock, Timer } from "../../../../lib/clock.ts";
 import { sleep } from "../../../../lib/sleep.ts";
 import type { HttpRequest } from "../request.ts";
@@ -176,7 +176,8 @@ function identityOf(token: string): Pick<ClientOptions, "credentials" | "token">
   return { token };
 }
 
-export const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";
+export const isDenied = (error: unknown): boolean =>
+  error instanceof QuorateError && error.code === "PERMISSION_DENIED";
 
 const isRejectedToken = (error: unknown): boolean =>
-  error instanceof ClientError && (error.code === "AUTH_FAILED" || error.code === "UNAUTHENTICATED");
+  error instanceof QuorateError && (error.code === "AUTH_FAILED" || error.code === "UNAUTHENTICATED");

@@ -1,5 +1,5 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
-import { bytesCodec, type Client, ClientError, type KeyInfo, type KeyOrRange } from "../../../../../sdk/index.ts";
+import { bytesCodec, type Client, type KeyInfo, type KeyOrRange, QuorateError } from "../../../../../sdk/index.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import type { Random } from "../../../../lib/random.ts";
@@ -76,8 +76,8 @@ export class ConsulKv {
         }),
       );
     } catch (error) {
-      if (error instanceof ClientError && error.message.includes("larger than max")) throw tooLarge(key);
-      if (!(error instanceof ClientError) && !(error instanceof HttpError && error.status >= 500)) throw error;
+      if (error instanceof QuorateError && error.message.includes("larger than max")) throw tooLarge(key);
+      if (!(error instanceof QuorateError) && !(error instanceof HttpError && error.status >= 500)) throw error;
       if (!request.signal.aborted) logger.log("warn", "failed to read Consul KV", { key, error });
       // After a 5xx response, Spring drops its configuration and never retries. After a lost connection it keeps it.
       throw new ConnectionAbortError();
@@ -138,7 +138,7 @@ export class ConsulKv {
         for await (const _ of watch) break;
       } catch (error) {
         // After a compaction, the next read shows whether anything has changed.
-        if (!(error instanceof ClientError && error.code === "COMPACTED")) failure = error;
+        if (!(error instanceof QuorateError && error.code === "COMPACTED")) failure = error;
       }
       held.onChanged([subject]);
     });
@@ -229,7 +229,7 @@ async function read(client: Client, ranges: Ranges, request: HttpRequest, keysOn
   try {
     return await list(false);
   } catch (error) {
-    const isOutage = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
+    const isOutage = error instanceof QuorateError && ["UNAVAILABLE", "TIMEOUT"].includes(error.code);
     if (!isOutage || !mayBeStale) throw error;
     return list(true);
   }
