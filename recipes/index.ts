@@ -113,8 +113,8 @@ export {
   type QueueOptions,
 } from "./queue/queue.ts";
 export { ServiceFetchError, type ServiceFetchErrorCode } from "./registry/calls/fetch-error.ts";
-export type { GrpcChannelModule, GrpcChannelOptions } from "./registry/calls/grpc-channel.ts";
-export type { RetryBudget, ServiceCallOptions } from "./registry/calls/service-caller.ts";
+export type { GrpcChannelOptions, GrpcModule } from "./registry/calls/grpc-channel.ts";
+export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";
 export {
   Catalog,
@@ -135,7 +135,6 @@ export {
   type ServicesChange,
 } from "./registry/catalog/service-list.ts";
 export {
-  type GrpcModule,
   type GrpcResolverOptions,
   registerGrpcResolver,
 } from "./registry/grpc-resolver/grpc-resolver.ts";
@@ -161,26 +160,10 @@ export {
   type RegistrationState,
 } from "./registry/registration/registration.ts";
 export { Registry, type RegistryOptions } from "./registry/registry.ts";
-export type { Locality } from "./registry/resolver/locality.ts";
-export type { FailureBackoff } from "./registry/resolver/outlier-detection.ts";
-export {
-  leastPendingStrategy,
-  type PickCandidate,
-  type PickStrategy,
-  randomStrategy,
-  roundRobinStrategy,
-  stickyStrategy,
-  weightedStrategy,
-} from "./registry/resolver/pick.ts";
-export {
-  type PickResult,
-  type ResolutionChange,
-  type ResolveOptions,
-  Resolver,
-  type ResolverEvents,
-  type RunOptions,
-  type WhenEmpty,
-} from "./registry/resolver/resolver.ts";
+export type { EjectionOptions } from "./registry/resolver/outlier-detection.ts";
+export type { LoadBalancingStrategy } from "./registry/resolver/pick.ts";
+export type { LoadBalancingOptions, ResolveOptions } from "./registry/resolver/resolve-options.ts";
+export type { Resolver, ResolverChange } from "./registry/resolver/resolver.ts";
 export {
   gracefulShutdown,
   type ShutdownHandle,

@@ -560,7 +560,6 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "sdk/client.ts": "selects them by default",
   "recipes/internal/waiting.ts": "defines systemTiming",
   "recipes/config/config.ts": "a configuration may have no cluster source",
-  "recipes/registry/resolver/pick.ts": "an application may call a strategy itself",
   "recipes/registry/calls/": "times real connections to other services",
   "recipes/service/graceful-shutdown.ts": "races the process manager's kill timeout",
   "recipes/service/stoppable.ts": "waits for the application's real connections",

@@ -1,10 +1,10 @@
 // Service registration and discovery. The layout matches Go's naming/endpoints, so both sides see each other's
 // instances.
 
-import { AuthError, type CallOptions, type Client, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
+import { AuthError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
-import { createBalancedChannel, type GrpcChannelModule, type GrpcChannelOptions } from "./calls/grpc-channel.ts";
+import { createBalancedChannel, type GrpcChannelOptions, type GrpcModule } from "./calls/grpc-channel.ts";
 import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./calls/service-fetch.ts";
 import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog/catalog.ts";
 import { type DrainResult, type InstanceRef, sendRequest } from "./catalog/drain.ts";
@@ -14,7 +14,8 @@ import { HealthChecker, type HealthCheckerOptions } from "./persistent/health-ch
 import { PersistentInstances } from "./persistent/persistent-instances.ts";
 import { checkedWeight } from "./records/endpoint-record.ts";
 import { type RegisterOptions, Registration } from "./registration/registration.ts";
-import { type ResolveOptions, Resolver, resolveOptionNames } from "./resolver/resolver.ts";
+import { loadBalancingOptionNames, type ResolveOptions } from "./resolver/resolve-options.ts";
+import { Resolver } from "./resolver/resolver.ts";
 
 /** Options of {@link Registry}. */
 export interface RegistryOptions {
@@ -61,7 +62,7 @@ export class Registry {
   }
 
   /** @internal Creates a resolver without waiting for its initial list. */
-  createResolver(service: string, options: ResolveOptions): Resolver {
+  createResolver<M>(service: string, options: ResolveOptions<M>): Resolver<M> {
     return new Resolver(this.client, service, options, this.#cacheDir);
   }
 
@@ -99,20 +100,14 @@ export class Registry {
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async resolve<S extends StandardSchema>(
-    service: string,
-    options: ResolveOptions<S> & CallOptions & { readonly metadata: S },
-  ): Promise<Resolver<SchemaOutput<S>>>;
-  async resolve(service: string, options?: Omit<ResolveOptions, "metadata"> & CallOptions): Promise<Resolver>;
-  async resolve(service: string, options: ResolveOptions & CallOptions = {}): Promise<Resolver> {
-    checkOptions(options, [...resolveOptionNames, "isFailure", "signal", "timeout"], "resolve");
-    const { signal, timeout, ...rest } = options;
-    return started(this.createResolver(service, rest), { signal, timeout });
+  async resolve<M = unknown>(service: string, options: ResolveOptions<M> = {}): Promise<Resolver<M>> {
+    checkOptions(options, [...loadBalancingOptionNames, "metadataSchema", "isFailure", "signal", "timeout"], "resolve");
+    return started(this.createResolver(service, options), options);
   }
 
   /**
    * Returns a `fetch` function that calls services by name. A host name without a dot or port is a service name; other
-   * hosts are rejected unless they are in `services` or `externalHosts`.
+   * hosts are rejected unless they are in `serviceHosts` or `externalHosts`.
    *
    * A request is retried on another instance if it was not sent, or if it is idempotent and its attempt timed out, lost
    * its connection or got the status 502, 503 or 504. A POST or PATCH that may have been sent is never retried. Failing
@@ -143,10 +138,10 @@ export class Registry {
    * @example
    * import * as grpc from "@grpc/grpc-js";
    * const definition = { get: { path: "/shop.Billing/Get", requestStream: false, responseStream: false } };
-   * const channel = registry.createGrpcChannel(grpc, "billing", { definition, idempotent: ["Get"] });
+   * const channel = registry.createGrpcChannel(grpc, "billing", { definition, idempotentMethods: ["Get"] });
    * const billing = new grpc.Client("billing", grpc.credentials.createInsecure(), { channelOverride: channel });
    */
-  createGrpcChannel<C>(grpc: GrpcChannelModule<C>, service: string, options: GrpcChannelOptions): C {
+  createGrpcChannel<C>(grpc: GrpcModule<C>, service: string, options: GrpcChannelOptions): C {
     return createBalancedChannel(grpc, service, this.createResolver.bind(this), options);
   }
 

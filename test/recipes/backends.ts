@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer, type RequestListener, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import * as grpc from "@grpc/grpc-js";
-import type { PickStrategy, Registry } from "../../recipes/index.ts";
+import type { LoadBalancingStrategy, Registry } from "../../recipes/index.ts";
 
 export interface Backend extends Disposable {
   readonly port: number;
@@ -89,7 +89,7 @@ export async function tally(count: number, call: () => Promise<string>): Promise
 }
 
 /** A strategy that picks the first candidate, so that a test decides by instance ID where a call goes first. */
-export const inOrder = (): PickStrategy => ({ pick: (candidates) => candidates[0]! });
+export const inOrder: LoadBalancingStrategy = (candidates) => candidates[0]!;
 
 /** Registers the addresses with the IDs `0`, `1` and so on. */
 export async function registerAll(registry: Registry, service: string, ...addresses: readonly string[]) {

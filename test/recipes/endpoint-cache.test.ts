@@ -62,7 +62,7 @@ eachTarget((world) => {
     await cut.proxy.accept();
     await waitFor("the list of now", () => addresses(resolver) === "b:1 c:1");
     assert.equal(resolver.savedAt, undefined);
-    resolver.pick()[Symbol.dispose]();
+    resolver.pick().end();
     await resolver.close();
     assert.match(readFileSync(file, "utf8"), /"c:1/);
     await Promise.all([registrations[1]!.close(), third.close()]);
@@ -75,7 +75,7 @@ eachTarget((world) => {
     const { direct, registrations, cut } = await savedAndCut(service, cacheDir);
     const registry = new Registry(cut.client, { cacheDir });
     await using believing = await registry.resolve(service, { timeout: 100 });
-    await using doubting = await registry.resolve(service, { timeout: 100, whenEmpty: "empty" });
+    await using doubting = await registry.resolve(service, { timeout: 100, keepLast: 0 });
     assert.deepEqual([addresses(believing), addresses(doubting)], ["a:1 b:1", "a:1 b:1"]);
     await Promise.all(registrations.map((registration) => registration.close()));
     assert.equal(await direct.kv.count({ prefix: service }), 0);

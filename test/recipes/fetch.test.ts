@@ -16,13 +16,7 @@ import { buffer, text } from "node:stream/consumers";
 import { test } from "node:test";
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import axios from "axios";
-import {
-  type FetchOptions,
-  leastPendingStrategy,
-  Registry,
-  ServiceFetchError,
-  stickyStrategy,
-} from "../../recipes/index.ts";
+import { type FetchOptions, Registry, ServiceFetchError } from "../../recipes/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
@@ -31,8 +25,8 @@ import { waitFor } from "../support/wait.ts";
 import { deadAddress, inOrder, listen, registerAll, startHttp, tally } from "./backends.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
-const forever = { initialMs: 1e7, maxMs: 1e7 };
-const neverEject = { maxEjectionPercent: 0 };
+const forever = { duration: 1e7, maxDuration: 1e7 };
+const neverEject = { maxPercent: 0 };
 const post = { method: "POST", body: "payment" };
 const respondWith = (body: string, status = 200) => startHttp((_, response) => response.writeHead(status).end(body));
 const bodyOf = async (response: Promise<Response>): Promise<string> => (await response).text();
@@ -152,7 +146,7 @@ eachTarget((world) => {
     // The global fetch of Bun and Deno reads local files.
     assert.equal(await failureOf(fetch("file:///etc/hostname")), "HOST_NOT_ALLOWED notApplied");
     await using mapped = registry.createFetch({
-      services: { "Shop.v2": `${prefix}Shop/v2` },
+      serviceHosts: { "Shop.v2": `${prefix}Shop/v2` },
       externalHosts: ["127.0.0.1"],
     });
     assert.equal(await bodyOf(mapped("http://shop.v2/")), "service");
@@ -160,11 +154,13 @@ eachTarget((world) => {
     assert.equal(await bodyOf(mapped("data:,inline")), "inline");
     for (const options of [
       { externalHosts: ["https://example.com"] },
-      { services: { "a:81": "a" } },
-      { maxAttempts: 0 },
+      { serviceHosts: { "a:81": "a" } },
+      { retry: { maxAttempts: 0 } },
+      { retry: { budget: -1 } },
       { attemptTimeout: 0 },
-      { backoff: { maxEjectionPercent: 101 } },
-      { strategy: leastPendingStrategy() as never },
+      { ejection: { maxPercent: 101 } },
+      { strategy: "sticky" as never },
+      { preferredZones: "eu-1" as never },
     ]) {
       assert.throws(() => registry.createFetch(options), InvalidArgumentError);
     }
@@ -240,9 +236,9 @@ eachTarget((world) => {
       await using other = registry.createFetch({ prefix, ...options });
       return await tally(4, () => bodyOf(other("http://billing/", { affinity: "customer" })));
     };
-    assert.deepEqual(await sharesWith({ near: { zone: "eu-1" } }), { c: 4 });
+    assert.deepEqual(await sharesWith({ preferredZones: ["eu-1"] }), { c: 4 });
     assert.deepEqual(await sharesWith({ portName: "admin" }), { b: 4 });
-    assert.deepEqual(Object.values(await sharesWith({ strategy: stickyStrategy })), [4]);
+    assert.deepEqual(Object.values(await sharesWith({ strategy: "consistentHash" })), [4]);
     c.close();
   });
 
@@ -277,7 +273,7 @@ eachTarget((world) => {
     });
     const context = await setUp([first.address, second.address], {
       strategy: inOrder,
-      backoff: neverEject,
+      ejection: neverEject,
       ...options,
     });
     const dispose = (): void => {
@@ -335,15 +331,16 @@ eachTarget((world) => {
     };
     using a = await startHttp(listener);
     using b = await startHttp(listener);
-    const { fetch } = await setUp([a.address, b.address], { retryBudget: { maxTokens: 3, tokenRatio: 0.5 } });
+    const { fetch } = await setUp([a.address, b.address], { retry: { budget: 0.5 } });
     const attemptsOf = async (status: number): Promise<number> => {
       requests = 0;
       assert.equal((await fetch(`http://billing/${status}`)).status, status);
       return requests;
     };
+    for (let retries = 0; retries < 20; retries++) assert.equal(await attemptsOf(503), 2);
     const attempts: number[] = [];
-    for (const status of [503, 503, 503, 503, 200, 503, 200, 503, 503]) attempts.push(await attemptsOf(status));
-    assert.deepEqual(attempts, [2, 2, 2, 1, 1, 1, 1, 2, 1]);
+    for (const status of [503, 200, 503, 200, 503, 503]) attempts.push(await attemptsOf(status));
+    assert.deepEqual(attempts, [1, 1, 1, 1, 2, 1]);
   });
 
   test("a failing instance is ejected, and returns when a probe succeeds", async () => {
@@ -354,9 +351,9 @@ eachTarget((world) => {
       response.writeHead(status).end("a");
     });
     using b = await respondWith("b");
-    const { fetch, registry, prefix } = await setUp([a.address, b.address], { backoff: forever });
+    const { fetch, registry, prefix } = await setUp([a.address, b.address], { ejection: forever });
     assert.deepEqual([await tally(10, () => bodyOf(fetch("http://billing/"))), failures], [{ b: 10 }, 1]);
-    await using recovering = registry.createFetch({ prefix, backoff: { initialMs: 5, maxMs: 20 } });
+    await using recovering = registry.createFetch({ prefix, ejection: { duration: 5, maxDuration: 20 } });
     assert.deepEqual(await tally(4, () => bodyOf(recovering("http://billing/"))), { b: 4 });
     status = 200;
     await waitFor("it is back", async () => (await tally(4, () => bodyOf(recovering("http://billing/"))))["a"] === 2);
@@ -369,7 +366,7 @@ eachTarget((world) => {
       if (request.url === "/body") response.write("part");
     });
     using healthy = await respondWith("healthy");
-    const { fetch } = await setUp([silent.address, healthy.address], { strategy: inOrder, backoff: forever });
+    const { fetch } = await setUp([silent.address, healthy.address], { strategy: inOrder, ejection: forever });
     const abortOnArrival = async (reason: unknown, send: (signal: AbortSignal) => Promise<unknown>): Promise<void> => {
       const controller = new AbortController();
       const failed = rejection(send(controller.signal));

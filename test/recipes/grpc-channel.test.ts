@@ -15,7 +15,7 @@ import { waitFor } from "../support/wait.ts";
 import { callUnary, deadAddress, inOrder, ledgerDefinition, registerAll, startGrpc, tally } from "./backends.ts";
 import { eachTarget } from "./support.ts";
 
-const forever = { initialMs: 1e7, maxMs: 1e7 };
+const forever = { duration: 1e7, maxDuration: 1e7 };
 const startNamed = (name: string) => startGrpc((_, reply) => reply(null, name));
 const codeOf = async (call: Promise<unknown>): Promise<string> =>
   grpc.status[((await rejection(call)) as grpc.ServiceError).code];
@@ -84,7 +84,7 @@ eachTarget((world) => {
     await once(frozen.unref(), "listening");
     using healthy = await startNamed("healthy");
     const addresses = [deadAddress(), `127.0.0.1:${(frozen.address() as AddressInfo).port}`, healthy.address];
-    using context = await setUp(addresses, { strategy: inOrder, attemptTimeout: "1s", backoff: forever });
+    using context = await setUp(addresses, { strategy: inOrder, attemptTimeout: "1s", ejection: forever });
     // On a loaded machine the healthy instance can miss the timeout too. All are then ejected, and tried again in order.
     await waitFor(
       "a call gets through",
@@ -109,7 +109,7 @@ eachTarget((world) => {
     await using proxy = await TcpProxy.start(first.port);
     using second = await startGrpc((_, reply) => reply(null, `retry ${++retries}`));
     const addresses = [`127.0.0.1:${proxy.port}`, second.address];
-    const options = { strategy: inOrder, attemptTimeout: "1m", backoff: { maxEjectionPercent: 0 } } as const;
+    const options = { strategy: inOrder, attemptTimeout: "1m", ejection: { maxPercent: 0 } } as const;
     const outcomes = async (request: string, more: Partial<GrpcChannelOptions> = {}) => {
       using context = await setUp(addresses, { ...options, ...more });
       const outcome = (call: Promise<string>) => call.then(() => "OK").catch(() => codeOf(call));
@@ -127,14 +127,14 @@ eachTarget((world) => {
       async () => (await outcomes("hang", { attemptTimeout: "1s" })) === "DEADLINE_EXCEEDED OK",
       120_000,
     );
-    assert.equal(await outcomes(String(grpc.status.UNAVAILABLE), { idempotent: ["Charge"] }), "OK OK");
+    assert.equal(await outcomes(String(grpc.status.UNAVAILABLE), { idempotentMethods: ["Charge"] }), "OK OK");
   });
 
   test("an instance that misses the caller's deadline is ejected, but a canceled call does not count", async () => {
     const open: grpc.ServerUnaryCall<string, string>[] = [];
     using silent = await startGrpc((call) => void open.push(call));
     using healthy = await startNamed("healthy");
-    using context = await setUp([silent.address, healthy.address], { strategy: inOrder, backoff: forever });
+    using context = await setUp([silent.address, healthy.address], { strategy: inOrder, ejection: forever });
     const controller = new AbortController();
     const canceled = rejection(context.nice.get(["x"], { signal: controller.signal }));
     await waitFor("the call arrives", () => open.length === 1);
@@ -166,7 +166,7 @@ eachTarget((world) => {
         call.end();
       },
     });
-    const options = { strategy: inOrder, backoff: { ...forever, maxEjectionPercent: 0 } };
+    const options = { strategy: inOrder, ejection: { ...forever, maxPercent: 0 } };
     using context = await setUp([deadAddress(), first.address, second.address], options);
     async function* requests(): AsyncIterable<string> {
       yield* ["a", "b", "c"];
@@ -239,11 +239,11 @@ eachTarget((world) => {
       {},
       grpc.ServerCredentials.createSsl(null, [pair]),
     );
-    const credentials = grpc.credentials.createSsl(Buffer.from(authority.certPem));
-    using mismatched = await setUp([server.address], { credentials });
+    const channelCredentials = grpc.credentials.createSsl(Buffer.from(authority.certPem));
+    using mismatched = await setUp([server.address], { channelCredentials });
     assert.match((await rejection(callUnary(mismatched.client, "get"))).message, /Host: t\d+-ledger\. is not in/);
     using named = await setUp([server.address], {
-      credentials,
+      channelCredentials,
       channelOptions: { "grpc.default_authority": "ledger" },
     });
     const token = grpc.credentials.createFromMetadataGenerator((_, done) => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
-import { type GrpcModule, Registry, registerGrpcResolver } from "../../recipes/index.ts";
+import { Registry, registerGrpcResolver } from "../../recipes/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
@@ -263,14 +263,14 @@ eachTarget((world) => {
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);
     const scheme = ownScheme();
-    const undo = registerGrpcResolver(grpc, registry, { scheme, authority: "east" });
+    const binding = registerGrpcResolver(grpc, registry, { scheme, authority: "east" });
     const { port, address } = await startServer();
     const registration = await registry.register({ service, address: "127.0.0.1", port });
     using east = new Caller(`${scheme}://east/${service}`);
     assert.equal(await east.call({ waitForReady: true }), address);
     using west = new Caller(`${scheme}://west/${service}`);
     assert.match((await rejection(west.call())).message, /no registry is registered/);
-    undo();
+    binding[Symbol.dispose]();
     using late = new Caller(`${scheme}://east/${service}`);
     assert.match((await rejection(late.call())).message, /no registry is registered/);
     await registration.close();
@@ -292,7 +292,7 @@ eachTarget((world) => {
       },
     };
     const registry = new Registry(client);
-    registerGrpcResolver({ experimental, Metadata: grpc.Metadata } as GrpcModule, registry, { whenEmpty: "error" });
+    registerGrpcResolver({ experimental, Metadata: grpc.Metadata }, registry, { keepLast: 0 });
     const told: string[] = [];
     const brief = (endpoints: unknown): string => JSON.stringify(endpoints);
     const asObject = {

@@ -9,7 +9,7 @@ import { waitFor } from "../support/wait.ts";
 import { callUnary, startGrpc, startHttp, tally } from "./backends.ts";
 import { eachTarget } from "./support.ts";
 
-const forever = { initialMs: 1e7, maxMs: 1e7 };
+const forever = { duration: 1e7, maxDuration: 1e7 };
 const shares = (resolver: Resolver, count: number) => tally(count, () => resolver.run(async ({ host }) => host));
 const startNamed = (name: string) => startGrpc((_, reply) => reply(null, name));
 const failConcurrently = (resolver: Resolver, error: unknown) =>
@@ -65,12 +65,14 @@ eachTarget((world) => {
     }
   });
 
-  test("the gRPC resolver dials ports.grpc, even if the metadata schema strips it", async () => {
+  test("the gRPC resolver dials ports.grpc, which a metadata schema does not strip", async () => {
     const { registry, service } = await setUp();
     using http = await startHttp((_, response) => response.end());
     using named = await startNamed("grpc");
     await registry.register({ service, address: http.address, metadata: { ports: { grpc: named.port } } });
-    using client = clientOf(registry, service, { metadata: z.object({}) });
+    await using resolver = await registry.resolve(service, { metadataSchema: z.object({}) });
+    assert.equal(resolver.endpoints[0]?.ports.get("grpc"), named.port);
+    using client = clientOf(registry, service, {});
     assert.equal(await callUnary(client, "get", "request", { deadline: Date.now() + 20_000 }), "grpc");
   });
 
@@ -82,7 +84,7 @@ eachTarget((world) => {
 
   test("errors of the request do not eject instances", async () => {
     const { registry, service } = await setUp([1, 1, 1]);
-    await using resolver = await registry.resolve(service, { backoff: forever });
+    await using resolver = await registry.resolve(service, { ejection: forever });
     const withFields = (fields: object) => Object.assign(new Error("not found"), fields);
     for (const error of [
       withFields({ status: 404 }),
@@ -98,7 +100,7 @@ eachTarget((world) => {
 
   test("isFailure replaces the classifier, and a timeout of run ejects the instance", async () => {
     const { registry, service } = await setUp([1, 1]);
-    await using resolver = await registry.resolve(service, { backoff: forever, isFailure: () => false });
+    await using resolver = await registry.resolve(service, { ejection: forever, isFailure: () => false });
     await failConcurrently(resolver, new Error("404"));
     const signals: (AbortSignal | undefined)[] = [];
     const hang = (_: unknown, signal: AbortSignal | undefined) => new Promise(() => signals.push(signal));
@@ -132,15 +134,15 @@ eachTarget((world) => {
     const { registry, service } = await setUp();
     for (const address of ["a:1", "b:1"]) await registry.register({ service, address, zone: "near" });
     await registry.register({ service, address: "c:1", zone: "far" });
-    await using resolver = await registry.resolve(service, { backoff: forever, near: { zone: "near" } });
-    for (let index = 0; index < 2; index++) resolver.pick().fail();
+    await using resolver = await registry.resolve(service, { ejection: forever, preferredZones: ["near"] });
+    for (let index = 0; index < 2; index++) resolver.pick().end("failure");
     const hosts = Array.from({ length: 6 }, () => resolver.pick().endpoint.host);
     assert(hosts.includes("c"), String(hosts));
   });
 
   test("failures on all instances eject at most half of them", async () => {
     const { registry, service } = await setUp([1, 1, 1]);
-    await using resolver = await registry.resolve(service, { backoff: forever });
+    await using resolver = await registry.resolve(service, { ejection: forever });
     await failConcurrently(resolver, new Error("404"));
     const counts = Object.values(await shares(resolver, 300));
     assert.equal(counts.length, 2);

@@ -11,7 +11,7 @@ import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
-const whenEmpty = { keepLast: "1h" } as const;
+const keepLast = "1h";
 const addresses = ({ endpoints }: Resolver): string => endpoints.map(({ address }) => address).join(" ");
 
 /** Registers instances of `billing`, and returns a function that expires them. */
@@ -32,7 +32,7 @@ eachTarget((world) => {
   test("instances that expire on a healthy cluster are removed from the list and the cache", async (t) => {
     const cacheDir = tempDir(t);
     await using context = await setUp("a:1", "b:1");
-    await using resolver = await new Registry(context.client, { cacheDir }).resolve("billing", { whenEmpty });
+    await using resolver = await new Registry(context.client, { cacheDir }).resolve("billing", { keepLast });
     const { revision } = resolver;
     await context.expire();
     await waitFor("the expiry is known", () => resolver.revision > revision);
@@ -44,7 +44,7 @@ eachTarget((world) => {
   test("a kept instance is dropped when another service registers its address, or it is unreachable", async () => {
     await using context = await setUp("a:1", "b:1", "c:1", "d:1");
     const { direct, proxy, expire } = context;
-    await using resolver = await new Registry(context.client).resolve("billing", { whenEmpty });
+    await using resolver = await new Registry(context.client).resolve("billing", { keepLast });
     await outage(proxy, resolver, () => expire().then(() => direct.register({ service: "mailer", address: "a:1" })));
     await waitFor("an earlier reuse is seen", () => addresses(resolver) === "b:1 c:1 d:1");
     await direct.register({ service: "mailer", address: "b:2", metadata: { ports: { admin: 1 } } });
@@ -63,7 +63,7 @@ eachTarget((world) => {
         for (const key of "12345") await context.writer.kv.put(`blobs/${key}`, "x".repeat(1_000_000));
       };
       if (when === "before") await fill();
-      await using resolver = await new Registry(context.client).resolve("billing", { whenEmpty });
+      await using resolver = await new Registry(context.client).resolve("billing", { keepLast });
       await outage(proxy, resolver, expire);
       if (when === "after") {
         await direct.register({ service: "mailer", address: "a:1" });
@@ -85,7 +85,7 @@ eachTarget((world) => {
     await context.direct.register({ service: "mailer", address: "a:1" });
     await (await registry.resolve("mailer")).close();
     await context.proxy.refuse();
-    await using resolver = await registry.resolve("billing", { timeout: 100, whenEmpty });
+    await using resolver = await registry.resolve("billing", { timeout: 100, keepLast });
     assert.equal(addresses(resolver), "b:1");
     await context.proxy.accept();
     await waitFor("the cluster responds", () => resolver.savedAt === undefined);
@@ -107,7 +107,7 @@ eachTarget((world) => {
     const login = (username: string) => ({ credentials: { username, password: "secret" } });
     const expire = await registerMortals(await world.connect(login("root")), "a:1");
     await using cut = await connectThroughProxy(world, login("caller"));
-    await using resolver = await new Registry(cut.client).resolve("billing", { whenEmpty });
+    await using resolver = await new Registry(cut.client).resolve("billing", { keepLast });
     const { revision } = resolver;
     await outage(cut.proxy, resolver, expire);
     await waitFor("the expiry is known", () => resolver.revision > revision);

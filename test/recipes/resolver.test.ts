@@ -5,12 +5,10 @@ import { test } from "node:test";
 import { z } from "zod";
 import {
   type Endpoint,
-  leastPendingStrategy,
   openSession,
   type Registration,
   Registry,
   type Resolver,
-  weightedStrategy,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -82,7 +80,7 @@ eachTarget((world) => {
     const metadata = z.undefined();
     const invalid: string[] = [];
     const shown = async (service: string, nested?: boolean): Promise<string> => {
-      await using resolver = await registry.resolve(service, { metadata, nested });
+      await using resolver = await registry.resolve(service, { metadataSchema: metadata, nested });
       resolver.on("invalid", (key) => invalid.push(key));
       await client.kv.put(`${user}/admin/broken`, "still not JSON");
       await client.kv.put(`${user}/admin/odd`, goValue("10.0.0.9:80", "unwanted"));
@@ -126,7 +124,7 @@ eachTarget((world) => {
     await client.kv.put(`${service}/good`, goValue("a:1", { zone: "x" }));
     await client.kv.put(`${service}/bad`, "not JSON");
     const metadata = z.object({ zone: z.string() });
-    await using resolver = await new Registry(client).resolve(service, { metadata });
+    await using resolver = await new Registry(client).resolve(service, { metadataSchema: metadata });
     assert.equal(addresses(resolver.endpoints), "a:1");
     const zone: string | undefined = resolver.endpoints[0]?.metadata.zone;
     assert.equal(zone, "x");
@@ -145,12 +143,12 @@ eachTarget((world) => {
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
     const [one, two] = await register(direct, service, "a:1", "b:1");
-    await using resolver = await new Registry(cut.client).resolve(service, { maxStale: "5s", whenEmpty: "empty" });
+    await using resolver = await new Registry(cut.client).resolve(service, { maxStale: "5s", keepLast: 0 });
     const seen = record(resolver);
     await waitFor("it is connected", () => resolver.staleForMs() === 0);
     await cut.proxy.refuse();
     await waitFor("it is old", () => resolver.staleForMs() > 300);
-    resolver.pick()[Symbol.dispose]();
+    resolver.pick().end();
     assert.equal(addresses(resolver.endpoints), "a:1 b:1");
     await two!.close();
     await waitFor("it is too old", () => resolver.staleForMs() > 5_100);
@@ -176,9 +174,8 @@ eachTarget((world) => {
       return new Registry(client, { session }).register({ service, address: "a:1" });
     };
     const one = await silently();
-    await using keeping = await new Registry(cut.client).resolve(service, { whenEmpty: { keepLast: "4s" } });
-    await using trusting = await new Registry(cut.client).resolve(service, { whenEmpty: "empty" });
-    await using strict = await new Registry(cut.client).resolve(service, { whenEmpty: "error" });
+    await using keeping = await new Registry(cut.client).resolve(service, { keepLast: "4s" });
+    await using trusting = await new Registry(cut.client).resolve(service, { keepLast: 0 });
     await outage(cut.proxy, keeping);
     await waitFor("it is connected", () => keeping.staleForMs() === 0);
     await client.lease.revoke(one.session!.id);
@@ -187,13 +184,6 @@ eachTarget((world) => {
     assert.equal(keeping.pick().endpoint.address, "a:1");
     const isNobody = (error: unknown): boolean => error instanceof QuorateError && error.code === "NO_ENDPOINTS";
     assert.throws(() => trusting.pick(), isNobody);
-    await waitFor("the strict one knows", () => {
-      try {
-        return strict.endpoints.length > 1;
-      } catch (error) {
-        return isNobody(error);
-      }
-    });
     // It returns within keepLast, so the list is never empty.
     const seen = record(keeping);
     const again = await silently();
@@ -234,12 +224,12 @@ eachTarget((world) => {
     await drained!.close();
   });
 
-  test("pick() skips failing endpoints until they register again", async () => {
+  test("run skips failing endpoints until they register again", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const [a, b] = await register(client, service, "a:1", "b:1");
     await using resolver = await new Registry(client).resolve(service, {
-      backoff: { initialMs: 60_000, maxMs: 60_000 },
+      ejection: { duration: 60_000, maxDuration: 60_000 },
     });
     const called: string[] = [];
     const call = async ({ address }: Endpoint): Promise<string> => {
@@ -267,36 +257,32 @@ eachTarget((world) => {
     const registry = new Registry(client);
     const heavy = await registry.register({ service, address: "heavy:1", weight: 3 });
     const light = await registry.register({ service, address: "light:1", weight: 1 });
-    await using shares = await registry.resolve(service, { strategy: weightedStrategy() });
+    await using shares = await registry.resolve(service, { strategy: "weighted" });
     const counts = { "heavy:1": 0, "light:1": 0 } as Record<string, number>;
     for (let index = 0; index < 40; index++) counts[await shares.run(async ({ address }) => address)]! += 1;
     assert.deepEqual(counts, { "heavy:1": 30, "light:1": 10 });
-    await using least = await registry.resolve(service, { strategy: leastPendingStrategy() });
+    await using least = await registry.resolve(service, { strategy: "leastPending" });
     const open = Array.from({ length: 4 }, () => least.pick());
     assert.deepEqual(open.map(({ endpoint }) => endpoint.address).sort(), ["heavy:1", "heavy:1", "heavy:1", "light:1"]);
     await heavy.update({ metadata: "changed" });
     await waitFor("the update is known", () => least.endpoints[0]?.metadata === "changed");
-    for (const pick of open.filter(({ endpoint }) => endpoint.address === "light:1")) pick.succeed();
+    for (const pick of open.filter(({ endpoint }) => endpoint.address === "light:1")) pick.end("success");
     assert.equal(least.pick().endpoint.address, "light:1");
-    for (const pick of open) pick[Symbol.dispose]();
+    for (const pick of open) pick.end();
     await Promise.all([heavy.close(), light.close()]);
   });
 
-  test("changes can be read in a loop: a slow reader gets the newest list", async () => {
+  test("a strategy function gets the endpoints and the affinity, and must return a candidate", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
-    const [one] = await register(client, service, "a:1");
-    const resolver = await new Registry(client).resolve(service, { whenEmpty: "empty" });
-    const lists = resolver.changes();
-    assert.equal(addresses((await lists.next()).value!), "a:1");
-    const [two, three] = await register(client, service, "b:1", "c:1");
-    await waitFor("all are there", () => resolver.endpoints.length === 3);
-    assert.equal(addresses((await lists.next()).value!), "a:1 b:1 c:1");
-    const pending = lists.next();
-    await resolver.close();
-    assert.equal((await pending).done, true);
-    assert.equal((await resolver.changes().next()).done, true);
-    await Promise.all([one, two, three].map((registration) => registration!.close()));
+    const registrations = await register(client, service, "a:1", "b:1");
+    await using resolver = await new Registry(client).resolve(service, {
+      strategy: (candidates, affinity) => candidates.find(({ endpoint }) => endpoint.host === affinity)!,
+    });
+    const call = (affinity: string): Promise<string> => resolver.run(async ({ address }) => address, { affinity });
+    assert.deepEqual([await call("b"), await call("a")], ["b:1", "a:1"]);
+    await assert.rejects(call("c"), /invalid strategy: the function must return one of its candidates/);
+    await Promise.all(registrations.map((registration) => registration.close()));
   });
 });
 

@@ -27,9 +27,13 @@ import {
 } from "./backends.ts";
 import { eachTarget } from "./support.ts";
 
-const forever = { initialMs: 1e7, maxMs: 1e7 };
+const forever = { duration: 1e7, maxDuration: 1e7 };
 /** With these, only a parallel connection lets a call get past a stalled one. */
-const patient = { attemptTimeout: Number.POSITIVE_INFINITY, connectTimeout: Number.POSITIVE_INFINITY, maxAttempts: 1 };
+const patient = {
+  attemptTimeout: Number.POSITIVE_INFINITY,
+  connectTimeout: Number.POSITIVE_INFINITY,
+  retry: { maxAttempts: 1 },
+};
 const bodyOf = async (response: Promise<Response>): Promise<string> => (await response).text();
 
 /** Accepts connections and never responds, so that a TLS or HTTP/2 handshake stalls. */
@@ -48,13 +52,13 @@ eachTarget((world) => {
   async function setUpFetch(addresses: readonly string[], options: FetchOptions) {
     const [registry, prefix] = [new Registry(await world.connect()), world.prefix()];
     await registerAll(registry, `${prefix}billing`, ...addresses);
-    return registry.createFetch({ prefix, strategy: inOrder, backoff: forever, ...options });
+    return registry.createFetch({ prefix, strategy: inOrder, ejection: forever, ...options });
   }
 
   async function setUpGrpc(addresses: readonly string[], options: Partial<GrpcChannelOptions>) {
     const [registry, service] = [new Registry(await world.connect()), `${world.prefix()}ledger`];
     await registerAll(registry, service, ...addresses);
-    const common = { definition: ledgerDefinition, strategy: inOrder, backoff: forever };
+    const common = { definition: ledgerDefinition, strategy: inOrder, ejection: forever };
     const channel = registry.createGrpcChannel(grpc, service, { ...common, ...options });
     const client = new grpc.Client(service, grpc.credentials.createInsecure(), { channelOverride: channel });
     return { client, nice: createClient(ledgerDefinition, channel), [Symbol.dispose]: () => channel.close() };
@@ -136,7 +140,11 @@ eachTarget((world) => {
         `${world.prefix()}${world.server.endpoint.split(":").pop()}`,
       ];
       await registerAll(registry, service, slow.address, other.address);
-      await using fetch = registry.createFetch({ services: { billing: service }, strategy: inOrder, backoff: forever });
+      await using fetch = registry.createFetch({
+        serviceHosts: { billing: service },
+        strategy: inOrder,
+        ejection: forever,
+      });
       let isEjected = false;
       const onEvent = (message: unknown): void => {
         const { event, service: name } = message as ResolutionDiagnostics;
@@ -170,7 +178,7 @@ eachTarget((world) => {
       await client.kv.put(`${service}/1`, record(other, otherGrpc));
       const registry = new Registry(client);
       const options = { strategy: inOrder, connectionAttemptDelay: "1m" } as const;
-      await using fetch = registry.createFetch({ services: { billing: service }, ...options });
+      await using fetch = registry.createFetch({ serviceHosts: { billing: service }, ...options });
       const channel = registry.createGrpcChannel(grpc, service, { definition: ledgerDefinition, ...options });
       const ledger = new grpc.Client(service, grpc.credentials.createInsecure(), { channelOverride: channel });
       const calls = Promise.all([

@@ -12,8 +12,9 @@ import { eachTarget } from "./support.ts";
 /** Who is picked, over so many calls that went well. */
 function picked<M>(resolver: Resolver<M>, calls = 12): string {
   const found = Array.from({ length: calls }, () => {
-    using pick = resolver.pick();
-    return pick.endpoint.address;
+    const { endpoint, end } = resolver.pick();
+    end();
+    return endpoint.address;
   });
   return [...new Set(found)].sort().join(" ");
 }
@@ -75,7 +76,7 @@ eachTarget((world) => {
     const stored = JSON.parse((await client.kv.get(one.key))!.value) as { readonly Metadata: unknown };
     assert.deepEqual(stored.Metadata, { version: 2, zone: "eu-1" });
     const metadata = z.object({ version: z.number().default(0) });
-    await using resolver = await registry.resolve(service, { metadata });
+    await using resolver = await registry.resolve(service, { metadataSchema: metadata });
     assert.deepEqual(
       resolver.endpoints.map(({ zone, metadata }) => [zone, metadata]),
       [
@@ -100,7 +101,7 @@ eachTarget((world) => {
       registry.register({ service, address, metadata: { version } });
     const [old, young] = await Promise.all([register("a:1", 1), register("b:1", 2)]);
     await using resolver = await registry.resolve(service, {
-      metadata: z.object({ version: z.number() }),
+      metadataSchema: z.object({ version: z.number() }),
       filter: ({ metadata }) => metadata.version >= 2,
     });
     assert.equal(picked(resolver), "b:1");
@@ -126,16 +127,17 @@ eachTarget((world) => {
       register("c:1", "eu-2"),
       register("d:1", "us-1"),
     ]);
-    const backoff = { initialMs: 1e7, maxMs: 1e7, maxEjectionPercent: 100 };
-    await using resolver = await registry.resolve(service, { near: { zone: ["eu-1", "eu-2"] }, backoff });
-    await using stranger = await registry.resolve(service, { near: { zone: "asia-1" } });
+    const ejection = { duration: 1e7, maxDuration: 1e7, maxPercent: 100 };
+    await using resolver = await registry.resolve(service, { preferredZones: ["eu-1", "eu-2"], ejection });
+    await using stranger = await registry.resolve(service, { preferredZones: ["asia-1"] });
     assert.equal(resolver.endpoints.length, 4);
     assert.equal(picked(resolver), "a:1 b:1");
     assert.equal(picked(stranger), "a:1 b:1 c:1 d:1");
     const fail = async (address: string): Promise<void> => {
       for (;;) {
-        using pick = resolver.pick();
-        if (pick.endpoint.address === address) return pick.fail();
+        const { endpoint, end } = resolver.pick();
+        if (endpoint.address === address) return end("failure");
+        end();
       }
     };
     await fail("a:1");
@@ -164,7 +166,7 @@ eachTarget((world) => {
     ]);
     const channelWith = (more: Partial<GrpcResolverOptions> = {}): grpc.Client => {
       const scheme = `zone${++schemes}`;
-      registerGrpcResolver(grpc, registry, { scheme, near: { zone: "eu-1" }, ...more });
+      registerGrpcResolver(grpc, registry, { scheme, preferredZones: ["eu-1"], ...more });
       return new grpc.Client(`${scheme}:///${service}`, grpc.credentials.createInsecure());
     };
     const [all, first, choosy] = [

@@ -26,7 +26,7 @@ import {
 } from "./service-caller.ts";
 
 /** The subset of the `@grpc/grpc-js` module that {@link Registry.createGrpcChannel} uses. `C` is its `Channel`. */
-export interface GrpcChannelModule<C> {
+export interface GrpcModule<C> {
   /** @hidden */
   readonly Channel: new (
     target: string,
@@ -47,12 +47,12 @@ export interface GrpcChannelOptions extends ServiceCallOptions {
    */
   readonly definition: object;
   /** More methods that may be executed twice, as names (`"GetInvoice"`) or paths (`"/shop.Billing/GetInvoice"`). */
-  readonly idempotent?: readonly string[] | undefined;
+  readonly idempotentMethods?: readonly string[] | undefined;
   /**
    * The `ChannelCredentials` of grpc-js. With TLS, an instance's certificate must contain the service name, with `-`
    * for characters such as `/`, or the `grpc.default_authority` of `channelOptions`. Default: insecure.
    */
-  readonly credentials?: object | undefined;
+  readonly channelCredentials?: object | undefined;
   /** The `ChannelOptions` of grpc-js for the connection to each instance, such as message sizes and keepalive. */
   readonly channelOptions?: { readonly [name: string]: unknown } | undefined;
 }
@@ -64,15 +64,15 @@ export const authorityOf = (service: string): string => service.replace(/[^A-Za-
 const propagate = { deadline: 1, cancellation: 8, defaults: 0xffff } as const;
 
 export function createBalancedChannel<C>(
-  grpc: GrpcChannelModule<C>,
+  grpc: GrpcModule<C>,
   service: string,
   createResolver: ResolverFactory,
   options: GrpcChannelOptions,
 ): C {
-  const names = ["definition", "idempotent", "credentials", "channelOptions", ...serviceCallOptionNames];
+  const names = ["definition", "idempotentMethods", "channelCredentials", "channelOptions", ...serviceCallOptionNames];
   checkOptions(options, names, "createGrpcChannel");
-  const methods = readMethods(options?.definition, options?.idempotent ?? []);
-  const { credentials = grpc.credentials.createInsecure(), channelOptions = {} } = options;
+  const methods = readMethods(options?.definition, options?.idempotentMethods ?? []);
+  const { channelCredentials = grpc.credentials.createInsecure(), channelOptions = {} } = options;
   const authority = channelOptions["grpc.default_authority"] ?? authorityOf(checkedService(service));
   const instanceOptions = {
     "grpc.default_authority": authority,
@@ -85,7 +85,7 @@ export function createBalancedChannel<C>(
     "grpc.use_local_subchannel_pool": 1,
     ...channelOptions,
   };
-  const open = (target: string) => new grpc.Channel(target, credentials as never, instanceOptions as never);
+  const open = (target: string) => new grpc.Channel(target, channelCredentials as never, instanceOptions as never);
   const createMetadata = () => new grpc.Metadata() as GrpcMetadata;
   const balanced = new BalancedChannel(service, methods, createResolver, options, {
     open: (target) => open(target) as GrpcChannel,
@@ -137,7 +137,7 @@ class BalancedChannel implements GrpcChannel {
       this.#setState(connectivityState.connecting);
       resolver.on("change", ({ endpoints }) => this.#onList(endpoints));
       resolver.whenReady(
-        () => this.#onList(resolver.list),
+        () => this.#onList(resolver.endpoints),
         () => this.#setState(connectivityState.idle),
       );
       return resolver;

@@ -48,7 +48,9 @@ export function readMethods(definition: unknown, idempotent: readonly string[]):
     }
   }
   if (unmatched.size > 0) {
-    throw new InvalidArgumentError(`invalid idempotent: the definition has no method ${[...unmatched].join(", ")}`);
+    throw new InvalidArgumentError(
+      `invalid idempotentMethods: the definition has no method ${[...unmatched].join(", ")}`,
+    );
   }
   return methods;
 }

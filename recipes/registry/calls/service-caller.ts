@@ -1,35 +1,21 @@
 // The retry loop behind `createFetch` and `createGrpcChannel`. It decides whether and where a call is attempted again;
 // the protocol only reports how each attempt ended.
-import { ClosedError, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
+import { ClosedError, type Duration, InvalidArgumentError, type RetryOptions } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { maxTimerMs } from "../../../sdk/internal/clock.ts";
+import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
+import { maxTimerMs, sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { systemRandom } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
-import { backoff } from "../../internal/waiting.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import { OutlierDetector } from "../resolver/outlier-detection.ts";
-import type { PickStrategy } from "../resolver/pick.ts";
-import { type ResolveOptions, type Resolver, resolveOptionNames } from "../resolver/resolver.ts";
+import { createPicker } from "../resolver/pick.ts";
+import { type LoadBalancingOptions, loadBalancingOptionNames, readListOptions } from "../resolver/resolve-options.ts";
+import type { Resolver } from "../resolver/resolver.ts";
 import { type Attempt, type AttemptEnd, type Call, ConnectionRace, isUnconnected } from "./connection-race.ts";
 
-/**
- * Limits retries while they do not help, so that they cannot multiply the load on a failing service. Each service has
- * its own tokens. A retry that fails costs one, and there are no retries while less than one is left. Attempts that
- * could not connect put no load on the service and are exempt.
- */
-export interface RetryBudget {
-  /** The initial and the largest number of tokens. Default: 20. */
-  readonly maxTokens?: number;
-  /** Tokens earned by each successful call. Default: 0.1. */
-  readonly tokenRatio?: number;
-}
-
 /** Options shared by {@link Registry.createFetch} and {@link Registry.createGrpcChannel}. */
-export interface ServiceCallOptions
-  extends Pick<ResolveOptions, "whenEmpty" | "nested" | "near" | "maxStale" | "backoff"> {
-  /** Only instances for which this returns `true` are called. Evaluated again on every change. Default: all. */
-  readonly filter?: NonNullable<ResolveOptions["filter"]>;
+export interface ServiceCallOptions extends LoadBalancingOptions {
   /**
    * How long one attempt may take until the headers of an HTTP response, or the status of a unary gRPC call, arrive.
    * Includes connecting. `Infinity` disables it.
@@ -48,10 +34,11 @@ export interface ServiceCallOptions
    * recent connection time, but at least 250 ms and at most 1 s.
    */
   readonly connectionAttemptDelay?: Duration | undefined;
-  /** Attempts per call, including the first. Default: 3. */
-  readonly maxAttempts?: number | undefined;
-  /** Limits retries across calls. */
-  readonly retryBudget?: RetryBudget | undefined;
+  /**
+   * Default: `{ maxAttempts: 3, backoff: "40ms", budget: 0.1 }`. Only a retry on the same instance is delayed. Each
+   * service has its own allowance of 20 retries; a retry that succeeds or could not connect uses none of it.
+   */
+  readonly retry?: RetryOptions | undefined;
   /**
    * How long the first call of a service waits for its list of instances. Default: as for {@link Registry.resolve}.
    */
@@ -61,60 +48,52 @@ export interface ServiceCallOptions
    * protocol (`http`, `https` or `grpc`) if the instance has one, and otherwise its registered port.
    */
   readonly portName?: string | undefined;
-  /** Creates the load-balancing strategy of each service, such as `leastPendingStrategy`. Default: {@link weightedStrategy}. */
-  readonly strategy?: (() => PickStrategy) | undefined;
 }
 
-/** The options that are passed on to the resolver. One metadata schema cannot describe all the services called. */
-const resolverOptionNames = resolveOptionNames.filter((name) => name !== "metadata");
 export const serviceCallOptionNames: readonly string[] = [
-  ...[
-    "attemptTimeout",
-    "connectTimeout",
-    "connectionAttemptDelay",
-    "maxAttempts",
-    "retryBudget",
-    "resolveTimeout",
-    "portName",
-  ],
-  ...resolverOptionNames,
+  ...["attemptTimeout", "connectTimeout", "connectionAttemptDelay", "retry", "resolveTimeout", "portName"],
+  ...loadBalancingOptionNames,
 ];
 
 /** {@link ServiceCallOptions}, validated and with defaults. */
-export interface CallPolicy extends Required<RetryBudget> {
+export interface CallPolicy {
   readonly attemptTimeoutMs: number;
   readonly connectTimeoutMs: number;
   readonly connectionAttemptDelayMs: number | undefined;
   readonly maxAttempts: number;
+  readonly backoff: Backoff;
+  readonly budget: number;
   readonly options: ServiceCallOptions;
 }
+
+/** The initial and the largest allowance of failed retries of one service. */
+const maxTokens = 20;
+/** The backoff doubles up to this, unless it starts higher. */
+const maxBackoffMs = 1000;
 
 /** Validates the options at once, although resolvers are created on first use. */
 export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
   const { attemptTimeout = "10s", connectTimeout = "5s", connectionAttemptDelay: delay } = options;
-  const { maxAttempts = 3, retryBudget = {}, strategy } = options;
-  checkOptions(retryBudget, ["maxTokens", "tokenRatio"], "retryBudget");
-  const { maxTokens = 20, tokenRatio = 0.1 } = retryBudget;
-  if (!(maxTokens >= 0 && tokenRatio >= 0)) {
-    throw new InvalidArgumentError("invalid retryBudget: expected numbers of at least 0");
+  checkOptions(options.retry, ["maxAttempts", "backoff", "budget"], "retry");
+  const { maxAttempts = 3, backoff = "40ms", budget = 0.1 } = options.retry ?? {};
+  const initialMs = toMs(backoff, "retry.backoff");
+  if (typeof budget !== "number" || !(budget >= 0)) {
+    throw new InvalidArgumentError(`invalid retry.budget: expected a number of at least 0, got ${budget}`);
   }
   if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
-    throw new InvalidArgumentError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
+    throw new InvalidArgumentError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
   }
-  if (strategy !== undefined && typeof strategy !== "function") {
-    throw new InvalidArgumentError(
-      "invalid strategy: expected a function, such as `leastPendingStrategy` without parentheses",
-    );
-  }
-  for (const name of ["resolveTimeout", "maxStale"] as const) toMs(options[name] ?? 0, name);
-  new OutlierDetector(options.backoff, systemRandom);
+  toMs(options.resolveTimeout ?? 0, "resolveTimeout");
+  readListOptions(options);
+  createPicker(options.strategy, systemRandom);
+  new OutlierDetector(options.ejection, systemRandom);
   return {
     attemptTimeoutMs: toTimeoutMs(attemptTimeout, "attemptTimeout"),
     connectTimeoutMs: toTimeoutMs(connectTimeout, "connectTimeout"),
     connectionAttemptDelayMs: delay === undefined ? undefined : toTimeoutMs(delay, "connectionAttemptDelay"),
     maxAttempts,
-    maxTokens,
-    tokenRatio,
+    backoff: { initialMs, maxMs: Math.max(initialMs, maxBackoffMs) },
+    budget,
     options,
   };
 }
@@ -131,7 +110,7 @@ export const callerLimitedTimeoutMs = 300_000;
 /** The default `connectionAttemptDelay` is twice the recent connection time, within these bounds. */
 const attemptDelayMs = { min: 250, max: 1000 } as const;
 
-export type ResolverFactory = (service: string, options: ResolveOptions) => Resolver;
+export type ResolverFactory = (service: string, options: LoadBalancingOptions) => Resolver;
 
 /** Calls one service. */
 export class ServiceCaller {
@@ -142,7 +121,7 @@ export class ServiceCaller {
   #loading: Promise<Resolver> | undefined;
   #isLoaded = false;
   #isClosed = false;
-  #tokens: number;
+  #tokens = maxTokens;
   /** The slowest recent connection time. */
   #connectMs = 0;
 
@@ -150,7 +129,6 @@ export class ServiceCaller {
     this.service = service;
     this.#policy = policy;
     this.#createResolver = createResolver;
-    this.#tokens = policy.maxTokens;
   }
 
   /** The resolver, once its list has loaded. */
@@ -181,7 +159,7 @@ export class ServiceCaller {
     const { affinity, signal } = call;
     const resolver = this.resolver ?? (await raceAbort(this.load(), signal));
     const tried: string[] = [];
-    let pick = resolver.begin(affinity, tried);
+    let pick = resolver.pick(affinity, tried);
     const pickNext = (): ActivePick | undefined => {
       const next = tryPick(resolver, affinity, tried);
       if (next === undefined || tried.includes(next.endpoint.key)) return void next?.end();
@@ -194,7 +172,7 @@ export class ServiceCaller {
     for (let attempts = 1; ; attempts++) {
       tried.push(pick.endpoint.key);
       const mayRetry = (): boolean =>
-        this.#mayRetry(call, "timeout", attempts) && resolver.list.some(({ key }) => !tried.includes(key));
+        this.#mayRetry(call, "timeout", attempts) && resolver.endpoints.some(({ key }) => !tried.includes(key));
       const race = new ConnectionRace(call, pick, { delayMs: this.#attemptDelayMs, pickNext, mayRetry, onConnected });
       const attempt = await race.result;
       this.#account(attempt.end, attempts);
@@ -206,7 +184,8 @@ export class ServiceCaller {
           next.end();
           return attempt;
         }
-        await backoff(resolver.client, attempts + 1, signal);
+        const { clock, random } = resolver.client;
+        await sleep(clock, backoffMs(this.#policy.backoff, attempts, random), signal, { ref: true });
       }
       attempt.discard?.();
       pick = next;
@@ -228,11 +207,10 @@ export class ServiceCaller {
   async #load(): Promise<Resolver> {
     if (this.#isClosed) throw new ClosedError("closed before the initial list was loaded");
     const { options } = this.#policy;
-    const { strategy, portName, resolveTimeout } = options;
-    const given = Object.entries(options).filter(([name]) => resolverOptionNames.includes(name));
+    const { portName, resolveTimeout } = options;
+    const given = Object.entries(options).filter(([name]) => loadBalancingOptionNames.includes(name));
     const resolver = this.#createResolver(this.service, {
       ...Object.fromEntries(given),
-      strategy: strategy?.(),
       filter: (endpoint) =>
         (portName === undefined || endpoint.ports.has(portName)) && (options.filter?.(endpoint) ?? true),
     });
@@ -248,8 +226,7 @@ export class ServiceCaller {
   }
 
   #account(end: AttemptEnd, attempts: number): void {
-    const { maxTokens, tokenRatio } = this.#policy;
-    if (end === "success") this.#tokens = Math.min(maxTokens, this.#tokens + tokenRatio);
+    if (end === "success") this.#tokens = Math.min(maxTokens, this.#tokens + this.#policy.budget);
     else if (attempts > 1 && !isUnconnected(end) && end !== "canceled") this.#tokens = Math.max(0, this.#tokens - 1);
   }
 
@@ -265,7 +242,7 @@ export class ServiceCaller {
 /** Picks the endpoint of a retry. If the list has become empty or stale, the caller gets the last attempt's result. */
 function tryPick(resolver: Resolver, affinity: string | undefined, tried: readonly string[]): ActivePick | undefined {
   try {
-    return resolver.begin(affinity, tried);
+    return resolver.pick(affinity, tried);
   } catch {
     return undefined;
   }

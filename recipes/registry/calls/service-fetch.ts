@@ -35,7 +35,7 @@ export interface FetchOptions extends ServiceCallOptions {
    * Service names by host name, for services whose names have a slash, a dot or uppercase letters:
    * `{ billing: "shop/Billing.v2" }`. `prefix` does not apply to them.
    */
-  readonly services?: { readonly [host: string]: string } | undefined;
+  readonly serviceHosts?: { readonly [host: string]: string } | undefined;
   /**
    * Host names, such as `["api.example.com"]`, or a predicate, for requests that are passed to the global `fetch`
    * unchanged. Default: none, so a host that is not a service name is rejected.
@@ -59,7 +59,7 @@ export interface ServiceRequestInit extends RequestInit {
    * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2).
    */
   idempotent?: boolean | undefined;
-  /** With the {@link stickyStrategy} strategy, requests with the same affinity go to the same instance. */
+  /** With the strategy `consistentHash`, requests with the same affinity go to the same instance. */
   affinity?: string | undefined;
 }
 
@@ -106,16 +106,18 @@ class FetchClient {
   #isClosed = false;
 
   constructor(createResolver: ResolverFactory, options: FetchOptions) {
-    const names = ["prefix", "services", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
+    const names = ["prefix", "serviceHosts", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
     checkOptions(options, names, "createFetch");
-    const { prefix = "", services = {}, externalHosts = [], maxServices = 256 } = options;
+    const { prefix = "", serviceHosts = {}, externalHosts = [], maxServices = 256 } = options;
     if (!Number.isInteger(maxServices) || maxServices < 1) {
       throw new InvalidArgumentError(`invalid maxServices: expected a positive integer, got ${maxServices}`);
     }
     this.#createResolver = createResolver;
     this.#policy = toCallPolicy(options);
     this.#prefix = prefix;
-    this.#services = new Map(Object.entries(services).map(([host, name]) => [checkedHost(host), checkedService(name)]));
+    this.#services = new Map(
+      Object.entries(serviceHosts).map(([host, name]) => [checkedHost(host), checkedService(name)]),
+    );
     const hosts = typeof externalHosts === "function" ? [] : externalHosts.map(checkedHost);
     this.#isExternal = typeof externalHosts === "function" ? externalHosts : (url) => hosts.includes(url.hostname);
     this.#maxServices = maxServices;
@@ -185,7 +187,7 @@ class FetchClient {
     if (isService && port === "") return mapped ?? this.#prefix + hostname;
     const reason = isService
       ? "the URL of a service has no port; remove it, or add the host to `externalHosts`"
-      : `${hostname} is not a service name; add it to \`externalHosts\`${isIP(hostname) ? "" : " or `services`"}`;
+      : `${hostname} is not a service name; add it to \`externalHosts\`${isIP(hostname) ? "" : " or `serviceHosts`"}`;
     throw new ServiceFetchError("HOST_NOT_ALLOWED", url, reason, isSent);
   }
 

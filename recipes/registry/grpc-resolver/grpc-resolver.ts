@@ -14,7 +14,8 @@ import type { Endpoint } from "../catalog/endpoint.ts";
 import type { Registry } from "../registry.ts";
 import { byLocality } from "../resolver/locality.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
-import { type ResolveOptions, type Resolver, resolveOptionNames, savedAfterMs } from "../resolver/resolver.ts";
+import { type LoadBalancingOptions, readListOptions } from "../resolver/resolve-options.ts";
+import { type Resolver, savedAfterMs } from "../resolver/resolver.ts";
 import { isPickFirst, toServiceConfig } from "./grpc-service-config.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
 
@@ -57,32 +58,29 @@ interface GrpcTarget {
   readonly path: string;
 }
 
-/** The subset of the `@grpc/grpc-js` module that the resolver uses. */
-export interface GrpcModule {
-  readonly experimental: {
-    // Typed `never` because the parameter's type differs between grpc-js versions.
-    /** Registers a resolver class for a URI scheme. */
-    registerResolver(scheme: string, resolver: never): void;
-  };
-  readonly Metadata: new () => unknown;
-}
+type GrpcResolverModule = Parameters<typeof registerGrpcResolver>[0];
 
-/** Options of {@link registerGrpcResolver}. */
-export interface GrpcResolverOptions extends ResolveOptions {
+/**
+ * Options of {@link registerGrpcResolver}.
+ *
+ * @experimental
+ */
+export interface GrpcResolverOptions
+  extends Pick<LoadBalancingOptions, "filter" | "nested" | "keepLast" | "preferredZones"> {
   /** URI scheme of the targets. Default: `quorate`. */
-  readonly scheme?: string;
+  readonly scheme?: string | undefined;
   /** URI authority of the targets, to select one of several registries: `quorate://east/billing`. Default: none. */
-  readonly authority?: string;
+  readonly authority?: string | undefined;
   /**
    * gRPC service config for the channels, in its JSON form. Unless it names a load-balancing policy, `round_robin` is
    * used. Default: the channel option `grpc.service_config`, if set.
    */
-  readonly serviceConfig?: object;
+  readonly serviceConfig?: object | undefined;
   /**
    * Connect to this entry of `metadata.ports`, and skip instances without it. Default: `grpc` if the instance has that
    * entry, and otherwise its registered port.
    */
-  readonly portName?: string;
+  readonly portName?: string | undefined;
 }
 
 interface Binding {
@@ -91,21 +89,24 @@ interface Binding {
 }
 
 /** Registries by grpc-js copy, scheme and authority. */
-const bindings = new WeakMap<GrpcModule["experimental"], Map<string, Map<string, Binding>>>();
+const bindings = new WeakMap<GrpcResolverModule["experimental"], Map<string, Map<string, Binding>>>();
 
 /**
  * Registers `quorate:///SERVICE` as a grpc-js target. Channels track the service's instances and keep the last list
  * while the cluster is unreachable. With the `round_robin` policy, weights are honored to within 10%, provided that
- * every instance has at least 1% of the total weight. The `strategy` and `backoff` options do not apply.
+ * every instance has at least 1% of the total weight.
  *
- * Such a channel has no attempt timeout and does not eject a frozen instance. Prefer {@link Registry.createGrpcChannel},
- * unless a library accepts only a target string.
+ * This is an adapter for libraries that create their own channels and accept only a target string. Your own clients use
+ * {@link Registry.createGrpcChannel}: a name resolver sees no calls, so it cannot time out an attempt or eject a frozen
+ * instance. It depends on the resolver API of grpc-js, which is itself experimental.
  *
- * With `near`, a channel receives only the instances of the nearest zone that has any. The resolver does not see call
+ * With `preferredZones`, a channel receives only the instances of the nearest zone that has any. The resolver does not see call
  * failures, so the channel leaves a zone only when its instances are deregistered. With the `pick_first` policy, the
  * channel receives all instances, nearest first.
  *
- * @returns A function that unregisters the registry for channels created afterwards.
+ * @param grpc The `@grpc/grpc-js` module.
+ * @returns A `Disposable` that unregisters the registry for channels created afterwards.
+ * @experimental
  *
  * @example
  * import * as grpc from "@grpc/grpc-js";
@@ -113,15 +114,20 @@ const bindings = new WeakMap<GrpcModule["experimental"], Map<string, Map<string,
  * const channel = new grpc.Channel("quorate:///billing", grpc.credentials.createInsecure(), {});
  */
 export function registerGrpcResolver(
-  grpc: GrpcModule,
+  grpc: {
+    // The class is typed `never`, because its type differs between grpc-js versions.
+    readonly experimental: { registerResolver(scheme: string, resolver: never): void };
+    readonly Metadata: new () => unknown;
+  },
   registry: Registry,
   options: GrpcResolverOptions = {},
-): () => void {
+): Disposable {
   checkOptions(
     options,
-    ["scheme", "authority", "serviceConfig", "portName", ...resolveOptionNames],
+    ["scheme", "authority", "serviceConfig", "portName", "filter", "nested", "keepLast", "preferredZones"],
     "registerGrpcResolver",
   );
+  readListOptions(options);
   const { scheme = "quorate", authority = "" } = options;
   const { experimental } = grpc;
   const schemes = bindings.get(experimental) ?? new Map<string, Map<string, Binding>>();
@@ -130,12 +136,14 @@ export function registerGrpcResolver(
   bindings.set(experimental, schemes.set(scheme, authorities));
   const binding: Binding = { registry, options };
   authorities.set(authority, binding);
-  return () => {
-    if (authorities.get(authority) === binding) authorities.delete(authority);
+  return {
+    [Symbol.dispose]: () => {
+      if (authorities.get(authority) === binding) authorities.delete(authority);
+    },
   };
 }
 
-function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, Binding>) {
+function createResolverClass(grpc: GrpcResolverModule, authorities: ReadonlyMap<string, Binding>) {
   return class extends ChannelResolver {
     constructor(target: GrpcTarget, listener: Listener, channelOptions: ChannelOptions = {}) {
       super(grpc, () => authorities.get(target.authority ?? ""), target, listener, channelOptions);
@@ -147,7 +155,7 @@ const serviceOf = ({ path }: GrpcTarget): string => path.replace(/^\//, "");
 
 /** Resolves one service for one channel. Implements the `Resolver` interface of grpc-js. */
 class ChannelResolver {
-  readonly #grpc: GrpcModule;
+  readonly #grpc: GrpcResolverModule;
   readonly #binding: () => Binding | undefined;
   readonly #service: string;
   readonly #listener: Listener;
@@ -159,7 +167,7 @@ class ChannelResolver {
   #timer: Timer | undefined;
 
   constructor(
-    grpc: GrpcModule,
+    grpc: GrpcResolverModule,
     binding: () => Binding | undefined,
     target: GrpcTarget,
     listener: Listener,
@@ -231,10 +239,10 @@ class ChannelResolver {
     void resolver?.close();
   }
 
-  #show(resolver: Resolver, serviceConfig: object, { near, portName }: GrpcResolverOptions): void {
+  #show(resolver: Resolver, serviceConfig: object, { preferredZones = [], portName }: GrpcResolverOptions): void {
     const groups = byLocality(
-      resolver.list.flatMap((endpoint) => toGrpcEndpoint(endpoint, portName)),
-      near,
+      resolver.endpoints.flatMap((endpoint) => toGrpcEndpoint(endpoint, portName)),
+      preferredZones,
     );
     const endpoints = (isPickFirst(serviceConfig) ? groups : groups.slice(0, 1)).flatMap(repeatByWeight);
     const text = JSON.stringify(endpoints);

@@ -49,7 +49,7 @@ export interface RegisterOptions {
   /** Metadata for clients. Must be JSON-serializable. */
   readonly metadata?: unknown;
   /**
-   * The instance's availability zone or data center, used by resolvers with `near`. Stored as `metadata.zone`, so other
+   * The instance's availability zone or data center, used by resolvers with `preferredZones`. Stored as `metadata.zone`, so other
    * client libraries can read and write it.
    */
   readonly zone?: string | undefined;

@@ -2,9 +2,9 @@
 
 import type { Timing } from "../../internal/waiting.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
-import { type Locality, nearest } from "./locality.ts";
-import { type FailureBackoff, OutlierDetector, type Verdict } from "./outlier-detection.ts";
-import { type PickCandidate, type PickStrategy, weightedStrategy } from "./pick.ts";
+import { nearest } from "./locality.ts";
+import { type EjectionOptions, OutlierDetector, type Verdict } from "./outlier-detection.ts";
+import { createPicker, type LoadBalancingStrategy, type PickCandidate, type Picker } from "./pick.ts";
 
 /** A call in flight. */
 export interface ActivePick<M = unknown> {
@@ -20,9 +20,9 @@ export interface ActivePick<M = unknown> {
 }
 
 interface BalancerOptions {
-  readonly strategy?: PickStrategy | undefined;
-  readonly near?: Locality | undefined;
-  readonly backoff?: FailureBackoff | undefined;
+  readonly strategy?: LoadBalancingStrategy | undefined;
+  readonly preferredZones?: readonly string[] | undefined;
+  readonly ejection?: EjectionOptions | undefined;
 }
 
 /** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
@@ -53,8 +53,8 @@ class Tracked<M> implements PickCandidate {
 
 export class Balancer<M> {
   readonly #timing: Timing;
-  readonly #strategy: PickStrategy;
-  readonly #near: Locality | undefined;
+  readonly #picker: Picker;
+  readonly #zones: readonly string[];
   readonly #outliers: OutlierDetector;
   readonly #onEvent: (event: "failure" | "ejection") => void;
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
@@ -62,9 +62,9 @@ export class Balancer<M> {
 
   constructor(timing: Timing, options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
     this.#timing = timing;
-    this.#strategy = options.strategy ?? weightedStrategy();
-    this.#near = options.near;
-    this.#outliers = new OutlierDetector(options.backoff, timing.random);
+    this.#picker = createPicker(options.strategy, timing.random);
+    this.#zones = options.preferredZones ?? [];
+    this.#outliers = new OutlierDetector(options.ejection, timing.random);
     this.#onEvent = onEvent;
   }
 
@@ -86,11 +86,7 @@ export class Balancer<M> {
   pick(affinity: string | undefined, tried: readonly string[]): ActivePick<M> | undefined {
     if (this.#candidates.length === 0) return undefined;
     const startMs = this.#timing.clock.nowMs();
-    const { endpoint, incarnation, calls } = this.#strategy.pick(
-      this.#eligible(tried, startMs),
-      affinity,
-      this.#timing.random,
-    );
+    const { endpoint, incarnation, calls } = this.#picker(this.#eligible(tried, startMs), affinity);
     calls.pending += 1;
     this.#outliers.begin(incarnation, startMs);
     const report = (verdict: Verdict | undefined): void => {
@@ -121,7 +117,7 @@ export class Balancer<M> {
     const isHealthy = (each: Tracked<M>): boolean => !this.#outliers.isEjected(each, nowMs);
     const untried = (): readonly Tracked<M>[] => preferring(this.#candidates, ({ key }) => !tried.includes(key));
     const usable = tried.length > 0 ? preferring(untried(), isHealthy) : this.#outliers.usable(this.#candidates, nowMs);
-    const local = nearest(usable, this.#near);
+    const local = nearest(usable, this.#zones);
     // A failing instance that only the ejection cap keeps in use must not receive all calls of its zone.
     return local.some(isHealthy) ? local : usable;
   }

@@ -1,23 +1,24 @@
 // Passive outlier detection: instances whose calls fail are ejected for a time, and return after one successful probe.
-import { InvalidArgumentError } from "../../../sdk/index.ts";
+import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import type { Random } from "../../../sdk/internal/random.ts";
+import { toMs } from "../../../sdk/internal.ts";
 
 /** How long, and how many, instances are ejected after failed calls. */
-export interface FailureBackoff {
+export interface EjectionOptions {
   /**
-   * Milliseconds for which an instance is ejected after its first failure. It then receives one call at a time until a
-   * call succeeds. The time doubles with each failed probe, with 20% jitter. Default: 500.
+   * How long an instance is ejected after its first failure. It then receives one call at a time until a
+   * call succeeds. The time doubles with each failed probe, with 20% jitter. Default: `"500ms"`.
    */
-  readonly initialMs?: number;
-  /** Upper bound of that time before jitter, in milliseconds. Default: 30000. */
-  readonly maxMs?: number;
+  readonly duration?: Duration | undefined;
+  /** Upper bound of that time before jitter. Default: `"30s"`. */
+  readonly maxDuration?: Duration | undefined;
   /**
    * The largest share of the instances that is ejected at once, from 0 to 100, so that a fault common to all does not
    * overload the rest. Instances that do not accept connections are ejected regardless. Default: 50.
    */
-  readonly maxEjectionPercent?: number;
+  readonly maxPercent?: number | undefined;
 }
 
 /**
@@ -53,17 +54,18 @@ export class OutlierDetector {
   readonly #ejections = new Map<string, Ejection>();
   readonly #errors = new Map<string, number>();
 
-  constructor(options: FailureBackoff = {}, random: Random) {
+  constructor(options: EjectionOptions = {}, random: Random) {
     this.#random = random;
-    checkOptions(options, ["initialMs", "maxMs", "maxEjectionPercent"], "backoff");
-    const { initialMs = 500, maxMs = 30_000, maxEjectionPercent = 50 } = options;
-    if (!(initialMs >= 0 && maxMs >= 0 && maxEjectionPercent >= 0 && maxEjectionPercent <= 100)) {
-      throw new InvalidArgumentError(
-        `invalid backoff: expected times of at least 0 and a percentage from 0 to 100, got ${JSON.stringify(options)}`,
-      );
+    checkOptions(options, ["duration", "maxDuration", "maxPercent"], "ejection");
+    const { duration = "500ms", maxDuration = "30s", maxPercent = 50 } = options;
+    if (!(maxPercent >= 0 && maxPercent <= 100)) {
+      throw new InvalidArgumentError(`invalid ejection.maxPercent: expected a number from 0 to 100, got ${maxPercent}`);
     }
-    this.#backoff = { initialMs, maxMs };
-    this.#maxShare = maxEjectionPercent / 100;
+    this.#backoff = {
+      initialMs: toMs(duration, "ejection.duration"),
+      maxMs: toMs(maxDuration, "ejection.maxDuration"),
+    };
+    this.#maxShare = maxPercent / 100;
   }
 
   /** Records the start of a call. The first call after an ejection is the probe. */

@@ -1,7 +1,30 @@
 // Client-side load-balancing strategies. Strategies do not handle failures: they only see endpoints that are usable.
 
 import { createHash } from "node:crypto";
-import { systemRandom } from "../../../sdk/internal/random.ts";
+import { InvalidArgumentError } from "../../../sdk/index.ts";
+import { checkChoice } from "../../../sdk/internal/options.ts";
+import type { Random } from "../../../sdk/internal/random.ts";
+import type { Endpoint } from "../catalog/endpoint.ts";
+
+/**
+ * How the endpoint of a call is picked. Endpoints of weight 0 are candidates only if all have weight 0.
+ * - `weighted`: in turn, in proportion to their weights.
+ * - `leastPending`: the one with the fewest calls in flight for its weight.
+ * - `consistentHash`: the same one for the same `affinity`. Removing an endpoint moves only its own affinities.
+ * - `roundRobin`: in turn, ignoring weights.
+ * - `random`: at random, ignoring weights.
+ * - A function that returns one of `candidates`, which is never empty. `pending` counts the calls in flight.
+ */
+export type LoadBalancingStrategy =
+  | "weighted"
+  | "leastPending"
+  | "consistentHash"
+  | "roundRobin"
+  | "random"
+  | (<C extends { readonly endpoint: Endpoint; readonly pending: number }>(
+      candidates: readonly C[],
+      affinity: string | undefined,
+    ) => C);
 
 /** The properties of an endpoint that a {@link PickStrategy} can use. */
 export interface PickCandidate {
@@ -13,20 +36,47 @@ export interface PickCandidate {
   readonly pending: number;
 }
 
-/** A load-balancing strategy. It may keep state, so create one per resolver. */
+/** A built-in strategy. It may keep state, so each resolver has its own. */
 export interface PickStrategy {
-  /** Returns one of `candidates`, which is never empty. A resolver passes its client's source of numbers in [0, 1) as `random`. */
-  pick<C extends PickCandidate>(candidates: readonly C[], affinity: string | undefined, random?: { next(): number }): C;
+  /** Returns one of `candidates`, which is never empty. */
+  pick<C extends PickCandidate>(candidates: readonly C[], affinity: string | undefined, random: Random): C;
 }
 
-const drawOffset = (random: { next(): number }): number => Math.floor(random.next() * 2 ** 20);
+const builtInStrategies = {
+  weighted: weightedStrategy,
+  leastPending: leastPendingStrategy,
+  consistentHash: consistentHashStrategy,
+  roundRobin: roundRobinStrategy,
+  random: randomStrategy,
+};
+
+export type Picker = <C extends PickCandidate & { readonly endpoint: Endpoint }>(
+  candidates: readonly C[],
+  affinity: string | undefined,
+) => C;
+
+/** Validates a strategy, and returns a function that applies it for one resolver. */
+export function createPicker(strategy: LoadBalancingStrategy | undefined = "weighted", random: Random): Picker {
+  if (typeof strategy === "function") {
+    return (candidates, affinity) => {
+      const picked = strategy(candidates, affinity);
+      if (candidates.includes(picked)) return picked;
+      throw new InvalidArgumentError("invalid strategy: the function must return one of its candidates");
+    };
+  }
+  checkChoice(strategy, Object.keys(builtInStrategies), "strategy");
+  const builtIn = builtInStrategies[strategy]();
+  return (candidates, affinity) => builtIn.pick(candidates, affinity, random);
+}
+
+const drawOffset = (random: Random): number => Math.floor(random.next() * 2 ** 20);
 
 /** Picks the endpoints in turn, ignoring differences between positive weights. */
 export function roundRobinStrategy(): PickStrategy {
   // Start at a random offset, so that clients that start together do not all pick the same instance.
   let turn: number | undefined;
   return {
-    pick: (candidates, _, random = systemRandom) => {
+    pick: (candidates, _, random) => {
       turn ??= drawOffset(random);
       return candidates[turn++ % candidates.length]!;
     },
@@ -35,7 +85,7 @@ export function roundRobinStrategy(): PickStrategy {
 
 /** Picks an endpoint uniformly at random, ignoring differences between positive weights. */
 export function randomStrategy(): PickStrategy {
-  return { pick: (candidates, _, source = systemRandom) => candidates[Math.floor(source.next() * candidates.length)]! };
+  return { pick: (candidates, _, source) => candidates[Math.floor(source.next() * candidates.length)]! };
 }
 
 /** Picks the endpoint with the fewest in-flight calls relative to its weight. Ties are broken by round robin. */
@@ -64,7 +114,7 @@ export function weightedStrategy(): PickStrategy {
   // Ties are broken from a random offset, so that clients that start together do not all pick the same instance.
   let offset: number | undefined;
   return {
-    pick: (candidates, _, random = systemRandom) => {
+    pick: (candidates, _, random) => {
       offset ??= drawOffset(random);
       const total = candidates.reduce((sum, { weight }) => sum + weight, 0);
       const weightOf = ({ weight }: PickCandidate): number => (total === 0 ? 1 : weight);
@@ -95,7 +145,7 @@ function forgetOthers(credits: Map<string, number>, candidates: readonly PickCan
  * Consistent hashing: the same `affinity` maps to the same endpoint, and removing an endpoint only remaps its own
  * affinities. Calls without an affinity all go to one endpoint, chosen per strategy instance.
  */
-export function stickyStrategy(): PickStrategy {
+export function consistentHashStrategy(): PickStrategy {
   let own: string | undefined;
   // Weighted rendezvous hashing: each (affinity, endpoint) pair has a score, and the highest wins.
   const draw = (affinity: string, { key, weight }: PickCandidate): number => {
@@ -104,7 +154,7 @@ export function stickyStrategy(): PickStrategy {
     return -Math.max(weight, Number.MIN_VALUE) / Math.log(uniform);
   };
   return {
-    pick: (candidates, given, random = systemRandom) => {
+    pick: (candidates, given, random) => {
       own ??= String(random.next());
       const affinity = given ?? own;
       let best = candidates[0]!;

@@ -2,20 +2,9 @@
 // last state is kept and its age is reported.
 
 import { EventEmitter } from "node:events";
-import {
-  type CallOptions,
-  type Client,
-  ClosedError,
-  type Codec,
-  type Duration,
-  QuorateError,
-  type SchemaOutput,
-  type StandardSchema,
-  TimeoutError,
-} from "../../../sdk/index.ts";
+import { type CallOptions, type Client, ClosedError, type Codec, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
@@ -27,86 +16,14 @@ import { checkedService, type EndpointRecord, endpointCodec } from "../records/e
 import { type ActivePick, Balancer } from "./balancer.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { KeptEndpoints } from "./kept-endpoints.ts";
-import type { Locality } from "./locality.ts";
-import { errorVerdict, type FailureBackoff, type Verdict } from "./outlier-detection.ts";
-import type { PickStrategy } from "./pick.ts";
-
-/**
- * What a resolver does when its last instances expire within 30 s after its client could not reach the cluster for at
- * least a second. The outage may have cost live instances their leases. Instances that expire on a healthy cluster, and
- * drained or closed ones, are always removed immediately. A lost connection never changes the list.
- * - `{ keepLast }` (default, 60 s): keep those instances for at most this long; {@link Resolver.staleForMs} reports the
- *   age. All are dropped when an instance registers, and each one when it is unreachable or any service registers its
- *   address. Detecting that needs read permission on the client's whole namespace, with at most 10,000 keys and 4 MiB
- *   of values in it, counting those written meanwhile. Otherwise the instances are kept for at most 5 s.
- * - `empty`: empty the list immediately.
- * - `error`: empty the list immediately, and throw `NO_ENDPOINTS` when `endpoints` is read.
- */
-export type WhenEmpty = { readonly keepLast: Duration } | "empty" | "error";
-
-/** Options of {@link Registry.resolve}. */
-export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
-  /**
-   * Standard Schema that validates instance metadata. If an update fails it, the instance's last valid version is kept.
-   */
-  readonly metadata?: S;
-  /** What to do when all instances expire after an outage of the cluster. Default: `{ keepLast: "60s" }`. */
-  readonly whenEmpty?: WhenEmpty;
-  /**
-   * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both
-   * `billing/eu/10.0.0.7:80` and the instances of `billing/admin`. Default: `false`.
-   */
-  readonly nested?: boolean | undefined;
-  /** Only endpoints for which this returns `true` are listed and picked. Evaluated again on every change. */
-  filter?(endpoint: Endpoint<SchemaOutput<S>>): boolean;
-  /**
-   * The caller's zone, such as `{ zone: "eu-1" }`. `pick` prefers endpoints in that zone as long as one has a positive
-   * weight and is not ejected. Several zones are tried in order, and then all endpoints. `endpoints` is not
-   * affected.
-   */
-  readonly near?: Locality | undefined;
-  /** `pick` throws `STALE` once {@link Resolver.staleForMs} exceeds this. Default: no limit. */
-  readonly maxStale?: Duration;
-  /**
-   * The load-balancing strategy of `pick`. With any strategy, endpoints of weight 0 are picked only if all have weight
-   * 0. Default: {@link weightedStrategy}.
-   */
-  readonly strategy?: PickStrategy | undefined;
-  /** How long, and how many, endpoints are ejected after failed calls. */
-  readonly backoff?: FailureBackoff;
-  /**
-   * Returns whether an error thrown in {@link Resolver.run} is the instance's fault, which ejects it.
-   *
-   * By default, errors that carry an HTTP status (`status`, `statusCode` or `response.status`) or a gRPC status are
-   * classified by it: 502 to 504, UNAVAILABLE and DEADLINE_EXCEEDED eject the instance, as do five internal errors in a
-   * row, and others such as 404 do not. An `AbortError` does not count. Any other error ejects the instance.
-   */
-  isFailure?(error: unknown): boolean;
-}
-
-/** @internal The options that `resolve` and the gRPC resolver share. */
-export const resolveOptionNames = [
-  "metadata",
-  "whenEmpty",
-  "nested",
-  "filter",
-  "near",
-  "maxStale",
-  "strategy",
-  "backoff",
-];
-
-/** Options of {@link Resolver.run}. */
-export interface RunOptions extends CallOptions {
-  /** With the {@link stickyStrategy} strategy, calls with the same affinity go to the same endpoint. */
-  readonly affinity?: string | undefined;
-}
+import { errorVerdict, type Verdict } from "./outlier-detection.ts";
+import { type ResolveOptions, readListOptions } from "./resolve-options.ts";
 
 /** A change of a resolver's endpoints. */
-export interface ResolutionChange<M = unknown> {
+export interface ResolverChange<M = unknown> {
   /** The store revision that this reflects. */
   readonly revision: bigint;
-  /** All endpoints after the change, sorted by key. */
+  /** All endpoints after the change, sorted by ID. */
   readonly endpoints: readonly Endpoint<M>[];
   /** Entries added by this change. */
   readonly added: readonly Endpoint<M>[];
@@ -116,36 +33,12 @@ export interface ResolutionChange<M = unknown> {
   readonly updated: readonly Endpoint<M>[];
 }
 
-/** Events of a {@link Resolver}. */
-export interface ResolverEvents<M> {
-  /** Emitted after each change has been applied. */
-  change: [change: ResolutionChange<M>];
-  /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
-  invalid: [key: string, error: Error];
-  /** The watch failed and is being retried. */
-  warning: [error: QuorateError];
-}
-
-/**
- * An endpoint picked for one call. Report the outcome with `succeed` or `fail`. Disposing of it without either ends the
- * call without affecting the endpoint's failure history.
- */
-export interface PickResult<M = unknown> extends Disposable {
-  readonly endpoint: Endpoint<M>;
-  /** Reports success, which ends the endpoint's ejection. */
-  succeed(): void;
-  /** Reports a failure caused by the endpoint, which is then ejected with exponential backoff. */
-  fail(): void;
-}
-
 /** The revision alone is not enough: it may stay the same when one of several processes at an address leaves. */
 const isSame = (a: Endpoint, b: Endpoint): boolean =>
   a.revision === b.revision && a.weight === b.weight && a.incarnation === b.incarnation;
 
 /** How long to wait for the cluster before falling back to the endpoint cache. */
 export const savedAfterMs = 5000;
-
-const keepLastDefault: WhenEmpty = { keepLast: "60s" };
 
 /**
  * A live list of a service's instances with client-side load balancing, returned by {@link Registry.resolve}.
@@ -155,14 +48,23 @@ const keepLastDefault: WhenEmpty = { keepLast: "60s" };
  * billing.on("change", ({ added, removed }) => console.log(`+${added.length} -${removed.length}`));
  * const reply = await billing.run(({ address }) => fetch(`http://${address}/invoices`));
  */
-export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> implements AsyncDisposable {
+export class Resolver<M = unknown>
+  extends EventEmitter<{
+    /** Emitted after each change has been applied. */
+    change: [change: ResolverChange<M>];
+    /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
+    invalid: [key: string, error: Error];
+    /** The watch failed and is being retried. */
+    warning: [error: QuorateError];
+  }>
+  implements AsyncDisposable
+{
   /** The service name. */
   readonly service: string;
   /** @internal */
   readonly client: Client;
   readonly #instances: InstanceList<M>;
   readonly #keepLastMs: number;
-  readonly #isEmptyAnError: boolean;
   readonly #maxStaleMs: number;
   readonly #balancer: Balancer<M>;
   readonly #classify: (error: unknown) => Verdict | undefined;
@@ -179,19 +81,18 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   #kept: KeptEndpoints<M> | undefined;
 
   /** @internal Use {@link Registry.resolve}. */
-  constructor(client: Client, service: string, options: ResolveOptions = {}, cacheDir?: string) {
+  constructor(client: Client, service: string, options: ResolveOptions<M> = {}, cacheDir?: string) {
     super();
     this.service = checkedService(service);
     this.client = client;
-    const whenEmpty = options.whenEmpty ?? keepLastDefault;
-    this.#keepLastMs = typeof whenEmpty === "object" ? toMs(whenEmpty.keepLast, "whenEmpty.keepLast") : 0;
-    this.#isEmptyAnError = whenEmpty === "error";
-    this.#maxStaleMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
+    const { keepLastMs, maxStaleMs } = readListOptions(options);
+    this.#keepLastMs = keepLastMs;
+    this.#maxStaleMs = maxStaleMs;
     this.#balancer = new Balancer(client, options, (event) => this.#publish(event));
     const isFailure = options.isFailure?.bind(options);
     this.#classify = isFailure === undefined ? errorVerdict : (error) => (isFailure(error) ? "failure" : "success");
     this.#filter = options.filter?.bind(options);
-    const codec = endpointCodec(options.metadata) as Codec<EndpointRecord<M>, never>;
+    const codec = endpointCodec(options.metadataSchema) as Codec<EndpointRecord<M>, never>;
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
       const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
@@ -206,11 +107,6 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
       onError: (error) => safeEmit(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
-  }
-
-  /** Resolves once the initial list has loaded, without a timeout. Rejects if the resolver is closed first. */
-  get ready(): Promise<void> {
-    return this.#list.ready;
   }
 
   /** @internal Waits for the initial list, falling back to the endpoint cache if there is one. */
@@ -248,22 +144,12 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     }
   }
 
-  /**
-   * The endpoints, sorted by key.
-   *
-   * @throws {QuorateError} `NO_ENDPOINTS` if the list is empty and `whenEmpty` is `"error"`.
-   */
+  /** The endpoints that receive traffic, sorted by ID. */
   get endpoints(): readonly Endpoint<M>[] {
-    if (this.#isEmptyAnError && this.list.length === 0) throw this.#noEndpointsError();
-    return this.list;
-  }
-
-  /** @internal Like {@link endpoints}, but never throws. */
-  get list(): readonly Endpoint<M>[] {
     return this.#list.current;
   }
 
-  /** @internal Like {@link ready}, but does not keep the process alive. */
+  /** @internal Calls `onReady` once the initial list has loaded, or `onNever` if the resolver is closed first. */
   whenReady(onReady: () => void, onNever: (error: Error) => void): void {
     this.#list.whenReady(onReady, onNever);
   }
@@ -288,25 +174,8 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     return Math.max(keptMs, this.#instances.range.staleForMs());
   }
 
-  /**
-   * Picks an endpoint for one call. With the {@link stickyStrategy} strategy, calls with the same `affinity`, such as a
-   * customer ID, go to the same endpoint.
-   *
-   * @throws {QuorateError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
-   *
-   * @example
-   * using pick = billing.pick();
-   * const response = await fetch(`http://${pick.endpoint.address}/invoices`);
-   * if (response.status < 500) pick.succeed();
-   * else pick.fail();
-   */
-  pick(options: { readonly affinity?: string } = {}): PickResult<M> {
-    const { endpoint, end } = this.begin(options.affinity, []);
-    return { endpoint, succeed: () => end("success"), fail: () => end("failure"), [Symbol.dispose]: () => end() };
-  }
-
-  /** @internal Like {@link pick}. The endpoint keys in `tried` are used only if there is no other. */
-  begin(affinity: string | undefined, tried: readonly string[]): ActivePick<M> {
+  /** @internal Starts a call. The endpoint keys in `tried` are used only if there is no other. */
+  pick(affinity?: string, tried: readonly string[] = []): ActivePick<M> {
     const staleMs = Number.isFinite(this.#maxStaleMs) ? this.staleForMs() : 0;
     if (staleMs > this.#maxStaleMs) {
       const cause = connectionError(this.client);
@@ -328,14 +197,18 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   /**
    * Picks an endpoint, runs `call` with it and records the outcome; see {@link ResolveOptions.isFailure}. A failed call
    * is not retried, because only the caller knows whether it is idempotent. For HTTP and gRPC, use
-   * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do. Throws like {@link pick}.
+   * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do.
    *
    * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
+   * @throws {QuorateError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
    * @throws {TimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
    */
   async run<T>(
     call: (endpoint: Endpoint<M>, signal: AbortSignal | undefined) => Promise<T>,
-    options: RunOptions = {},
+    options: CallOptions & {
+      /** With the strategy `consistentHash`, calls with the same affinity, such as a user ID, go to the same endpoint. */
+      readonly affinity?: string | undefined;
+    } = {},
   ): Promise<T> {
     checkOptions(options, ["affinity", "signal", "timeout"], "run");
     const { affinity, signal, timeout } = options;
@@ -346,7 +219,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     let pick: ActivePick<M> | undefined;
     try {
       deadline?.signal.throwIfAborted();
-      pick = this.begin(affinity, []);
+      pick = this.pick(affinity);
       const result = await raceAbort(call(pick.endpoint, deadline?.signal), deadline?.signal);
       pick.end("success");
       return result;
@@ -368,7 +241,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    */
   async waitForEndpoints(options: CallOptions = {}): Promise<readonly Endpoint<M>[]> {
     return waitForOthers(this.client, `an instance of ${this.service}`, options, async ({ signal }) => {
-      const lists = this.changes();
+      const lists = this.#list.changes();
       try {
         for (;;) {
           const { done, value } = await raceAbort(lists.next(), signal);
@@ -379,11 +252,6 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
         await lists.return?.();
       }
     });
-  }
-
-  /** Yields the current endpoints and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
-  changes(): AsyncIterableIterator<readonly Endpoint<M>[]> {
-    return this.#list.changes();
   }
 
   /** Stops watching. The list keeps its last state. Idempotent. */
@@ -429,7 +297,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     if (endpoints.length === 0) {
       if (this.#kept !== undefined) return;
       // Graceful deregistrations take effect immediately.
-      const expired = this.list.filter(({ key }) => vanished.has(key));
+      const expired = this.endpoints.filter(({ key }) => vanished.has(key));
       if (expired.length > 0 && keepMs > 0) {
         this.#keep(expired, keepMs);
         return;
@@ -464,7 +332,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   #show(endpoints: readonly Endpoint<M>[]): void {
-    const previous = new Map(this.list.map((endpoint) => [endpoint.key, endpoint]));
+    const previous = new Map(this.endpoints.map((endpoint) => [endpoint.key, endpoint]));
     const added: Endpoint<M>[] = [];
     const updated: Endpoint<M>[] = [];
     for (const endpoint of endpoints) {
@@ -489,6 +357,6 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   #publish(event: ResolutionDiagnostics["event"]): void {
     if (!resolutionChannel.hasSubscribers) return;
     const { service, revision } = this;
-    resolutionChannel.publish({ event, service, endpoints: this.list.length, revision });
+    resolutionChannel.publish({ event, service, endpoints: this.endpoints.length, revision });
   }
 }

@@ -81,8 +81,8 @@ function defineTests(target: Target): void {
     return Object.assign(running, { address, lines, setHealth, programPid: pid });
   }
 
-  const isListed = (resolver: Resolver): boolean => resolver.list.length === 1;
-  const resolve = (service: string): Promise<Resolver> => registry.resolve(service, { whenEmpty: "empty" });
+  const isListed = (resolver: Resolver): boolean => resolver.endpoints.length === 1;
+  const resolve = (service: string): Promise<Resolver> => registry.resolve(service, { keepLast: 0 });
 
   on("list and show print JSON to a pipe, and a table or names on request", async () => {
     const one = await registry.register({ service: "shop/a", address: "10.0.0.1:80", zone: "eu-1", weight: 2 });
@@ -214,7 +214,7 @@ function defineTests(target: Target): void {
     await using resolver = await resolve("registered");
     const running = start("register", "registered", "--address=10.0.0.1:80", "--zone=eu-1", '--metadata={"version":2}');
     await waitFor("the instance is registered", () => isListed(resolver));
-    assert.deepEqual(resolver.list[0]!.metadata, { version: 2, zone: "eu-1" });
+    assert.deepEqual(resolver.endpoints[0]!.metadata, { version: 2, zone: "eu-1" });
     running.signal("SIGINT");
     assert.deepEqual(await running.exited, [0, null], running.stderr);
     assert.equal((await registry.inspect("registered")).length, 0);
@@ -224,7 +224,7 @@ function defineTests(target: Target): void {
     await using resolver = await resolve("web");
     const running = await startProgram("web", "--drain-delay=1h");
     await waitFor("the instance is registered", () => isListed(resolver));
-    assert.equal(resolver.list[0]!.address, running.address);
+    assert.equal(resolver.endpoints[0]!.address, running.address);
     running.setHealth(503);
     await waitFor("the instance is deregistered", () => !isListed(resolver));
     await waitFor("the failed check is logged", () =>

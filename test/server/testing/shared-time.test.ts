@@ -104,7 +104,7 @@ test("a registration follows its health check", async (t) => {
   let isHealthy = true;
   const registry = new Registry(client);
   await registry.register({ service: "billing", address: "10.0.0.7:80", check: { run: () => isHealthy } });
-  await using resolver = await registry.resolve("billing", { whenEmpty: "empty" });
+  await using resolver = await registry.resolve("billing", { keepLast: 0 });
   assert.equal(resolver.endpoints.length, 1);
   isHealthy = false;
   await server.advance("11s");

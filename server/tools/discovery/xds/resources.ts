@@ -81,7 +81,7 @@ export function cluster(name: string, hasOutlierDetection: boolean): JsonObject 
  */
 export function loadAssignment(name: string, backends: readonly Backend[], zones: readonly string[]): JsonObject {
   const seen = new Set<string>();
-  const priorities = byLocality(backends, { zone: zones })
+  const priorities = byLocality(backends, zones)
     .map((group) => mergeAddresses(group, seen))
     .filter((group) => group.length > 0);
   const endpoints = priorities.flatMap((group, priority) => {

@@ -23,7 +23,7 @@ export const registry: Workload = ({ world, fail }) => {
   async function run(app: App): Promise<void> {
     const registry = new Registry(app.client, app.options);
     const group = new Group(app.client, "group", app.options);
-    const resolver = await app.retry(() => registry.resolve(service, { whenEmpty: { keepLast: "5s" } }));
+    const resolver = await app.retry(() => registry.resolve(service, { keepLast: "5s" }));
     const list = await app.retry(() => group.members());
     let revision = 0n;
     resolver.on("change", (change) => {
