@@ -27,7 +27,7 @@ const children = (["shop", "prices", "stock", "worker"] as const).flatMap((progr
 ]);
 
 const operator = await connect(clientOptionsFromEnv({}, envOf("root")));
-const catalog = await new Registry(operator).catalog();
+const catalog = await new Registry(operator).openCatalog();
 
 async function stop(signal: NodeJS.Signals): Promise<void> {
   const running = children.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);

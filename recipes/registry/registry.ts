@@ -194,12 +194,12 @@ export class Registry {
    * @throws {InvalidArgumentError} An option, such as a rule of `allow`, is invalid.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    * @example
-   * await using checker = await registry.checker({ allow: ["10.0.0.0/8:5432"] });
+   * await using checker = await registry.startHealthChecker({ allow: ["10.0.0.0/8:5432"] });
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
    */
-  async checker(options: HealthCheckerOptions & CallOptions): Promise<HealthChecker> {
+  async startHealthChecker(options: HealthCheckerOptions & CallOptions): Promise<HealthChecker> {
     const names = ["allow", "hostAddress", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"];
-    checkOptions(options, names, "checker");
+    checkOptions(options, names, "startHealthChecker");
     return started(new HealthChecker(this.client, this.#session, options ?? {}), options);
   }
 
@@ -219,8 +219,8 @@ export class Registry {
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async catalog(options: CatalogOptions & CallOptions = {}): Promise<Catalog> {
-    checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "catalog");
+  async openCatalog(options: CatalogOptions & CallOptions = {}): Promise<Catalog> {
+    checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "openCatalog");
     return started(new Catalog(this.client, options), options);
   }
 }

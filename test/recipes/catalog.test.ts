@@ -113,8 +113,8 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const registry = new Registry(client);
     for (const name of ["user", "user/admin", "users"]) await client.kv.put(`${prefix}${name}/x`, goValue("a:1"));
-    await using below = await registry.catalog({ prefix: `${prefix}user/` });
-    await using both = await registry.catalog({ prefix: `${prefix}user/`, includeParent: true });
+    await using below = await registry.openCatalog({ prefix: `${prefix}user/` });
+    await using both = await registry.openCatalog({ prefix: `${prefix}user/`, includeParent: true });
     assert.deepEqual(
       [below.services, both.services],
       [[`${prefix}user/admin`], [`${prefix}user`, `${prefix}user/admin`]],

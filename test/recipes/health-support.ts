@@ -101,7 +101,11 @@ export async function checkOtherResolver(
   await registration.close({ timeout: "1m" });
 
   await using target = await startHttpTarget();
-  await using _ = await registry.checker({ prefix: `${service}/`, allow: [target.address], minInterval: 10 });
+  await using _ = await registry.startHealthChecker({
+    prefix: `${service}/`,
+    allow: [target.address],
+    minInterval: 10,
+  });
   const checks = [{ http: target.url, interval: 10, timeout: "30s" }, { ttl: "1h" }] as const;
   const ref = await registry.persistent.add({ service, address: "localhost:2", checks });
   await expect();

@@ -37,7 +37,7 @@ test("invalid instances, checks and checker options are rejected, and calls time
   await assert.rejects(add({ id: "x", ttl: 1 }, { id: "x", ttl: 1 }), /duplicate ID/);
   await assert.rejects(add(...Array(17).fill({ ttl: 1 })), /at most 16/);
   await assert.rejects(registry.persistent.add({ service: "s/.registry", address: "a:1" }), /reserved/);
-  await assert.rejects(registry.checker({} as never), /invalid allow list/);
+  await assert.rejects(registry.startHealthChecker({} as never), /invalid allow list/);
 
   const ref = { service: "s", id: "a:1" };
   const instance = { service: "s", key: "s/a:1", address: "a:1", instanceId: "x" };
@@ -48,9 +48,9 @@ test("invalid instances, checks and checker options are rejected, and calls time
     const calls = [
       ...[registry.persistent.add({ service: "s", address: "a:1", ...wait }), registry.persistent.get(ref, wait)],
       ...[registry.persistent.remove(ref, wait), registry.persistent.heartbeat(ref, wait)],
-      ...[registry.persistent.update(ref, {}, wait), registry.checker({ allow: [], ...wait })],
+      ...[registry.persistent.update(ref, {}, wait), registry.startHealthChecker({ allow: [], ...wait })],
       ...[registry.drain(instance, wait), registry.resume(instance, wait), registry.setWeight(instance, 1, wait)],
-      ...[registry.inspect("s", wait), registry.catalog(wait), registry.services(wait)],
+      ...[registry.inspect("s", wait), registry.openCatalog(wait), registry.services(wait)],
     ];
     await Promise.all(calls.map((call, index) => assert.rejects(call, { code }, `call ${index}`)));
   }
@@ -148,7 +148,7 @@ eachTarget((world) => {
     await add("3h");
     assert.equal((await registry.inspect(service))[0]?.ttlMs, 7_200_000);
     // A new leader renews all leases, after which another may expire first.
-    await using _ = await registry.checker({ prefix: service, allow: [] });
+    await using _ = await registry.startHealthChecker({ prefix: service, allow: [] });
     await expire(client, service);
     await untilInstance(registry, service, { state: "unhealthy" });
     assert.deepEqual(await otherResolvers(client, service), unrouted);
@@ -165,7 +165,7 @@ eachTarget((world) => {
     await untilInstance(registry, service, { reason: "http: not probed yet", isCheckerMissing: true });
     await using resolver = await registry.resolve(service);
 
-    await using first = await new Registry(await world.connect()).checker({ prefix, ...loopback });
+    await using first = await new Registry(await world.connect()).startHealthChecker({ prefix, ...loopback });
     const changes: string[] = [];
     let hasPassed = false;
     first.on("change", ({ id, check }) => {
@@ -173,7 +173,10 @@ eachTarget((world) => {
       else hasPassed = true;
     });
     await untilInstance(registry, service, { state: "listed", isCheckerMissing: false });
-    await using second = await new Registry(await world.connect()).checker({ prefix: `${service}/`, ...loopback });
+    await using second = await new Registry(await world.connect()).startHealthChecker({
+      prefix: `${service}/`,
+      ...loopback,
+    });
     // A watch that lags can deliver both results in one batch, which is no change.
     await waitFor("the checker and the resolver see it pass", () => hasPassed && resolver.endpoints.length === 1);
     target.status = 503;
@@ -207,7 +210,7 @@ eachTarget((world) => {
         address: "a:1",
         checks: [{ ...fast, runOn: "203.0.113.1", ...check }],
       });
-    await using elected = await registry.checker({ prefix, ...loopback });
+    await using elected = await registry.startHealthChecker({ prefix, ...loopback });
     await add("own", { http: target.url });
     await add("interface", { tcp: target.address, runOn: "127.0.0.1", interval: "1h" });
     await untilInstance(registry, `${prefix}interface`, { state: "listed" });
@@ -215,7 +218,7 @@ eachTarget((world) => {
     await untilInstance(registry, `${prefix}own`, absent);
     assert.deepEqual([elected.services.length, target.connections], [2, 1]);
 
-    await using host = await registry.checker({ ...loopback, prefix, hostAddress: "203.0.113.1" });
+    await using host = await registry.startHealthChecker({ ...loopback, prefix, hostAddress: "203.0.113.1" });
     await untilInstance(registry, `${prefix}own`, { state: "listed" });
     await add("denied", { tcp: "127.0.0.2:1" });
     const reason = "tcp: 127.0.0.2:1 is not on the allow list of the health checker; add its network and port";
@@ -246,7 +249,7 @@ eachTarget((world) => {
       id: "other",
       checks: [{ ttl: "1h", deregisterAfter: 50 }],
     });
-    await using _ = await registry.checker({ prefix: service, allow: [] });
+    await using _ = await registry.startHealthChecker({ prefix: service, allow: [] });
     await waitFor("the checker is at work", async () => (await registry.inspect(service)).length === 1);
     await registry.client.kv.delete(`${service}/main`);
     assert.equal((await untilInstance(registry, service, { state: "listed" })).address, "a:1");
@@ -276,7 +279,7 @@ eachTarget((world) => {
     await using denied = await startHttpTarget();
     await using failing = await startHttpTarget();
     failing.status = 500;
-    await using _ = await registry.checker({ prefix, allow: [failing.address], minInterval: 10 });
+    await using _ = await registry.startHealthChecker({ prefix, allow: [failing.address], minInterval: 10 });
     const add = (name: string, check: CheckOptions) =>
       registry.persistent.add({
         service: prefix + name,
@@ -290,7 +293,7 @@ eachTarget((world) => {
     await add("gone/probe", { http: failing.url, ...fast });
     await add("gone/ttl", { ttl: "1h" });
     await waitFor("both are removed", async () => (await keysBelow(client, `${prefix}gone/`)).length === 0);
-    await using catalog = await registry.catalog({ prefix });
+    await using catalog = await registry.openCatalog({ prefix });
     assert.deepEqual([catalog.services, denied.connections], [[`${prefix}denied`, `${prefix}passing`], 0]);
   });
 
@@ -318,7 +321,12 @@ eachTarget((world) => {
     const tooMany = { ...record, checks: Array(17).fill(record.checks[0]) };
     await client.kv.put(`${service}/.registry/instances/z`, JSON.stringify([marker, tooMany]));
     await client.kv.put(`${service}/.registry/instances/y`, '["quorate.registry/1",null]');
-    await using _ = await registry.checker({ prefix, allow: [target.address], maxConcurrency: 1, minInterval: "1h" });
+    await using _ = await registry.startHealthChecker({
+      prefix,
+      allow: [target.address],
+      maxConcurrency: 1,
+      minInterval: "1h",
+    });
     await waitFor("all are listed", async () => (await otherResolvers(client, service)).go.length === 6);
     assert.deepEqual([count.max, target.connections, (await registry.inspect(service)).length], [1, 6, 6]);
   });

@@ -30,7 +30,7 @@ eachTarget((world) => {
     await queue.take();
     await using _leader = await new Election(client, `${prefix}election`).campaign(goValue("db:1"));
 
-    await using catalog = await registry.catalog({ prefix });
+    await using catalog = await registry.openCatalog({ prefix });
     assert.deepEqual(
       catalog.services.map((name) => name.slice(prefix.length)),
       ["by-hand", "go", "go-leased", "ours"],
@@ -66,7 +66,7 @@ eachTarget((world) => {
     await admin.kv.put("user/admin/two:80", goValue("admin/two:80"));
 
     await using resolver = await registry.resolve("user");
-    await using catalog = await registry.catalog();
+    await using catalog = await registry.openCatalog();
     for (const found of [resolver.endpoints, catalog.instances("user"), await registry.inspect("user")]) {
       assert.deepEqual(
         found.map(({ address }) => address),

@@ -3,13 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import {
-  type Endpoint,
-  openSession,
-  type Registration,
-  Registry,
-  type Resolver,
-} from "../../recipes/index.ts";
+import { type Endpoint, openSession, type Registration, Registry, type Resolver } from "../../recipes/index.ts";
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";

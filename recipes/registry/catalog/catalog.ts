@@ -23,7 +23,7 @@ export interface ServicesOptions {
   readonly prefix?: string;
 }
 
-/** Options of {@link Registry.catalog}. */
+/** Options of {@link Registry.openCatalog}. */
 export interface CatalogOptions extends ServicesOptions {
   /**
    * Also include the service whose instances are directly under the prefix, such as `shop` for `shop/`. Useful for
@@ -53,11 +53,11 @@ export interface CatalogEvents {
 }
 
 /**
- * A live view of the instances of all services, returned by {@link Registry.catalog}. While the cluster is unreachable
+ * A live view of the instances of all services, returned by {@link Registry.openCatalog}. While the cluster is unreachable
  * it keeps its last state, and {@link staleForMs} reports its age.
  *
  * @example
- * await using shop = await registry.catalog({ prefix: "shop/" });
+ * await using shop = await registry.openCatalog({ prefix: "shop/" });
  * for (const name of shop.services) console.log(name, shop.endpoints(name).map(({ address }) => address));
  * shop.on("change", ({ services }) => console.log("changed:", [...services.keys()]));
  */
@@ -72,7 +72,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   #revision = 0n;
   #isClosed = false;
 
-  /** @internal Use {@link Registry.catalog}. `onRead` receives the size of each value, relevant or not. */
+  /** @internal Use {@link Registry.openCatalog}. `onRead` receives the size of each value, relevant or not. */
   constructor(
     client: Client,
     { prefix = "", includeParent = false }: CatalogOptions = {},

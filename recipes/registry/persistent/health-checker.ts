@@ -20,7 +20,7 @@ import { ProbeAllowList } from "./allow-list.ts";
 import { HostProbes } from "./host-probes.ts";
 import { type CheckerContext, InstanceMonitor } from "./instance-monitor.ts";
 
-/** Options of {@link Registry.checker}. */
+/** Options of {@link Registry.startHealthChecker}. */
 export interface HealthCheckerOptions {
   /**
    * The networks and ports that probes may connect to, each as `NETWORK:PORTS`: `10.0.0.0/8:5432`, `10.1.0.7:8000-8999`
@@ -69,7 +69,7 @@ interface Campaign {
 const maxConcurrentWrites = 16;
 
 /**
- * Runs the probes of persistent instances, returned by {@link Registry.checker}. For each service, one of the running
+ * Runs the probes of persistent instances, returned by {@link Registry.startHealthChecker}. For each service, one of the running
  * checkers is elected, and another takes over if it stops. Its writes are fenced, so a paused or partitioned checker
  * cannot overwrite the results of its successor. Probes with {@link CheckOptions.runOn} need no election: the checkers
  * on that host run them. It keeps the process alive until it or its client is closed.
@@ -84,7 +84,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
   readonly #running = new Set<Promise<void>>();
   #isClosed = false;
 
-  /** @internal Use {@link Registry.checker}. */
+  /** @internal Use {@link Registry.startHealthChecker}. */
   constructor(client: Client, session: SessionInit | undefined, options: HealthCheckerOptions) {
     super();
     const { prefix = "", maxConcurrency = 64 } = options;

@@ -2,7 +2,14 @@
 // last state is kept and its age is reported.
 
 import { EventEmitter } from "node:events";
-import { type CallOptions, type Client, ClosedError, type Codec, QuorateError, TimeoutError } from "../../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  ClosedError,
+  type Codec,
+  QuorateError,
+  TimeoutError,
+} from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";

@@ -180,7 +180,7 @@ const checker: Command = {
     await runService(context, async (root) => {
       const logger = root.child("cli/service");
       const running = await registry
-        .checker({
+        .startHealthChecker({
           ...{ prefix, allow, minInterval: flags.durationMs("check-min-interval") },
           maxConcurrency: Number(flags.integer("check-max-concurrency")),
         })

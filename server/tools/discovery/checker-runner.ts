@@ -46,7 +46,7 @@ export class CheckerRunner {
     while (!signal.aborted) {
       try {
         const settings = { prefix, allow, hostAddress, maxConcurrency, minInterval };
-        const checker = await new Registry(client).checker({ ...settings, signal });
+        const checker = await new Registry(client).startHealthChecker({ ...settings, signal });
         checker.on("warning", (error) => logger.log("warn", "failed to run health checks", { error: String(error) }));
         checker.on("change", ({ service, id, check: { status, output } }) =>
           logger.log("info", "health check changed", { service, id, status, output }),

@@ -178,7 +178,7 @@ export class RegistryView {
     const { signal } = this.#ending;
     let catalog: Catalog;
     try {
-      catalog = await new Registry(client).catalog({ prefix, signal, timeout: Number.POSITIVE_INFINITY });
+      catalog = await new Registry(client).openCatalog({ prefix, signal, timeout: Number.POSITIVE_INFINITY });
     } catch (error) {
       if (!signal.aborted) this.#onRejected(error as Error, () => this.#start(client, prefix));
       throw error;

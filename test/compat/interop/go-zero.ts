@@ -13,7 +13,7 @@ import { type Outcome, outcomeOf } from "./outcomes.ts";
 export async function tryGoZero(program: string, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
   const hosts = endpointsOf(members).map((endpoint) => new URL(endpoint).host);
   await using client = await connect(endpointsOf(members));
-  await using catalog = await new Registry(client).catalog();
+  await using catalog = await new Registry(client).openCatalog();
   await using discovery = await startDiscoveryProcess(members);
   await using publisher = startBackground({ program, args: [hosts.join(), "user.rpc", "10.0.0.7:8080"] });
   const resolver = new Resolver();

@@ -30,12 +30,12 @@ eachTarget((world) => {
     ];
     const ref = await current.persistent.add({ service, address: "localhost:1", checks });
     const settings = { prefix: `${service}/`, allow: ["127.0.0.1:*"], minInterval: 10 };
-    await using elected = await earlier.checker(settings);
+    await using elected = await earlier.startHealthChecker(settings);
     await untilInstance(earlier, service, { reason: "local: no heartbeat within 20 s" });
     assert.equal(local.connections, 0);
 
     await using resolver = await earlier.resolve(service);
-    await using host = await current.checker({ ...settings, hostAddress: "203.0.113.1" });
+    await using host = await current.startHealthChecker({ ...settings, hostAddress: "203.0.113.1" });
     await waitFor("the old resolver lists it", () => resolver.endpoints.length === 1);
     local.status = 503;
     await waitFor("the old resolver drops it", () => resolver.endpoints.length === 0);

@@ -189,7 +189,7 @@ testEachStore("the unauthenticated API and the log show no credentials of checks
   await using target = await startHttpTarget();
   target.status = 500;
   const registry = new Registry(world.client);
-  await using _ = await registry.checker({ allow: [target.address] });
+  await using _ = await registry.startHealthChecker({ allow: [target.address] });
   const toCheck = (HTTP: string) => ({ HTTP, Interval: "1h", Header: { Authorization: ["secret"] } });
   const urls = [`${target.url}?token=secret`, ` http://u:secret@${target.address}`, `http:u:secret@${target.address}`];
   assert.equal((await world.put(register, { Name: "web", Checks: urls.map(toCheck) })).status, 200);
@@ -228,7 +228,7 @@ testEachStore(
     await using world = await startConsul(store);
     const { client } = world;
     const registry = new Registry(client);
-    await using _ = await registry.checker({ allow: [] });
+    await using _ = await registry.startHealthChecker({ allow: [] });
     const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
     const instance = { instanceId: "x", address: "a:1", since: "2030-01-01", annotations: {}, checks: [] };
     const status = { ...instance, name: "a:1", place: "a:1", write: "" };

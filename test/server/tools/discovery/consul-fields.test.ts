@@ -89,7 +89,7 @@ testEachStore("an HTTP check counts successes and failures, and status 429 is a 
     (_, response) => void probes.push((code) => response.writeHead(code).end()),
   );
   const registry = new Registry(world.client);
-  await using checker = await registry.checker({ allow: [target.address], minInterval: 1 });
+  await using checker = await registry.startHealthChecker({ allow: [target.address], minInterval: 1 });
   const changes: string[] = [];
   checker.on("change", ({ check }) => changes.push(`${check.status} ${check.output.slice(-3)}`.trim()));
   const respond = async (statuses: readonly number[], expected: string): Promise<void> => {
@@ -118,7 +118,7 @@ testEachStore("a redirect counts as its target, unless DisableRedirects is set",
     const [, status, location = ""] = /^\/(\d+)(.*)$/.exec(url)!;
     response.writeHead(Number(status), { location }).end();
   });
-  await using _ = await new Registry(world.client).checker({ allow: [target.address] });
+  await using _ = await new Registry(world.client).startHealthChecker({ allow: [target.address] });
   const check = (path: string, Status: string) => ({ HTTP: `http://${target.address}${path}`, Interval: "1h", Status });
   const disabled = { ...check("/302/200", "passing"), DisableRedirects: true };
   await world.put(register, {

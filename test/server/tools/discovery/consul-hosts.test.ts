@@ -38,12 +38,12 @@ testEachStore("a default ID, a missing Address and a check of localhost belong t
 
   // Each checker can reach only the target on its own host.
   const registry = new Registry(first.client);
-  await using _first = await registry.checker({
+  await using _first = await registry.startHealthChecker({
     allow: [firstTarget.address],
     hostAddress: "203.0.113.1",
     minInterval: 10,
   });
-  await using _second = await registry.checker({
+  await using _second = await registry.startHealthChecker({
     allow: [secondTarget.address],
     hostAddress: "203.0.113.2",
     minInterval: 10,
@@ -64,7 +64,7 @@ testEachStore("an instance without checks fails with the discovery server of its
   assert.notEqual(leaseId, 0n);
   await host.client.lease.revoke(leaseId);
   await waitForInstances(host, "203.0.113.1 critical");
-  await using _ = await registry.checker({ allow: [], hostAddress: "203.0.113.1" });
+  await using _ = await registry.startHealthChecker({ allow: [], hostAddress: "203.0.113.1" });
   await waitForInstances(host, "203.0.113.1 passing");
 
   // An instance elsewhere does not depend on the host that registered it.

@@ -140,7 +140,7 @@ test("shows unhealthy instances with the reason, and a missing health checker, i
   await chinese.page.getByText("此服务没有正在运行的健康检查器").waitFor();
   await chinese.page.getByRole("row", { name: /a:1 不健康 disk full/ }).waitFor();
 
-  await using _checker = await registry.checker({ allow: [probed] });
+  await using _checker = await registry.startHealthChecker({ allow: [probed] });
   await notice.waitFor({ state: "detached" });
   await page.getByRole("button", { name: "localhost:1", exact: true }).click();
   await page
