@@ -64,7 +64,6 @@ export {
   Election,
   type ElectionInspection,
   type ElectionOptions,
-  Elections,
   type Leader,
   Leadership,
 } from "./election/election.ts";
@@ -92,13 +91,12 @@ export {
   startSingleton,
 } from "./jobs/singleton.ts";
 export { HeldLock, Lockable } from "./lock/lockable.ts";
-export { Locks, type LocksOptions } from "./lock/locks.ts";
-export { acquireLocks, HeldLocks, runWithLocks } from "./lock/multi-lock.ts";
+export { acquireLocks, HeldLocks } from "./lock/multi-lock.ts";
 export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
 export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
 export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
 export type { HolderInfo, LockContender } from "./ownership/contenders.ts";
-export { Ownership, type OwnershipState, type ReleaseResult } from "./ownership/ownership.ts";
+export { Ownership, type OwnershipState } from "./ownership/ownership.ts";
 export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/consumer.ts";
 export type { DeadLetter, DeadLetterListOptions, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
 export { type FailOptions, QueueItem } from "./queue/item.ts";

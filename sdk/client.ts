@@ -1,4 +1,4 @@
-// The client: wires the components together, tracks the connection status and shuts everything down.
+// The client: wires the components together, tracks the connection state and shuts everything down.
 
 import { EventEmitter } from "node:events";
 import { Auth } from "./admin/auth.ts";
@@ -48,17 +48,22 @@ import { WatchMux } from "./watch/watch-mux.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
 
 /**
- * The connection status. `connecting`: no member has been reached yet. `connected`: calls can be made. `suspended`: the
- * client is reconnecting and calls wait. `lost`: the members belong to another cluster or have older data (see
- * `lostReason`); this lasts until the original store or a restore of it appears; see `onStoreReplaced`. `closed`:
- * `close()` was called; final.
+ * The state of a {@link Client}.
+ * - `connecting`: no member has been reached yet.
+ * - `connected`: calls can be made.
+ * - `suspended`: the client is reconnecting, and calls wait.
+ * - `rejected`: the members belong to another cluster or have older data; see {@link Client.storeMismatch}. This lasts
+ *   until the original store or a restore of it appears; see {@link ClientOptions.onStoreReplaced}.
+ * - `closed`: `close()` was called. Final.
  */
-export type ClientStatus = "connecting" | "connected" | "suspended" | "lost" | "closed";
+export type ClientState = "connecting" | "connected" | "suspended" | "rejected" | "closed";
 
 /** The events of a {@link Client}. */
 export interface ClientEvents {
-  /** The connection status has changed. */
-  status: [status: ClientStatus, previous: ClientStatus];
+  /** The client has closed. Emitted once. */
+  close: [];
+  /** The state has changed. */
+  state: [state: ClientState, previous: ClientState];
   /** The client switched to a restored or replaced store. See {@link ClientOptions.onStoreReplaced}. */
   storeReplaced: [reason: StoreMismatchError];
 }
@@ -76,7 +81,7 @@ export interface CloseOptions {
 const empty = new Uint8Array(0);
 
 /**
- * A client for one cluster, usually created by {@link connect}. It fails over between members automatically.
+ * A client for one cluster, created by {@link connect}. It fails over between members automatically.
  *
  * Pending calls and `next()` of a referenced watch keep the process alive. Leases, collections and idle connections do
  * not; use `ref()` for that.
@@ -92,7 +97,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly cluster: Cluster;
   /** Status, alarms, defragmentation and snapshots. */
   readonly maintenance: Maintenance;
-  /** Calls with etcd's protobuf messages. See {@link RawApi}. */
+  /** @internal Calls with etcd's protobuf messages, for the command line and the gRPC proxy. */
   readonly raw: RawApi;
   /** The source of time for this client and its recipes. See {@link ClientOptions.clock}. */
   readonly clock: Clock;
@@ -110,12 +115,12 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly #watches = new Set<Watch<unknown>>();
   readonly #logger: Logger;
   readonly #connectTimeoutMs: number;
-  #status: ClientStatus = "connecting";
+  #state: ClientState = "connecting";
   /** Set between `ref()` and `unref()`. */
   #processRef: Timer | undefined;
   #closing: Promise<void> | undefined;
 
-  /** Creates a client that connects on first use. {@link connect} also waits for the first connection. */
+  /** @internal Creates a client that connects on first use. Applications use {@link connect}. */
   constructor(options: ClientOptions) {
     super();
     this.#options = options;
@@ -196,19 +201,19 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.raw = new RawApi(this.#invoker, namespace);
   }
 
-  /** The connection status. Changes are emitted as `status` events. */
-  get status(): ClientStatus {
-    return this.#status;
+  /** The current state. Changes are emitted as `state` events. */
+  get state(): ClientState {
+    return this.#state;
   }
 
-  /** @internal Whether `close()` has been called. The status changes only after the leases are revoked. */
+  /** @internal Whether `close()` has been called. The state changes only after the leases are revoked. */
   get isClosing(): boolean {
     return this.#closing !== undefined;
   }
 
-  /** The reason while the status is `lost`; otherwise `undefined`. */
-  get lostReason(): StoreMismatchError | undefined {
-    return this.#status === "lost" ? this.#pool.mismatch : undefined;
+  /** The reason while the state is `rejected`; otherwise `undefined`. */
+  get storeMismatch(): StoreMismatchError | undefined {
+    return this.#state === "rejected" ? this.#pool.mismatch : undefined;
   }
 
   /** The highest revision seen in any response or event. */
@@ -267,7 +272,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       await keepAliveDuring(this.#pool.acquire(timeoutMs, signal));
     } catch (error) {
       if (signal?.aborted) throw abortError(signal, "notApplied");
-      if (this.#status === "closed") throw closedError("the client");
+      if (this.#state === "closed") throw closedError("the client");
       throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;
     }
   }
@@ -296,7 +301,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /**
-   * Reads the member list now and updates the fallbacks, even if {@link ClientOptions.followMembership} is `false`.
+   * @internal Reads the member list now and updates the fallbacks, even if {@link ClientOptions.followMembership} is `false`.
    *
    * @returns The URLs of the configured endpoints, followed by those of the fallbacks.
    */
@@ -334,8 +339,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       isLearner: endpoint.identity?.isLearner,
     });
     return {
-      status: this.#status,
-      lostReason: this.lostReason?.message,
+      state: this.#state,
+      storeMismatch: this.storeMismatch?.message,
       clusterId: this.#guard.clusterId?.toString(16),
       revision: this.#guard.revision.toString(),
       retryTokens: this.#budget.tokens,
@@ -377,7 +382,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.#membership.stop();
     this.#pool.close();
     this.unref();
-    this.#setStatus("closed");
+    this.#setState("closed");
   }
 
   /** Revokes the newest lease first, because later leases may depend on earlier ones. */
@@ -430,19 +435,20 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   #onPoolState(state: PoolState): void {
     if (state === "ready" && this.#options.followMembership !== false && !this.#pool.isClosed) this.#membership.start();
     else this.#membership.stop();
-    this.#setStatus(state === "ready" ? "connected" : state === "rejected" ? "lost" : "suspended");
+    this.#setState(state === "ready" ? "connected" : state === "rejected" ? "rejected" : "suspended");
     // Fail leases now instead of at their next keepalive. Watches get the error from the pool when they reconnect.
-    if (this.lostReason !== undefined) this.lease.loseAll(this.lostReason);
+    if (this.storeMismatch !== undefined) this.lease.loseAll(this.storeMismatch);
   }
 
-  #setStatus(status: ClientStatus): void {
-    if (this.#status === status || this.#status === "closed") return;
-    const previous = this.#status;
-    this.#status = status;
-    if (status === "connected" && !this.isClosing) this.#renewer?.start();
-    this.#logger.info({ status, previous, reason: this.lostReason?.message }, "status");
-    if (this.lostReason !== undefined) this.#warnOfReplacement(this.lostReason);
-    this.emit("status", status, previous);
+  #setState(state: ClientState): void {
+    if (this.#state === state || this.#state === "closed") return;
+    const previous = this.#state;
+    this.#state = state;
+    if (state === "connected" && !this.isClosing) this.#renewer?.start();
+    this.#logger.info({ state, previous, reason: this.storeMismatch?.message }, "state");
+    if (this.storeMismatch !== undefined) this.#warnOfReplacement(this.storeMismatch);
+    this.emit("state", state, previous);
+    if (state === "closed") this.emit("close");
   }
 }
 

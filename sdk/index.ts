@@ -3,11 +3,6 @@
 // The declarations use Node's types, which TypeScript 6 and later load only on request.
 /// <reference types="node" preserve="true" />
 
-/** Types of etcd's protobuf messages, for {@link RawApi}. */
-/** @hidden Generated from the .proto files, which are their reference. */
-export type * as wire from "../proto/gen/etcdserverpb/rpc.ts";
-/** @hidden */
-export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
 export type { Auth, AuthResponse, PermissionType, RolePermission, Roles, Users } from "./admin/auth.ts";
 export type { Cluster, Member, MemberList } from "./admin/cluster.ts";
 export type {
@@ -20,9 +15,7 @@ export type {
   MemberStatus,
   SnapshotChunk,
 } from "./admin/maintenance.ts";
-export { type RawApi, rpcMethods } from "./admin/raw.ts";
-export type { RpcMethod } from "./call/methods.ts";
-export { Client, type ClientEvents, type ClientStatus, type CloseOptions, connect } from "./client.ts";
+export { Client, type ClientEvents, type ClientState, type CloseOptions, connect } from "./client.ts";
 export type {
   CallDiagnostics,
   ConnectionDiagnostics,

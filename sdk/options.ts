@@ -51,7 +51,7 @@ export type LoadBalancingPolicy = "sticky" | "pickFirst" | "roundRobin";
 /** grpc-js channel options by name, such as `{ "grpc.keepalive_time_ms": 30_000 }`. */
 export type ChannelOptions = { readonly [name: string]: string | number | undefined };
 
-/** Options of {@link connect} and of the {@link Client} constructor. Unknown options are rejected. */
+/** Options of {@link connect}. Unknown options are rejected. */
 export interface ClientOptions {
   /**
    * Client URLs, as an array or comma-separated: `http://host:2379`, `https://…`, `unix:///path`, `unixs:///path` or
@@ -93,7 +93,7 @@ export interface ClientOptions {
    * writes fail without being sent, and watches and collections receive the full state as a `resync`. Earlier revisions
    * and lease IDs are no longer valid.
    *
-   * A client that rejects has the status `lost`, and its calls, watches and leases fail with `StoreMismatchError`. It logs a
+   * A client that rejects has the state `rejected`, and its calls, watches and leases fail with `StoreMismatchError`. It logs a
    * warning, or emits the process warning `QuorateClusterWarning` if it has no logger.
    */
   readonly onStoreReplaced?: "followRestore" | "reject" | "follow";

@@ -240,6 +240,11 @@ export class BarrierHandle extends Ownership {
     );
   }
 
+  /** Leaves the barrier without waiting for the others. Otherwise like {@link HeldLock.release}. */
+  override release(options: CallOptions = {}): Promise<void> {
+    return super.release(options);
+  }
+
   async #untilAllLeft(deadline: WaitDeadline): Promise<void> {
     const { client } = this;
     const ready = readyKey(this.name);

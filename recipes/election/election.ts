@@ -6,7 +6,7 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
 import { type Contender, checkedName, listContenders, waiterSpecOf } from "../ownership/contenders.ts";
-import { Ownership, type ReleaseResult } from "../ownership/ownership.ts";
+import { Ownership } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
@@ -24,14 +24,14 @@ export interface Leader {
   readonly key: string;
   /** ID of the lease. */
   readonly leaseId: bigint;
-  /** Create revision of the key. Increases with every new leader; together with `key` it identifies the leader. */
-  readonly epoch: bigint;
+  /** Fencing token: the create revision of the key, which increases with every new leader. */
+  readonly token: bigint;
   /** The most recently proclaimed value. */
   readonly value: string;
 }
 
 /**
- * A won election, returned by {@link Election.campaign}. Use `commit` or `guard` for leader-only writes, and pass
+ * A won election, returned by {@link Election.campaign}. Use `commit` for leader-only writes, and pass
  * `signal` to long-running work.
  */
 export class Leadership extends Ownership {
@@ -47,22 +47,9 @@ export class Leadership extends Ownership {
     this.#modRevision = this.token;
   }
 
-  /** The epoch of this leadership, greater than that of every previous leader. Same as {@link token}. */
-  get epoch(): bigint {
-    return this.token;
-  }
-
   /** The most recently proclaimed value. */
   get value(): string {
     return this.#value;
-  }
-
-  /**
-   * Returns `true` until the session's deadline passes or the loss is detected. This is only a hint and may be outdated
-   * when it is read. Use {@link commit} for writes that require leadership.
-   */
-  isLeader(): boolean {
-    return this.lost === undefined;
   }
 
   /**
@@ -84,8 +71,8 @@ export class Leadership extends Ownership {
     return proclaiming;
   }
 
-  /** Resigns, so that the next candidate is elected immediately. Same as {@link release}. */
-  resign(options: CallOptions = {}): Promise<ReleaseResult> {
+  /** Resigns, so that the next candidate is elected immediately. Otherwise like {@link HeldLock.release}. */
+  resign(options: CallOptions = {}): Promise<void> {
     return this.release(options);
   }
 
@@ -134,7 +121,7 @@ export interface ElectionInspection {
  *
  * A partitioned or paused leader considers itself deposed one session margin before another candidate can be elected,
  * provided that its clock keeps running. Requests it has already sent may still arrive later. Only writes through
- * {@link Leadership.commit} or {@link Leadership.guard} are guaranteed to come from the current leader.
+ * {@link Leadership.commit} are guaranteed to come from the current leader.
  *
  * Candidates are stored under `<name>/`. Do not store data there: etcdctl and Go clients would wait on it forever.
  *
@@ -197,11 +184,6 @@ export class Election {
     return runOwning(await this.campaign(value, options), body);
   }
 
-  /** Returns the current leader, or `undefined` if there is none. */
-  async leader(options: CallOptions = {}): Promise<Leader | undefined> {
-    return (await this.inspect(options)).leader;
-  }
-
   /** Returns the leader and the waiting candidates without campaigning. */
   async inspect(options: CallOptions = {}): Promise<ElectionInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
@@ -219,44 +201,4 @@ export class Election {
   }
 }
 
-export const toLeader = ({ key, leaseId, token, value }: Contender): Leader => ({ key, leaseId, epoch: token, value });
-
-/**
- * A factory for elections under a common prefix. Each method is that of {@link Election} with the name as first
- * argument.
- */
-export class Elections {
-  readonly #client: Client;
-  readonly #options: ElectionOptions & { readonly prefix?: string };
-
-  constructor(client: Client, options: ElectionOptions & { readonly prefix?: string } = {}) {
-    checkOptions(options, ["prefix", "session"], "Elections");
-    this.#client = client;
-    this.#options = options;
-  }
-
-  /** Returns the election named `prefix + name`. */
-  election(name: string): Election {
-    return new Election(this.#client, (this.#options.prefix ?? "") + name, { session: this.#options.session });
-  }
-
-  /** See {@link Election.campaign}. */
-  campaign(name: string, value: string, options: CallOptions = {}): Promise<Leadership> {
-    return this.election(name).campaign(value, options);
-  }
-
-  /** See {@link Election.lead}. */
-  lead<T>(
-    name: string,
-    value: string,
-    body: (leadership: Leadership) => Promise<T> | T,
-    options: CallOptions = {},
-  ): Promise<T> {
-    return this.election(name).lead(value, body, options);
-  }
-
-  /** See {@link Election.observe}. */
-  observe(name: string, options: { readonly signal?: AbortSignal } = {}): LeaderWatch {
-    return this.election(name).observe(options);
-  }
-}
+export const toLeader = ({ key, leaseId, token, value }: Contender): Leader => ({ key, leaseId, token, value });

@@ -1,30 +1,25 @@
 // Watches an election. It tracks the candidates and determines the leader after each revision, so that every change is
 // reported once and in order unless it was compacted.
+
 import type { Client, Watch, WatchBatch, WatchEvent } from "../../sdk/index.ts";
 import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
-
-interface Candidate {
-  readonly key: string;
-  readonly leaseId: bigint;
-  readonly epoch: bigint;
-  readonly value: string;
-}
+import type { Leader } from "./election.ts";
 
 /** A change of the leader or of its value. */
 export interface LeaderChange {
   /** Store revision of the change. Never decreases. */
   readonly revision: bigint;
   /** The new leader; `undefined` if there is none. */
-  readonly leader: Candidate | undefined;
+  readonly leader: Leader | undefined;
 }
 
 /** An async iterator of leader changes, returned by {@link Election.observe}. */
 export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDisposable {
   readonly #name: string;
   readonly #watch: Watch<string>;
-  readonly #candidates = new Map<string, Candidate>();
+  readonly #candidates = new Map<string, Leader>();
   readonly #changes: LeaderChange[] = [];
-  #last: Candidate | undefined;
+  #last: Leader | undefined;
   #isFirst = true;
 
   /** @internal */
@@ -86,17 +81,17 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
       this.#candidates.delete(event.key);
       return;
     }
-    const { key, leaseId, createRevision: epoch, value } = event.kv;
-    this.#candidates.set(key, { key, leaseId, epoch, value });
+    const { key, leaseId, createRevision: token, value } = event.kv;
+    this.#candidates.set(key, { key, leaseId, token, value });
   }
 
   #compare(revision: bigint): void {
-    let first: Candidate | undefined;
+    let first: Leader | undefined;
     for (const candidate of this.#candidates.values()) {
-      if (first === undefined || candidate.epoch < first.epoch) first = candidate;
+      if (first === undefined || candidate.token < first.token) first = candidate;
     }
     const last = this.#last;
-    const isSame = first?.epoch === last?.epoch && first?.key === last?.key && first?.value === last?.value;
+    const isSame = first?.token === last?.token && first?.key === last?.key && first?.value === last?.value;
     if (isSame && !this.#isFirst) return;
     this.#isFirst = false;
     this.#last = first;

@@ -255,8 +255,8 @@ export class WaitDeadline {
 
 /** Returns why the client is not connected, or `undefined` if it is. */
 export function connectionError(client: Client): Error | undefined {
-  const { status, endpoints } = client.inspect();
-  if (status === "connected") return undefined;
+  const { state, endpoints } = client.inspect();
+  if (state === "connected") return undefined;
   return new Error(endpoints.map(({ url, lastFailure }) => lastFailure ?? `no response from ${url}`).join("; "));
 }
 

@@ -9,7 +9,18 @@ import { runOwning } from "../ownership/run-owning.ts";
 /**
  * A held lock or semaphore permit. Pass `token` with writes to external resources and `signal` to long-running work.
  */
-export class HeldLock extends Ownership {}
+export class HeldLock extends Ownership {
+  /**
+   * Releases the lock: aborts `signal`, deletes the key if it still has its original create revision, and resolves once
+   * the server confirms. If the lock had been lost, nothing is changed, and `state` is `lost` afterwards. Idempotent.
+   *
+   * @throws {IndeterminateError} The server did not respond within 3 s. The delete is retried in the background.
+   * @throws {TimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
+   */
+  override release(options: CallOptions = {}): Promise<void> {
+    return super.release(options);
+  }
+}
 
 /** Base class of {@link Mutex}, {@link Semaphore} and both sides of a {@link ReadWriteLock}. */
 export abstract class Lockable {

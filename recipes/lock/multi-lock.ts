@@ -13,11 +13,11 @@ import {
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import type { OwnershipLostError } from "../errors.ts";
 import { anySignal, WaitDeadline } from "../internal/waiting.ts";
-import type { ReleaseResult } from "../ownership/ownership.ts";
-import { runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 type Ops = readonly Op<unknown>[];
+
+const namesOf = (locks: readonly { readonly name: string }[]): string => locks.map(({ name }) => name).join(", ");
 
 /** A set of held locks, returned by {@link acquireLocks}. If one is lost, the whole set counts as lost. */
 export class HeldLocks implements AsyncDisposable {
@@ -34,23 +34,24 @@ export class HeldLocks implements AsyncDisposable {
     this.#check();
   }
 
-  /** The lock names, separated by commas. */
-  get name(): string {
-    return this.locks.map(({ name }) => name).join(", ");
-  }
-
   /** Aborts with the error of the first lock that ends. Reading `aborted` checks the session deadlines first. */
   get signal(): AbortSignal {
     return this.#deadlineSignal.signal;
   }
 
-  /** The error of the first lock that ended; `undefined` while all are held. */
+  /** `lost` if any lock was lost, and otherwise the state of the first lock that is not `held`. */
+  get state(): HeldLock["state"] {
+    const states = this.locks.map(({ state }) => state);
+    return states.includes("lost") ? "lost" : (states.find((state) => state !== "held") ?? "held");
+  }
+
+  /** @internal The error of the first lock that ended; `undefined` while all are held. */
   get lost(): OwnershipLostError | undefined {
     this.#check();
     return this.#lost;
   }
 
-  /** Throws the {@link OwnershipLostError} if any of the locks has ended. */
+  /** @internal Throws the {@link OwnershipLostError} if any of the locks has ended. */
   throwIfLost(): void {
     const { lost } = this;
     if (lost !== undefined) throw lost;
@@ -84,7 +85,7 @@ export class HeldLocks implements AsyncDisposable {
     this.throwIfLost();
     throw new QuorateError(
       "CONFLICT",
-      `failed to commit under ${this.name}: the ownership check failed although all locks are held`,
+      `failed to commit under ${namesOf(this.locks)}: the ownership check failed although all locks are held`,
     );
   }
 
@@ -93,17 +94,12 @@ export class HeldLocks implements AsyncDisposable {
    *
    * @throws {IndeterminateError} A release was not confirmed. Several failures are combined in an `AggregateError`.
    */
-  async release(options: CallOptions = {}): Promise<ReleaseResult> {
-    const before = this.lost;
+  async release(options: CallOptions = {}): Promise<void> {
     const outcomes = await Promise.allSettled([...this.locks].reverse().map((lock) => lock.release(options)));
     const failures = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as unknown] : []));
     if (failures.length === 1) throw failures[0];
-    if (failures.length > 1) throw new AggregateError(failures, `${this.name}: ${failures.map(String).join("; ")}`);
-    if (before !== undefined && before.reason !== "released") return { released: false, lost: before };
-    const lost = outcomes.flatMap((outcome) =>
-      outcome.status === "fulfilled" && !outcome.value.released ? [outcome.value.lost] : [],
-    );
-    return lost[0] === undefined ? { released: true } : { released: false, lost: lost[0] };
+    if (failures.length > 1)
+      throw new AggregateError(failures, `${namesOf(this.locks)}: ${failures.map(String).join("; ")}`);
   }
 
   /** Calls `release()` at the end of an `await using` block. */
@@ -144,7 +140,7 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   if (twice !== undefined) {
     throw new QuorateError("CONFLICT", `invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
-  const deadline = new WaitDeadline(ordered[0]!.client, ordered.map(({ name }) => name).join(", "), options);
+  const deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), options);
   const held: HeldLock[] = [];
   try {
     for (const lock of ordered) held.push(await acquireNext(lock, held, deadline.signal));
@@ -170,10 +166,3 @@ async function acquireNext(lock: Lockable, held: readonly HeldLock[], given: Abo
     scope.stop();
   }
 }
-
-/** Like {@link Lockable.runExclusive}, but holds several locks; see {@link acquireLocks}. */
-export const runWithLocks = async <T>(
-  locks: readonly Lockable[],
-  body: (held: HeldLocks) => Promise<T> | T,
-  options: CallOptions = {},
-): Promise<T> => runOwning(await acquireLocks(locks, options), body);

@@ -35,7 +35,7 @@ export interface LockInspection {
  * A distributed mutex.
  *
  * The lock is backed by a lease. If the lease expires, it cannot stop a paused holder or a request already in flight.
- * For strict mutual exclusion, write to this store through {@link HeldLock.commit} or {@link HeldLock.guard}, and pass
+ * For strict mutual exclusion, write to this store through {@link HeldLock.commit}, and pass
  * the fencing `token` to external resources, which must reject tokens lower than the highest they have seen.
  *
  * The wait queue is stored under `<name>/`. Do not store data there: etcdctl and Go clients would wait on it forever.

@@ -6,6 +6,7 @@ import type { CallOptions } from "../../sdk/index.ts";
 import {
   type HeldLock,
   InvalidArgumentError,
+  Mutex,
   QuorateService,
   type ScheduleContext,
   type ScheduleOptions,
@@ -99,7 +100,8 @@ export function WithLock<Args extends unknown[]>(
         );
       }
       const body = (lock: HeldLock): unknown => heldLocks.run(lock, () => Reflect.apply(method, this, args));
-      return service.locks.runExclusive(typeof name === "string" ? name : name(...(args as Args)), body, options);
+      const mutex = new Mutex(service.client, typeof name === "string" ? name : name(...(args as Args)));
+      return mutex.runExclusive(body, options);
     }
     // Routes, guards and cron jobs that were declared below this decorator are metadata of the original function.
     for (const metadataKey of Reflect.getOwnMetadataKeys(method)) {

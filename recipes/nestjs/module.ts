@@ -17,7 +17,6 @@ import {
   Config,
   connectService,
   InvalidArgumentError,
-  Locks,
   type Logger,
   QuorateService,
   Registry,
@@ -51,7 +50,9 @@ const logger: Logger = {
   debug: () => undefined,
   // The client's status changes have no message of their own.
   info: (fields, message) =>
-    nestLogger.log("status" in fields ? `the client is ${fields.status}` : withFields(fields, message)),
+    nestLogger.log(
+      message === "state" && "state" in fields ? `the client is ${fields.state}` : withFields(fields, message),
+    ),
   warn: (fields, message) => nestLogger.warn(withFields(fields, message)),
   error: (fields, message) => nestLogger.error(withFields(fields, message)),
 };
@@ -282,7 +283,7 @@ const fromService = (provide: FactoryProvider["provide"], pick: (service: Quorat
 
 /**
  * The global module for NestJS 11 and 12. It provides {@link QuorateService}, {@link Client}, {@link Registry},
- * {@link Locks}, {@link QUORATE_FETCH} and, with the `config` option, {@link Config}.
+ * {@link QUORATE_FETCH} and, with the `config` option, {@link Config}.
  *
  * It registers the instance once the application or microservice listens. `app.close()` deregisters, drains and stops the cron jobs
  * before any other shutdown hook runs, and closes the client after the server has stopped. If the registration fails
@@ -319,7 +320,6 @@ export class QuorateModule {
       },
       fromService(Client, (service) => service.client),
       fromService(Registry, (service) => service.registry),
-      fromService(Locks, (service) => service.locks),
       fromService(QUORATE_FETCH, (service) => service.fetch),
     ];
     const closer = fromService(

@@ -25,12 +25,6 @@ import { waitDelete } from "./wait-delete.ts";
 /** `held` and `suspended` mirror the {@link SessionState}. `lost` and `released` are final. */
 export type OwnershipState = SessionState | "released";
 
-/** Result of {@link Ownership.release}. */
-export type ReleaseResult =
-  | { readonly released: true }
-  /** Ownership had already ended, for the reason in `lost`. Nothing was changed. */
-  | { readonly released: false; readonly lost: OwnershipLostError };
-
 type Ops = readonly Op<unknown>[];
 
 /** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
@@ -53,6 +47,7 @@ export abstract class Ownership implements AsyncDisposable {
   readonly token: bigint;
   /** The session that the key is attached to. */
   readonly session: Session;
+  /** @internal */
   protected readonly entry: QueueEntry;
   readonly #kind: OwnershipKind;
   /** Created on first use, because most holders of a brief lock never read it. */
@@ -63,7 +58,7 @@ export abstract class Ownership implements AsyncDisposable {
   readonly #removeLocalHolder: () => void;
   readonly #watchTimer: Timer;
   #lost: OwnershipLostError | undefined;
-  #releasing: Promise<ReleaseResult> | undefined;
+  #releasing: Promise<void> | undefined;
 
   /** @internal `revision` is the revision at which ownership was observed. */
   constructor(kind: OwnershipKind, entry: QueueEntry, revision: bigint) {
@@ -91,14 +86,14 @@ export abstract class Ownership implements AsyncDisposable {
     return this.#deadlineSignal.signal;
   }
 
-  /** The current state. */
+  /** The current state. It changes from `released` to `lost` if the release finds that the key was already gone. */
   get state(): OwnershipState {
     this.#check();
     if (this.#lost !== undefined) return this.#lost.reason === "released" ? "released" : "lost";
     return this.session.state;
   }
 
-  /** Why ownership ended; `undefined` while it is held. */
+  /** @internal Why ownership ended; `undefined` while it is held. */
   get lost(): OwnershipLostError | undefined {
     this.#check();
     return this.#lost;
@@ -109,32 +104,23 @@ export abstract class Ownership implements AsyncDisposable {
     return this.lost === undefined ? this.session.remainingMs() : 0;
   }
 
-  /** Throws the {@link OwnershipLostError} if ownership has ended. */
+  /** @internal Throws the {@link OwnershipLostError} if ownership has ended. */
   throwIfLost(): void {
     const { lost } = this;
     if (lost !== undefined) throw lost;
   }
 
-  /** Returns a transaction condition that holds only while the key exists with its original create revision. */
+  /**
+   * Returns a condition that holds only while ownership is held, for a transaction that another object commits, such as
+   * a queue item or a second lock.
+   */
   ifOwner(): Compare {
     return compare(this.key).createRevision("==", this.token);
   }
 
   /**
-   * Adds {@link ifOwner} to the conditions of a transaction of the same client, so that the server runs its `then`
-   * branch only while ownership is held. Unlike the lease alone, this guarantees mutual exclusion regardless of clocks
-   * and network delays.
-   *
-   * @throws {OwnershipLostError} Ownership is already known to be lost.
-   */
-  guard<Then extends Ops, Else extends Ops>(txn: Txn<Then, Else>): Txn<Then, Else> {
-    this.throwIfLost();
-    return txn.if(this.ifOwner());
-  }
-
-  /**
-   * Commits a transaction only if ownership is still held. Unlike {@link guard}, it distinguishes lost ownership, which
-   * throws, from a failed condition of `txn`, which returns `succeeded: false`.
+   * Commits a transaction only if ownership is still held. The server checks this, so it guarantees mutual exclusion
+   * regardless of clocks and network delays. A failed condition of `txn` itself returns `succeeded: false`.
    *
    * @throws {OwnershipLostError} Ownership is no longer held; nothing was written.
    */
@@ -148,14 +134,8 @@ export abstract class Ownership implements AsyncDisposable {
     throw this.markLost("deleted");
   }
 
-  /**
-   * Releases ownership: aborts `signal`, deletes the key if it still has its original create revision, and resolves
-   * once the server confirms. If ownership was already lost, changes nothing and returns `released: false`. Idempotent.
-   *
-   * @throws {IndeterminateError} The server did not respond within 3 s. The delete is retried in the background.
-   * @throws {TimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
-   */
-  release(options: CallOptions = {}): Promise<ReleaseResult> {
+  /** @internal Published as {@link HeldLock.release} and {@link Leadership.resign}. */
+  release(options: CallOptions = {}): Promise<void> {
     return waitForCompletion(
       this.session.client,
       `the release of ${this.name}`,
@@ -164,7 +144,7 @@ export abstract class Ownership implements AsyncDisposable {
     );
   }
 
-  /** Calls `release()` at the end of an `await using` block. */
+  /** Gives up ownership at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }
@@ -174,11 +154,12 @@ export abstract class Ownership implements AsyncDisposable {
     return this.markLost("deleted");
   }
 
+  /** @internal */
   protected get client(): Client {
     return this.session.client;
   }
 
-  /** Ends ownership unless it has already ended, and returns the reason. Aborts the signal before any other effect. */
+  /** @internal Ends ownership unless it has already ended, and returns the reason. Aborts the signal before any other effect. */
   protected markLost(reason: OwnershipLostReason, cause?: unknown): OwnershipLostError {
     if (this.#lost !== undefined) return this.#lost;
     const lost = this.#lostError(reason, cause);
@@ -194,15 +175,15 @@ export abstract class Ownership implements AsyncDisposable {
     return lost;
   }
 
-  async #release(): Promise<ReleaseResult> {
-    const before = this.lost;
-    if (before !== undefined) return { released: false, lost: before };
+  async #release(): Promise<void> {
+    if (this.lost !== undefined) return;
     this.markLost("released");
     const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
     const departure = await this.entry.leave(limit.signal).finally(() => limit.dispose());
-    if (departure === "deleted") return { released: true };
+    if (departure === "deleted") return;
+    // The key was already gone, so another process may have held it before this release.
     const reason = this.session.lost === undefined ? "deleted" : "session";
-    return { released: false, lost: this.#lostError(reason, this.session.lost) };
+    this.#lost = this.#lostError(reason, this.session.lost);
   }
 
   #lostError(reason: OwnershipLostReason, cause: unknown): OwnershipLostError {

@@ -1,9 +1,10 @@
 // Runs a function while holding a lock or leadership.
-import type { ReleaseResult } from "./ownership.ts";
+import type { OwnershipLostError } from "../errors.ts";
 
 export interface Releasable {
   readonly name: string;
-  release(): Promise<ReleaseResult>;
+  readonly lost: OwnershipLostError | undefined;
+  release(): Promise<void>;
 }
 
 /** Runs `body`, releases `owned`, and rejects if either failed or ownership was lost. */
@@ -16,10 +17,11 @@ export async function runOwning<O extends Releasable, T>(owned: O, body: (owned:
     failures.push(error);
   }
   try {
-    const result = await owned.release();
-    if (!result.released) {
-      if (isEcho(failures[0], result.lost)) failures.pop();
-      failures.push(result.lost);
+    await owned.release();
+    const { lost } = owned;
+    if (lost !== undefined && lost.reason !== "released") {
+      if (isEcho(failures[0], lost)) failures.pop();
+      failures.push(lost);
     }
   } catch (error) {
     failures.push(error);

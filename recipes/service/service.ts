@@ -21,7 +21,6 @@ import type { Config } from "../config/config.ts";
 import { reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
-import { Locks } from "../lock/locks.ts";
 import type { FetchOptions, ServiceFetch } from "../registry/calls/service-fetch.ts";
 import { splitAddress } from "../registry/records/address.ts";
 import { checkedService } from "../registry/records/endpoint-record.ts";
@@ -92,8 +91,6 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   readonly client: Client;
   /** The registry, for resolvers and gRPC channels. */
   readonly registry: Registry;
-  /** Mutexes by name. */
-  readonly locks: Locks;
   /** Calls other services by name, as in `fetch("http://billing/invoices")`; see {@link Registry.createFetch}. */
   readonly fetch: ServiceFetch;
   readonly #options: ServiceOptions<T>;
@@ -123,7 +120,6 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     const { session, cacheDir } = options;
     this.client = client;
     this.registry = new Registry(client, { session, cacheDir });
-    this.locks = new Locks(client, { session });
     this.fetch = this.registry.createFetch(options.fetch);
     this.#options = options;
     this.#config = config;

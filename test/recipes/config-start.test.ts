@@ -32,7 +32,7 @@ eachTarget((world) => {
     const logger = memoryLogger();
     await direct.kv.put(`${prefix}mode`, "fast");
     await cut.proxy.refuse();
-    await waitFor("the client is disconnected", () => cut.client.status !== "connected");
+    await waitFor("the client is disconnected", () => cut.client.state !== "connected");
     await using config = await loadConfig({
       schema,
       sources: [defaultsSource({ port: 80 }), clusterSource(cut.client, { prefix })],
@@ -61,7 +61,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     await direct.kv.put(`${prefix}port`, "80");
     await cut.proxy.refuse();
-    await waitFor("the client is disconnected", () => cut.client.status !== "connected");
+    await waitFor("the client is disconnected", () => cut.client.state !== "connected");
     const logger = memoryLogger();
     const options = { schema, sources: [clusterSource(cut.client, { prefix })], logger };
     const error = await rejection(loadConfig({ ...options, timeout: "300ms" }));

@@ -149,7 +149,7 @@ simulate("a delayed request to bind does not end the session", async (simulation
 simulate("a client that returns too late learns of its loss at once, and its commits fail", async (simulation) => {
   const { client, first, session, observer } = await setUp(simulation, 1);
   const held = await new Mutex(client, "lock", { session }).acquire();
-  const guarded = held.guard(client.txn().then());
+  const guarded = client.txn().then().if(held.ifOwner());
   first.refuse();
   const next = await new Mutex(observer, "lock").acquire({ timeout: 1000 });
   assert(next.token > held.token);

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Election, Elections, type LeaderChange, OwnershipLostError, openSession } from "../../recipes/index.ts";
+import { Election, type LeaderChange, OwnershipLostError, openSession } from "../../recipes/index.ts";
 import { op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -12,28 +12,29 @@ import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled, keysBelow } from "./support.ts";
 
 eachTarget((world) => {
-  test("an election uses etcd's key layout, with the create revision as epoch", async () => {
+  test("an election uses etcd's key layout, with the create revision as token", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}election`;
     const session = await openSession(client, { ttl: "10s" });
     const election = new Election(client, name, { session });
-    assert.equal(await election.leader(), undefined);
+    assert.equal((await election.inspect()).leader, undefined);
     const leadership = await election.campaign("one");
     assert.equal(leadership.key, `${name}/${formatLeaseId(session.id)}`);
-    assert.deepEqual(await election.leader(), {
+    assert.deepEqual((await election.inspect()).leader, {
       key: leadership.key,
       leaseId: session.id,
-      epoch: leadership.epoch,
+      token: leadership.token,
       value: "one",
     });
     await leadership.proclaim("two");
     assert.equal(leadership.value, "two");
     const kv = await client.kv.get(leadership.key);
-    assert.deepEqual([kv?.value, kv?.leaseId, kv?.createRevision], ["two", session.id, leadership.epoch]);
-    assert(leadership.isLeader());
-    assert.deepEqual(await leadership.resign(), { released: true });
-    assert(!leadership.isLeader());
-    assert.equal(await election.leader(), undefined);
+    assert.deepEqual([kv?.value, kv?.leaseId, kv?.createRevision], ["two", session.id, leadership.token]);
+    assert.equal(leadership.state, "held");
+    await leadership.resign();
+    assert.equal(leadership.state, "released");
+    assert.equal(leadership.state, "released");
+    assert.equal((await election.inspect()).leader, undefined);
   });
 
   test("candidates are elected in FIFO order with increasing epochs", async () => {
@@ -44,12 +45,12 @@ eachTarget((world) => {
     for (const value of ["a", "b", "c", "d"]) {
       const client = await world.connect();
       candidates.push(
-        new Election(client, name).lead(value, async ({ epoch }) => {
+        new Election(client, name).lead(value, async ({ token }) => {
           assert.equal(++leading, 1);
           order.push(value);
           await sleep(5);
           leading -= 1;
-          return epoch;
+          return token;
         }),
       );
       const stands = async (): Promise<boolean> =>
@@ -87,17 +88,17 @@ eachTarget((world) => {
     const first = await new Election(one, name).campaign("one");
     const write = (value: string) => one.txn().then(op.put(`${name}-log`, value));
     await first.commit(write("one was here"));
-    const late = first.guard(write("one again"));
+    const late = write("one again").if(first.ifOwner());
     await other.kv.delete(first.key);
     const second = await new Election(other, name).campaign("two");
-    assert(second.epoch > first.epoch);
+    assert(second.token > first.token);
     assert(!(await late.commit()).succeeded);
     for (const error of await Promise.all([first.commit(write("x")), first.proclaim("still me")].map(rejection))) {
       assert(error instanceof OwnershipLostError && error.outcome === "notApplied", String(error));
     }
-    const resigned = await first.resign();
-    assert(!resigned.released, "and its resignation does not depose the new one");
-    assert.equal((await new Election(one, name).leader())?.value, "two");
+    await first.resign();
+    assert.equal(first.state, "lost", "and its resignation does not depose the new one");
+    assert.equal((await new Election(one, name).inspect()).leader?.value, "two");
     assert.equal((await one.kv.get(`${name}-log`))?.value, "one was here");
     await second.resign();
   });
@@ -131,8 +132,8 @@ eachTarget((world) => {
       ["before", "renamed", "next", undefined, "last", "end"],
     );
     for (const [index, { revision }] of seen.entries()) assert(index === 0 || revision > seen[index - 1]!.revision);
-    assert.equal(seen[0]?.leader?.epoch, before.epoch);
-    assert.equal(seen[2]?.leader?.epoch, next.epoch);
+    assert.equal(seen[0]?.leader?.token, before.token);
+    assert.equal(seen[2]?.leader?.token, next.token);
     await last.resign();
   });
 
@@ -175,19 +176,19 @@ eachTarget((world) => {
 
   test("a campaign that times out leaves no key behind", async () => {
     const client = await world.connect();
-    const elections = new Elections(client, { prefix: world.prefix() });
-    const leadership = await elections.campaign("e", "one");
-    const other = new Elections(await world.connect(), { prefix: leadership.name.slice(0, -1) });
-    assert((await rejection(other.campaign("e", "two", { timeout: 50 }))) instanceof TimeoutError);
-    const { leader, candidates } = await other.election("e").inspect();
+    const election = new Election(client, `${world.prefix()}e`);
+    const leadership = await election.campaign("one");
+    const other = new Election(await world.connect(), election.name);
+    assert((await rejection(other.campaign("two", { timeout: 50 }))) instanceof TimeoutError);
+    const { leader, candidates } = await other.inspect();
     assert.equal(leader?.value, "one");
     assert.deepEqual(candidates, []);
-    const third = other.campaign("e", "three");
-    await waitFor("it stands", async () => (await other.election("e").inspect()).candidates[0]?.value === "three");
+    const third = other.campaign("three");
+    await waitFor("it stands", async () => (await other.inspect()).candidates[0]?.value === "three");
     assert(!(await isSettled(third)));
     await leadership.resign();
     await (await third).resign();
-    assert.equal(await elections.lead("e", "four", ({ value }) => value), "four");
+    assert.equal(await election.lead("four", ({ value }) => value), "four");
   });
 
   test("an observation ends with its signal, its client, or close", async () => {

@@ -31,7 +31,7 @@ eachTarget((world) => {
     await (await registry.resolve(service)).close();
     const cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
-    await waitFor("it is cut off", () => cut.client.status !== "connected");
+    await waitFor("it is cut off", () => cut.client.state !== "connected");
     return { direct, registrations, cut };
   }
 

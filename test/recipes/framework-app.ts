@@ -14,7 +14,7 @@ function attach(service: QuorateService): void {
     await once(messages, "worker");
     await service.client.kv.put(`${name}/.worker`, "finished");
   });
-  service.addResource(() => console.log(`resource closed while the client is ${service.client.status}`));
+  service.addResource(() => console.log(`resource closed while the client is ${service.client.state}`));
 }
 
 async function respond(url: string | undefined): Promise<string> {

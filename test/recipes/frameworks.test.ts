@@ -103,7 +103,7 @@ testEachStore("a service that starts during an outage registers afterwards, or c
   } finally {
     await Promise.all([kept.close(), abandoned.close()]);
   }
-  assert.deepEqual([kept.quorate.client.status, process.listenerCount("SIGTERM")], ["closed", handlers]);
+  assert.deepEqual([kept.quorate.client.state, process.listenerCount("SIGTERM")], ["closed", handlers]);
 });
 
 testEachStore("a service is reachable by name, and close() stops it even if a worker fails", async (store, t) => {
@@ -115,7 +115,7 @@ testEachStore("a service is reachable by name, and close() stops it even if a wo
   assert.equal(await (await service.fetch("http://any/")).text(), "ok");
   service.addWorker(() => Promise.reject(new Error("stuck")));
   await assert.rejects(service.close(), /a worker or resource failed to stop/);
-  assert.deepEqual([service.client.status, server.listening], ["closed", false]);
+  assert.deepEqual([service.client.state, server.listening], ["closed", false]);
 });
 
 test("the advertised address is the configured one, the bound one, or one that other machines can reach", async () => {

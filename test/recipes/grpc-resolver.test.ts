@@ -227,7 +227,7 @@ eachTarget((world) => {
   test("a call that fails during an outage reports the cause", async () => {
     await using cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
-    await waitFor("it is cut off", () => cut.client.status !== "connected");
+    await waitFor("it is cut off", () => cut.client.state !== "connected");
     const scheme = ownScheme();
     registerGrpcResolver(grpc, new Registry(cut.client), { scheme });
     using caller = new Caller(`${scheme}:///billing`);

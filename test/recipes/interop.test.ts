@@ -48,7 +48,7 @@ eachTarget((world) => {
     const election = new Election(client, name);
     await using theirs = startEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "theirs"]);
     await waitFor("etcdctl leads", () => theirs.output.includes("theirs"));
-    assert.equal((await election.leader())?.value, "theirs");
+    assert.equal((await election.inspect()).leader?.value, "theirs");
     const ours = election.campaign("ours");
     await waitFor("we stand", async () => (await election.inspect()).candidates.length === 1);
     assert(!(await isSettled(ours)));

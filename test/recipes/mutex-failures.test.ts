@@ -35,7 +35,8 @@ eachTarget((world) => {
     const name = `${world.prefix()}lock`;
     const lock = await new Mutex(faulty.client, name).acquire();
     faulty.faults.holdResponse("KV/Txn").drop();
-    assert.deepEqual(await lock.release(), { released: true });
+    await lock.release();
+    assert.equal(lock.state, "released");
     assert.deepEqual(await keysBelow(direct, `${name}/`), []);
     assert.equal(lock.state, "released");
   });
@@ -45,7 +46,10 @@ eachTarget((world) => {
     const other = await world.connect();
     const prefix = world.prefix();
     const lock = await new Mutex(cut.client, `${prefix}lock`, { session: { ttl: "8s" } }).acquire();
-    const late = lock.guard(cut.client.txn().then(op.put(`${prefix}x`, "late")));
+    const late = cut.client
+      .txn()
+      .then(op.put(`${prefix}x`, "late"))
+      .if(lock.ifOwner());
     let lostFirst: boolean | undefined;
     lock.signal.addEventListener("abort", () => (lostFirst ??= true));
     const next = new Mutex(other, `${prefix}lock`).acquire().then((held) => {

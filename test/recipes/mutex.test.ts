@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { test } from "node:test";
-import { type HeldLock, Locks, Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
+import { type HeldLock, Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
 import { AbortError, type Client, compare, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -36,9 +36,11 @@ eachTarget((world) => {
     assert.equal(lock.key, `${name}/${formatLeaseId(session.id)}`);
     const kv = await client.kv.get(lock.key);
     assert.deepEqual([kv?.leaseId, kv?.createRevision], [session.id, lock.token]);
-    assert.deepEqual(await lock.release(), { released: true });
+    await lock.release();
+    assert.equal(lock.state, "released");
     assert.equal(await client.kv.get(lock.key), undefined);
-    assert.deepEqual(await lock.release(), { released: true });
+    await lock.release();
+    assert.equal(lock.state, "released");
   });
 
   test("waiters acquire in FIFO order with increasing tokens", async () => {
@@ -161,13 +163,12 @@ eachTarget((world) => {
   test("two acquisitions of one process exclude each other, in order, though they share a session", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
-    const locks = new Locks(client);
     const seen: number[] = [];
     let inside = 0;
     let last = 0n;
     await Promise.all(
       Array.from({ length: 10 }, (_, index) =>
-        locks.runExclusive(name, async ({ token }) => {
+        new Mutex(client, name).runExclusive(async ({ token }) => {
           assert.equal(++inside, 1);
           assert(token > last);
           last = token;
@@ -249,8 +250,8 @@ eachTarget((world) => {
     await waitFor("it is lost", () => lock.signal.aborted);
     assert(lock.lost instanceof OwnershipLostError && lock.lost.reason === "deleted");
     assert.deepEqual([lock.state, lock.remainingMs(), session.state], ["lost", 0, "held"]);
-    const release = await lock.release();
-    assert(!release.released && release.lost === lock.lost);
+    await lock.release();
+    assert(lock.state === "lost" && lock.lost === lock.signal.reason);
     // The session is as good as before: the next acquisition works.
     await (await new Mutex(client, name, { session }).acquire()).release();
   });
@@ -268,8 +269,8 @@ eachTarget((world) => {
     for (const lock of locks) {
       assert(lock.lost?.reason === "session" && lock.lost.cause instanceof SessionLostError);
       assert.equal(lock.signal.reason, lock.lost);
-      const release = await lock.release();
-      assert(!release.released && release.lost === lock.lost);
+      await lock.release();
+      assert(lock.state === "lost" && lock.lost === lock.signal.reason);
     }
     // A lost session cannot be used again.
     assert((await rejection(new Mutex(client, `${prefix}1`, { session }).acquire())) instanceof SessionLostError);
@@ -304,15 +305,15 @@ eachTarget((world) => {
         .else(op.get(`${prefix}x`)),
     );
     assert(!second.succeeded && second.responses[0]?.value === "1");
-    assert((await lock.guard(write("2")).commit()).succeeded);
+    assert((await write("2").if(lock.ifOwner()).commit()).succeeded);
     // Both are prepared while the lock is held and sent when it is not any more.
-    const late = lock.guard(write("3"));
+    const late = write("3").if(lock.ifOwner());
     await other.kv.delete(lock.key);
     assert(!(await late.commit()).succeeded);
     const error = await rejection(lock.commit(write("4")));
     assert(error instanceof OwnershipLostError && error.reason === "deleted" && error.outcome === "notApplied");
     assert(lock.signal.aborted);
-    assert.throws(() => lock.guard(write("5")), OwnershipLostError);
+    await assert.rejects(lock.commit(write("5")), OwnershipLostError);
     assert.equal((await client.kv.get(`${prefix}x`))?.value, "2");
   });
 
@@ -324,8 +325,8 @@ eachTarget((world) => {
     // Gone and back in one step, so that only its create revision tells it from the old one.
     await client.kv.delete(lock.key);
     await client.kv.put(lock.key, "another's", { leaseId: session.id });
-    const release = await lock.release();
-    assert(!release.released && release.lost.reason === "deleted");
+    await lock.release();
+    assert(lock.state === "lost" && lock.lost?.reason === "deleted");
     assert.equal((await client.kv.get(lock.key))?.value, "another's");
   });
 
@@ -372,7 +373,7 @@ eachTarget((world) => {
     await waitFor("it waits", async () => (await new Mutex(one!, name).inspect()).waiters.length === 1);
     const foreign = await one!.lease.grant({ ttl: "60s" });
     await one!.kv.put(`${name}/${formatLeaseId(foreign.id)}`, "", { leaseId: foreign.id });
-    const { holder, waiters } = await new Locks(other!).inspect(name);
+    const { holder, waiters } = await new Mutex(other!, name).inspect();
     assert.deepEqual([holder?.key, holder?.token, holder?.leaseId], [held.key, held.token, held.session.id]);
     assert.deepEqual(
       [holder?.info?.host, holder?.info?.pid, holder?.info?.label],

@@ -39,7 +39,8 @@ eachTarget((world) => {
     assert.deepEqual(rest, { delayed: 0, claimed: 0, deadLetters: 0 });
     assert.deepEqual(await queue.deadLetters.list(), []);
     assert.equal(await total.get(), 41n);
-    assert.equal((await lock.release()).released, true);
+    await lock.release();
+    assert.equal(lock.state, "released");
     for (const other of others) {
       await other.add("more");
       assert.deepEqual(await other.inspect(), { ready: 3, delayed: 0, claimed: 0, deadLetters: 0 });

@@ -41,7 +41,7 @@ eachTarget((world) => {
     assert.equal((await observation.next()).value?.leader, undefined);
     const leadership = await election.campaign("node-1", { timeout: "20s" });
     assert.equal((await observation.next()).value?.leader?.value, "node-1");
-    assert.equal((await election.leader())?.key, leadership.key);
+    assert.equal((await election.inspect()).leader?.key, leadership.key);
     await observation.close();
     await leadership.resign();
   });
@@ -50,7 +50,7 @@ eachTarget((world) => {
     await using cut = await connectThroughProxy(world, { connectTimeout: 300 });
     const name = `${world.prefix()}lock`;
     await cut.proxy.refuse();
-    await waitFor("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.state !== "connected");
     const mutex = new Mutex(cut.client, name);
     await assert.rejects(mutex.acquire({ timeout: "1s" }), (error: Error) => {
       assert.match(error.message, /timed out after 1000 ms waiting for .*: .*(connect|reach|unavailable)/i);
@@ -83,7 +83,7 @@ simulate("a locally lost session is revoked on the server", async (world) => {
 simulate("a session opened after an outage has its full TTL", async (world) => {
   const cut = await world.start();
   cut.proxy.refuse();
-  await waitFor("it is noticed", () => cut.client.status !== "connected");
+  await waitFor("it is noticed", () => cut.client.state !== "connected");
   const opening = openSession(cut.client, { ttl: "3s", timeout: "60s" });
   // The outage exceeds the TTL, which must count from the successful grant.
   void sleep(3500).then(() => cut.proxy.heal());

@@ -10,8 +10,8 @@ import { z } from "zod";
 import {
   Config,
   clusterSource,
-  Locks,
   loadConfig,
+  Mutex,
   QuorateService,
   Registry,
   type ScheduleContext,
@@ -77,7 +77,7 @@ eachTarget((world) => {
     await app.get(Client).kv.put(`${prefix}config/greeting`, "hi");
     await waitFor("the change is applied", async () => (await greet()) === "hi");
     await app.close();
-    assert.equal(app.get(Client).status, "closed");
+    assert.equal(app.get(Client).state, "closed");
   });
 
   test("@WithLock excludes other instances, keeps the route in any order, and works in request scope", async (t) => {
@@ -98,12 +98,12 @@ eachTarget((world) => {
     t.after(() => app.close());
     await app.listen(0, "127.0.0.1");
     const url = await app.getUrl();
-    const locks = new Locks(await world.connect(), { prefix });
-    const held = await locks.acquire("7");
+    const mutex = new Mutex(await world.connect(), `${prefix}7`);
+    const held = await mutex.acquire();
     assert.equal((await fetch(`${url}/above`)).status, 500);
     assert.equal((await fetch(`${url}/below/8`)).status, 202);
     const waiting = fetch(`${url}/below/7`);
-    await waitFor("the request waits for the lock", async () => (await locks.inspect("7")).waiters.length === 1);
+    await waitFor("the request waits for the lock", async () => (await mutex.inspect()).waiters.length === 1);
     await held.release();
     assert(BigInt(await (await waiting).text()) > held.token);
     assert.throws(currentLock, /not inside a @WithLock method/);

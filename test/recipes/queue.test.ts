@@ -111,7 +111,7 @@ eachTarget((world) => {
     await queue.add("b");
     const held = await queue.take();
     await proxy.refuse();
-    await waitFor("the client is disconnected", () => client.inspect().status !== "connected");
+    await waitFor("the client is disconnected", () => client.inspect().state !== "connected");
     const calls = [
       (options: CallOptions) => queue.add("never", options),
       (options: CallOptions) => held.done(options),

@@ -80,7 +80,7 @@ simulate("register() and resolve() time out with the cause", async (world) => {
   const service = "s";
   const registry = new Registry(cut.client);
   cut.proxy.refuse();
-  await waitFor("it is cut off", () => cut.client.status !== "connected");
+  await waitFor("it is cut off", () => cut.client.state !== "connected");
   const registering = await rejection(registry.register({ service, address: "a:1", timeout: "300ms" }));
   assert(registering instanceof TimeoutError, String(registering));
   assert.match(registering.message, /after 300 ms waiting for the registration of .* at a:1: .*127\.0\.0\./);

@@ -70,7 +70,7 @@ eachTarget((world) => {
     await using cut = await connectThroughProxy(world);
     const registration = await new Registry(cut.client).register({ service: `${world.prefix()}s`, address: "a:1" });
     await cut.proxy.refuse();
-    await waitFor("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.state !== "connected");
     const waiting = rejection(registration.update({ weight: 2 }));
     const closing = registration.close();
     assert((await waiting) instanceof ClosedError);

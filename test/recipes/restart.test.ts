@@ -20,7 +20,8 @@ eachTarget(
       await one.waitForReady();
       await waitFor("the session is held", () => session.state === "held");
       assert.equal(held.state, "held");
-      assert.deepEqual(await held.release(), { released: true });
+      await held.release();
+      assert.equal(held.state, "released");
       const next = await waiting;
       assert(next.token > held.token);
       await next.release();

@@ -96,11 +96,11 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await restore();
         await waitFor("the config is stale", () => config.origin.kind === "stale");
         const statuses: string[] = [];
-        client.on("status", (status) => statuses.push(status));
+        client.on("state", (status) => statuses.push(status));
         const failures = (): number => client.inspect().endpoints[0]!.failures;
         const before = failures();
         await waitFor("the member is checked again", () => failures() > before);
-        assert.deepEqual([client.status, statuses], ["lost", []]);
+        assert.deepEqual([client.state, statuses], ["rejected", []]);
         assert.equal(warnings.length, 1);
         assert.match(warnings[0]!, /restart the process, or connect with onStoreReplaced: "follow"/);
       });

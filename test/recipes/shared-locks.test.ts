@@ -1,4 +1,4 @@
-// Tests of Semaphore, ReadWriteLock and acquireAll.
+// Tests of Semaphore, ReadWriteLock and acquireLocks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -6,12 +6,10 @@ import {
   acquireLocks,
   type HeldLock,
   type Lockable,
-  Locks,
   Mutex,
   OwnershipLostError,
   openSession,
   ReadWriteLock,
-  runWithLocks,
   Semaphore,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
@@ -131,25 +129,22 @@ eachTarget((world) => {
     await reader.release();
   });
 
-  test("acquireAll takes all locks in a global order, or none", async () => {
+  test("acquireLocks takes all locks in a global order, or none", async () => {
     const [mine, other] = [await world.connect(), await world.connect()];
     const prefix = world.prefix();
     const names = ["a", "b", "c"];
     let inside = 0;
-    const work = (client: Client, order: readonly string[]) =>
-      runWithLocks(
-        order.map((name) => new Mutex(client, prefix + name)),
-        async (held) => {
-          inside += 1;
-          assert.equal(inside, 1);
-          assert.deepEqual(
-            held.locks.map(({ name }) => name),
-            [...order].sort().map((name) => prefix + name),
-          );
-          await held.commit(client.txn().then(op.put(`${prefix}x`, "1")));
-          inside -= 1;
-        },
+    const work = async (client: Client, order: readonly string[]) => {
+      await using held = await acquireLocks(order.map((name) => new Mutex(client, prefix + name)));
+      inside += 1;
+      assert.equal(inside, 1);
+      assert.deepEqual(
+        held.locks.map(({ name }) => name),
+        [...order].sort().map((name) => prefix + name),
       );
+      await held.commit(client.txn().then(op.put(`${prefix}x`, "1")));
+      inside -= 1;
+    };
     await Promise.all([
       work(mine, names),
       work(other, ["c", "b", "a"]),
@@ -158,12 +153,12 @@ eachTarget((world) => {
     ]);
     // One lock is unavailable, so none stays held.
     const taken = await new Mutex(other, `${prefix}b`).acquire();
-    const locks = new Locks(mine, { prefix });
-    assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof TimeoutError);
+    const locks = ["a", "b"].map((name) => new Mutex(mine, prefix + name));
+    assert((await rejection(acquireLocks(locks, { timeout: 200 }))) instanceof TimeoutError);
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     // On a slow machine the timeout elapses before the first lock is held, so also give up at the second one.
     const giveUp = new AbortController();
-    const canceled = rejection(locks.acquireAll(["a", "b"], { signal: giveUp.signal }));
+    const canceled = rejection(acquireLocks(locks, { signal: giveUp.signal }));
     await waitFor("it waits for the second lock", async () => (await keysBelow(mine, `${prefix}b/`)).length === 2);
     giveUp.abort();
     assert((await canceled) instanceof AbortError);
@@ -176,15 +171,15 @@ eachTarget((world) => {
   test("losing one of several locks loses the set and rejects its writes", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    const held = await new Locks(client, { prefix }).acquireAll(["a", "b"]);
+    const held = await acquireLocks(["a", "b"].map((name) => new Mutex(client, prefix + name)));
     const late = client.txn().then(op.put(`${prefix}x`, "late"));
     await client.kv.delete(held.locks[1]!.key);
     const error = await rejection(held.commit(late));
     assert(error instanceof OwnershipLostError && error.subject === `${prefix}b`);
     assert(held.signal.aborted);
     assert.equal(await client.kv.get(`${prefix}x`), undefined);
-    const released = await held.release();
-    assert.equal(released.released, false);
+    await held.release();
+    assert.equal(held.state, "lost");
     assert.deepEqual(await keysBelow(client, `${prefix}a/`), []);
   });
 });

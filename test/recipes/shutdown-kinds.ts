@@ -51,7 +51,7 @@ gracefulShutdown({
   servers: [nest, app, http2, plain, nice, consumer],
   resources: [
     client,
-    () => closed(`function while the client is ${client.status}`),
+    () => closed(`function while the client is ${client.state}`),
     (done) => setImmediate(() => done(closed("callback function"))),
     { close: (done: (error?: unknown) => void) => setImmediate(() => done(closed("callback method"))) },
     { close: (force?: unknown) => Promise.resolve(force).then(() => closed("promise method")) },

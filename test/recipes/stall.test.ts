@@ -18,7 +18,7 @@ simulate(
     const { client, stall } = await world.start();
     const lock = await new Mutex(client, "lock", { session: { ttl: "6s" } }).acquire();
     await stall(lock.remainingMs() + 200);
-    assert.throws(() => lock.guard(client.txn().then(op.put("x", "1"))), OwnershipLostError);
+    await assert.rejects(lock.commit(client.txn().then(op.put("x", "1"))), OwnershipLostError);
     assert.deepEqual(
       [lock.signal.aborted, lock.state, lock.remainingMs(), lock.lost?.reason],
       [true, "lost", 0, "session"],

@@ -9,7 +9,6 @@ import {
   DoubleBarrier,
   Election,
   Group,
-  Locks,
   Mutex,
   Queue,
   ReadWriteLock,
@@ -32,11 +31,9 @@ type Calls = { readonly [name: string]: (client: Client, options: CallOptions) =
 const waitsForCluster: Calls = {
   "Mutex.tryAcquire": (client, options) => new Mutex(client, "n").tryAcquire(options),
   "Mutex.inspect": (client, options) => new Mutex(client, "n").inspect(options),
-  "Locks.tryAcquire": (client, options) => new Locks(client).tryAcquire("n", options),
-  "Locks.inspect": (client, options) => new Locks(client).inspect("n", options),
   "ReadWriteLock.inspect": (client, options) => new ReadWriteLock(client, "n").inspect(options),
   "Semaphore.inspect": (client, options) => new Semaphore(client, "n", { permits: 2 }).inspect(options),
-  "Election.leader": (client, options) => new Election(client, "n").leader(options),
+  "Election.inspect": (client, options) => new Election(client, "n").inspect(options),
   "Barrier.hold": (client, options) => new Barrier(client, "n").hold(options),
   "Barrier.release": (client, options) => new Barrier(client, "n").release(options),
   "Barrier.isHeld": (client, options) => new Barrier(client, "n").isHeld(options),
@@ -65,7 +62,7 @@ const waitsForCluster: Calls = {
 
 const waitsForOthers: Calls = {
   "Mutex.acquire": (client, options) => new Mutex(client, "n").acquire(options),
-  acquireAll: (client, options) => acquireLocks([new Mutex(client, "n")], options),
+  acquireLocks: (client, options) => acquireLocks([new Mutex(client, "n")], options),
   "Election.campaign": (client, options) => new Election(client, "n").campaign("v", options),
   "Queue.take": (client, options) => new Queue(client, "n").take(options),
   "Barrier.wait": (client, options) => new Barrier(client, "n").wait(options),
@@ -114,7 +111,7 @@ eachTarget((world) => {
     await assert.rejects(leadership.proclaim("c", { timeout: 1 }), { code: "TIMEOUT" });
     await held.release();
     await first;
-    assert.equal((await election.leader())?.value, "b");
+    assert.equal((await election.inspect()).leader?.value, "b");
   });
 
   test("previousPermits changes the limit of a semaphore while it is in use", async () => {

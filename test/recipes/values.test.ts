@@ -112,7 +112,7 @@ eachTarget((world) => {
     const value = new SharedValue(cut.client, `${world.prefix()}limit`);
     await value.set("a");
     await cut.proxy.refuse();
-    await waitFor("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.state !== "connected");
     const untimed = value.set("b");
     const timed = [value.get({ timeout: 200 }), value.set("c", { timeout: 200 })].map(rejection);
     for (const error of await Promise.all(timed)) assert.equal(error.name, "TimeoutError");

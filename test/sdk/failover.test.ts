@@ -95,9 +95,9 @@ eachTarget(
     test("status events report the connection state", async () => {
       await using proxy = await TcpProxy.start(world.server.endpoint);
       const client = await world.connect({ endpoints: proxy.endpoint, lazy: true });
-      assert.equal(client.status, "connecting");
+      assert.equal(client.state, "connecting");
       const seen: string[] = [];
-      client.on("status", (status) => seen.push(status));
+      client.on("state", (status) => seen.push(status));
       await client.kv.get("a");
       await proxy.refuse();
       const error = await rejection(client.kv.get("a", { timeout: "5s" }));
@@ -105,7 +105,7 @@ eachTarget(
       assert.deepEqual([error.outcome, error.retryable], ["notApplied", true]);
       assert.match(error.message, /ECONNREFUSED/);
       await proxy.accept();
-      await waitFor("it is connected again", () => client.status === "connected");
+      await waitFor("it is connected again", () => client.state === "connected");
       await client.close();
       assert.deepEqual(seen, ["connected", "suspended", "connected", "closed"]);
     });
@@ -172,7 +172,7 @@ eachTarget(
       assert.equal((await next).done, true);
       assert((await rejection(client.kv.get("a"))) instanceof ClosedError);
       assert((await rejection(client.watch("a").next())) instanceof ClosedError);
-      assert.equal(client.status, "closed");
+      assert.equal(client.state, "closed");
       proxy.heal();
       await waitFor("the connection is gone", () => proxy.connections === 0);
     });
@@ -242,7 +242,7 @@ test("a connection attempt that gets no response does not block the next one", a
   await new Promise<void>((resolve) => forgetful.listen(0, "127.0.0.1", () => resolve()));
   const endpoints = `http://127.0.0.1:${(forgetful.address() as AddressInfo).port}`;
   const client = await connect({ endpoints, connectTimeout: "1h", liveness: { probeAfter: "500ms", deadAfter: "1s" } });
-  assert.equal(client.status, "connected");
+  assert.equal(client.state, "connected");
   await client.close();
   for (const socket of sockets) socket.destroy();
   await new Promise((resolve) => forgetful.close(resolve));
@@ -273,7 +273,7 @@ test("Unix sockets", async () => {
   try {
     await using server = await ScriptedServer.start({ path: join(folder, "member.sock") });
     await using client = await connect(server.endpoint);
-    assert.equal(client.status, "connected");
+    assert.equal(client.state, "connected");
     assert.equal(client.inspect().endpoints[0]?.url, server.endpoint);
   } finally {
     rmSync(folder, { recursive: true });

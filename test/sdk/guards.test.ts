@@ -30,7 +30,7 @@ eachTarget((world) => {
     await using collection = client.collection({ prefix });
     await collection.ready;
     const seen: string[] = [];
-    client.on("status", (status) => seen.push(status));
+    client.on("state", (status) => seen.push(status));
     let refusals = 0;
     const onConnection = (message: unknown): void => {
       if ((message as ConnectionDiagnostics).event === "rejected") refusals += 1;
@@ -40,8 +40,8 @@ eachTarget((world) => {
     // The client keeps checking the member, in case the original store returns.
     await waitFor("the member was rejected three times", () => refusals >= 3);
     unsubscribe("quorate:connection", onConnection);
-    assert.deepEqual(seen, ["suspended", "lost"]);
-    assert(client.lostReason instanceof StoreMismatchError);
+    assert.deepEqual(seen, ["suspended", "rejected"]);
+    assert(client.storeMismatch instanceof StoreMismatchError);
     assert.equal(lease.lost?.reason, "storeMismatch");
     assert(collection.failure instanceof StoreMismatchError);
     assert((await rejection(client.kv.put("a", "1"))) instanceof StoreMismatchError);
@@ -81,7 +81,7 @@ eachTarget((world) => {
     await waitFor("the collection is updated", () => collection.get(`${prefix}new`)?.value === "1");
     const event = (await watch.next()).value?.events[0];
     assert.equal(event?.key, `${prefix}new`);
-    assert.deepEqual([client.status, again.state, reasons.length], ["connected", "held", 1]);
+    assert.deepEqual([client.state, again.state, reasons.length], ["connected", "held", 1]);
   });
 
   test("reads and watches reject a member whose data was wiped", async () => {
@@ -162,7 +162,7 @@ test("a member of another cluster is never used, even if no other member is left
     const error = await rejection(client.kv.get("a"));
     assert(error instanceof StoreMismatchError);
     assert.deepEqual([error.code, error.outcome, error.retryable], ["CLUSTER_MISMATCH", "notApplied", false]);
-    await waitFor("the client is lost", () => client.status === "lost");
+    await waitFor("the client is lost", () => client.state === "rejected");
     assert((await rejection(client.kv.put("a", "1"))) instanceof StoreMismatchError);
   }));
 

@@ -162,7 +162,7 @@ describe("which advertised URLs are used", () => {
     void client.kv.get("k").catch(() => undefined);
     const isSettled = () => client.inspect().fallbacks.some((one) => one.lastFailure !== undefined || one.isConnected);
     await waitFor("the fallback has been tried", isSettled);
-    assert.equal(client.status, "suspended");
+    assert.equal(client.state, "suspended");
     return (await rejection(client.waitForReady({ timeout: 10 }))).message;
   }
 
@@ -245,7 +245,7 @@ describe("which advertised URLs are used", () => {
     await given[Symbol.asyncDispose]();
     await waitFor("the fallback is used", () => currentOf(client) === other.endpoint);
     Object.assign(other, { clusterId: 8n, revision: 200n }).cut();
-    await waitFor("the restore is used", () => client.clusterId === 8n && client.status === "connected");
+    await waitFor("the restore is used", () => client.clusterId === 8n && client.state === "connected");
   });
 
   for (const isRestore of [true, false]) {
@@ -263,7 +263,7 @@ describe("which advertised URLs are used", () => {
       serveLineage(Object.assign(given, { clusterId: 8n, revision: 200n }), isRestore ? 1 : 2);
       given.on("/etcdserverpb.Maintenance/Status", (call) => call.answer(given.status()));
       const isDone = () =>
-        isRestore ? client.clusterId === 8n && currentOf(client) === given.endpoint : client.status === "lost";
+        isRestore ? client.clusterId === 8n && currentOf(client) === given.endpoint : client.state === "rejected";
       await waitFor("the client has left the old cluster", isDone);
     });
   }

@@ -144,10 +144,10 @@ eachTarget((world) => {
       );
       const state = client.inspect();
       assert.deepEqual(
-        [state.status, state.watches.length, state.leases[0]?.id],
+        [state.state, state.watches.length, state.leases[0]?.id],
         ["connected", 1, formatLeaseId(lease.id)],
       );
-      assert.deepEqual(JSON.parse(JSON.stringify(state)).status, "connected");
+      assert.deepEqual(JSON.parse(JSON.stringify(state)).state, "connected");
       assert.equal(state.endpoints[0]?.version?.startsWith("3."), true);
       await client.close();
     } finally {
@@ -165,7 +165,7 @@ eachTarget((world) => {
     const leases = (seen["lease"] as LeaseDiagnostics[]).map(({ event }) => event);
     assert.deepEqual([leases[0], leases.at(-1)], ["grant", "lost"]);
     assert(
-      lines.some((line) => line.startsWith('info status {"status":"connected"')),
+      lines.some((line) => line.startsWith('info state {"state":"connected"')),
       lines.join("\n"),
     );
   });

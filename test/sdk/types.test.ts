@@ -78,8 +78,8 @@ export async function inferred(client: Client): Promise<void> {
   const view = client.collection({ prefix: "k" }, { codec: user });
   same<typeof view, Collection<User>>(true);
   view.on("change", ({ differences }) => same<(typeof differences)[number]["after"], KeyValue<User> | undefined>(true));
-  client.on("status", (status) => {
-    status satisfies "connecting" | "connected" | "suspended" | "lost" | "closed";
+  client.on("state", (status) => {
+    status satisfies "connecting" | "connected" | "suspended" | "rejected" | "closed";
   });
   const updated = await client.kv.update("k", (current) => ({ name: current?.value.name ?? "new" }), { codec: user });
   same<typeof updated.value, { name: string; age?: number | undefined } | undefined>(true);

@@ -1,6 +1,7 @@
 // The state of a running command: arguments, flags, output, and clients that are created on demand.
 
-import type { CallOptions, Client, ClientOptions, RpcMethod } from "../../../sdk/index.ts";
+import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
+import type { RpcMethod } from "../../../sdk/internal.ts";
 import type { Done, Printable } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";

@@ -1,7 +1,7 @@
 // Parses the input of `txn`: comparisons such as `mod("key") > "0"`, and get, put and del requests in command-line
 // syntax.
 
-import type { wire } from "../../../sdk/index.ts";
+import type { wire } from "../../../sdk/internal.ts";
 import { fromBytes } from "../../lib/lossless-utf8.ts";
 import { delFlags, readDelete } from "../commands/del.ts";
 import { getFlags, readGet } from "../commands/get.ts";

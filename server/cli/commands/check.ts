@@ -1,7 +1,7 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
 
-import { type Client, rpcMethods } from "../../../sdk/index.ts";
-import { readTls as loadTls } from "../../../sdk/internal.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { readTls as loadTls, rpcMethods } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
 import { httpGetText } from "../../lib/system/system-http-get.ts";
 import type { Command } from "../client/command.ts";

@@ -1,6 +1,6 @@
 // `compaction`: discards the key history before a revision.
 
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -1,6 +1,6 @@
 // `del`: deletes a key or a range of keys.
 
-import { rpcMethods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import type { CommandContext } from "../client/context.ts";

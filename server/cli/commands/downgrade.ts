@@ -1,5 +1,5 @@
 // `downgrade validate|enable|cancel`.
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 

@@ -1,7 +1,7 @@
 // `elect`: campaigns in an election and holds leadership until interrupted. With -l, observes the leader instead.
 
 import { Election, openSession } from "../../../recipes/index.ts";
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -62,6 +62,6 @@ async function campaign(context: CommandContext, name: string, proposal: string)
   const response = await client.raw.call(rpcMethods.kv.range, singleKey(leadership.key), context.callOptions);
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop.signal, leadership.signal);
-  const result = await leadership.resign();
-  if (!result.released) throw new CommandError(result.lost.message);
+  await leadership.resign();
+  if (leadership.state === "lost") throw new CommandError(leadership.lost!.message);
 }

@@ -1,6 +1,7 @@
 // `endpoint health|status|hashkv`: queries each endpoint separately.
 
-import { type Client, rpcMethods } from "../../../sdk/index.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import { hasCode, ignoreCodes } from "../../tools/diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

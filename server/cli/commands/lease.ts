@@ -1,7 +1,7 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
 
-import { rpcMethods } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import { leaseId } from "../../lib/go-text.ts";
 import { checkLeaseNamespace } from "../../tools/diagnostics/key-leases.ts";
 import type { Command } from "../client/command.ts";

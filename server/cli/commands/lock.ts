@@ -1,7 +1,7 @@
 // `lock`: holds a lock until interrupted, or while a command runs.
 
 import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -41,8 +41,8 @@ async function run(context: CommandContext): Promise<void> {
     command.length === 0
       ? await hold(context, lock, stop.signal)
       : await runHolding(context, lock, command, stop.signal);
-  const result = await lock.release();
-  if (!result.released) throw new CommandError(result.lost.message);
+  await lock.release();
+  if (lock.state === "lost") throw new CommandError(lock.lost!.message);
   if (status !== 0) throw new SilentExit(status);
 }
 

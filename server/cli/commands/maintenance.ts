@@ -1,6 +1,6 @@
 // `alarm`, `move-leader` and `defrag`.
 
-import { rpcMethods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, exitStatus, SilentExit } from "../client/command-error.ts";

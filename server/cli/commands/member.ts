@@ -2,7 +2,7 @@
 
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { rpcMethods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import { tokenList } from "../../tools/diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -1,7 +1,7 @@
 // `put`: writes a key, with a value from the command line or from standard input.
 
 import { buffer } from "node:stream/consumers";
-import { rpcMethods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

@@ -1,6 +1,6 @@
 // `role add|delete|get|list|grant-permission|revoke-permission`.
 
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import { fromBytes } from "../../lib/lossless-utf8.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -1,6 +1,6 @@
 // Builds a range request for a single key. `lock` and `elect` use it to print the key they created.
-import type { wire } from "../../../sdk/index.ts";
 
+import type { wire } from "../../../sdk/internal.ts";
 export const singleKey = (key: string): wire.RangeRequest => ({
   key: Buffer.from(key),
   rangeEnd: new Uint8Array(0),

@@ -1,6 +1,8 @@
 // `top`: the largest prefixes and the busiest clients.
+
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
-import { bytesCodec, rpcMethods } from "../../../sdk/index.ts";
+import { bytesCodec } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import { rangeOf, spanOf } from "../../tools/console/keys/key-span.ts";

@@ -1,6 +1,6 @@
 // `user add|delete|get|list|passwd|grant-role|revoke-role`.
 
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

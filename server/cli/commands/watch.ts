@@ -9,8 +9,8 @@ import {
   type Watch,
   type WatchBatch,
   type WatchEvent,
-  type wireKv,
 } from "../../../sdk/index.ts";
+import type { wireKv } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -1,14 +1,8 @@
 // Replicates a key prefix to another cluster. The watch starts before the initial copy, so no event is missed. Events
 // that the copy already includes are skipped, so a key never reverts to an older value.
-import {
-  bytesCodec,
-  type Client,
-  type KeyValue,
-  QuorateError,
-  rpcMethods,
-  type WatchEvent,
-  type wire,
-} from "../../../sdk/index.ts";
+
+import { bytesCodec, type Client, type KeyValue, QuorateError, type WatchEvent } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { isDenied } from "../../tools/diagnostics/client-errors.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -1,5 +1,5 @@
 // `-w fields`: one `"Name" : value` pair per line, with Go-quoted strings.
-import type { wire, wireKv } from "../../../sdk/index.ts";
+import type { wire, wireKv } from "../../../sdk/internal.ts";
 import { goDuration, goQuote } from "../../lib/go-text.ts";
 import type { Views } from "./printable.ts";
 import { alarmName } from "./simple.ts";

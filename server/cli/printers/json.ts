@@ -1,7 +1,6 @@
 // `-w json`: responses with the field names of etcd's Go structs. Zero values are omitted, as with `omitempty`.
 
-import type { wire, wireKv } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+import { formatLeaseId, type wire, type wireKv } from "../../../sdk/internal.ts";
 import { type GoJson, goDuration, goJson } from "../../lib/go-text.ts";
 import type { Done, Views } from "./printable.ts";
 

@@ -1,7 +1,7 @@
 // The results that commands print: etcd response messages, and values derived from them.
 
 import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
-import type { RpcMethod, wire } from "../../../sdk/index.ts";
+import type { RpcMethod, wire } from "../../../sdk/internal.ts";
 import type { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { Explanation, Finding } from "../../tools/diagnostics/index.ts";
 

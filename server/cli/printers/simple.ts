@@ -1,7 +1,6 @@
 // `-w simple`: the default plain-text format.
 
-import type { wire, wireKv } from "../../../sdk/index.ts";
-import { prefixEnd } from "../../../sdk/internal.ts";
+import { prefixEnd, type wire, type wireKv } from "../../../sdk/internal.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "../../lib/go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 

@@ -98,7 +98,7 @@ export class Authenticator {
 
   /** Reports whether an open stream must end, because its session has ended or auth has been enabled. */
   isRevoked({ client, user }: Principal): boolean {
-    if (user !== undefined) return client.status === "closed";
+    if (user !== undefined) return client.state === "closed";
     // Refresh in the background; the result applies to the next call.
     this.isAuthEnabled().catch(() => undefined);
     return this.#authStatus?.isEnabled === true;

@@ -1,7 +1,8 @@
 // Runs the commands in etcdctl-rows.txt and normalizes IDs, ports, sizes and times in their output.
+
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { rpcMethods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/internal.ts";
 import { splitWords } from "../../../server/cli/client/txn-grammar.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { type ProcessResult, runInProcess, runProgram } from "./run-program.ts";

@@ -145,7 +145,7 @@ async function main(): Promise<void> {
   assert.strictEqual(await (await jobs.fetch("http://app/7")).text(), "7 bigint");
   await new Promise((resolve) => (jobs.onRun = resolve));
   await app.close();
-  assert.deepStrictEqual([jobs.instancesAtDestroy, client.status].join(), "0,closed");
+  assert.deepStrictEqual([jobs.instancesAtDestroy, client.state].join(), "0,closed");
 }
 `;
 

@@ -39,7 +39,7 @@ export async function runDrill(site: Site, { backups, sessionTtlSeconds }: Drill
     const client = await open();
     const statuses = new Set<string>();
     let followed = 0;
-    client.on("status", (status) => statuses.add(status)).on("storeReplaced", () => followed++);
+    client.on("state", (status) => statuses.add(status)).on("storeReplaced", () => followed++);
     const services = await startServices(client);
     for (const [round, backup] of backups.entries()) {
       await services.block();
@@ -71,7 +71,7 @@ export async function runDrill(site: Site, { backups, sessionTtlSeconds }: Drill
       await services.verify(newcomer);
       await newcomer.close();
     }
-    assert(!statuses.has("lost"));
+    assert(!statuses.has("rejected"));
   } finally {
     await Promise.all(clients.map((client) => client.close({ release: false })));
   }

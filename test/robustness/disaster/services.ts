@@ -83,7 +83,10 @@ export async function startServices(client: Client): Promise<Services> {
       const has = (key: string) => async () => (await other.kv.get(key)) !== undefined;
       await until("the registration is back", has("web/a"));
       await until("the group member is back", has("workers/a"));
-      await until("the singleton leads", async () => (await new Election(other, "cleanup").leader())?.epoch === token);
+      await until(
+        "the singleton leads",
+        async () => (await new Election(other, "cleanup").inspect()).leader?.token === token,
+      );
       await new Registry(other).register({ service: "api", address: `${name}:80` });
       await until(
         "the resolver is current",

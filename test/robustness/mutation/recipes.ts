@@ -111,8 +111,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/guard-checks-nothing",
     description: "A guarded transaction is applied after the lock was lost.",
     file: "recipes/ownership/ownership.ts",
-    line: "return txn.if(this.ifOwner());",
-    broken: "return txn;",
+    line: 'return compare(this.key).createRevision("==", this.token);',
+    broken: 'return compare(this.key).createRevision(">", -1n);',
     killedBy: "locks",
   },
   {
@@ -193,7 +193,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/lock/multi-lock.ts",
     line: "await Promise.allSettled(held.reverse().map((lock) => lock.release()));",
     broken: "",
-    killedBy: ["shared-locks", "acquireAll takes all locks"],
+    killedBy: ["shared-locks", "acquireLocks takes all locks"],
   },
   {
     name: "recipes/barrier-forgets-its-closer",

@@ -198,7 +198,7 @@ describe("snapshot restore", { concurrency: true }, () => {
       for (const value of ["1", "2", "3"]) await client.kv.put("k", value);
       await site.destroy();
       await site.restore(flags);
-      await waitFor("the client is lost", () => client.status === "lost");
+      await waitFor("the client is lost", () => client.state === "rejected");
       await assert.rejects(client.kv.put("k", "4"), { code: "CLUSTER_MISMATCH", outcome: "notApplied" });
     });
   }
@@ -211,7 +211,7 @@ describe("snapshot restore", { concurrency: true }, () => {
     const proxy = await startProxy(t, site.endpoint);
     await using client = await connect({ ...site.clientOptions, endpoints: proxy.url });
     const statuses: string[] = [];
-    client.on("status", (status) => statuses.push(status));
+    client.on("state", (status) => statuses.push(status));
     await site.backUp(0n);
     await client.kv.put("k", "undone");
     await site.destroy();
@@ -222,7 +222,7 @@ describe("snapshot restore", { concurrency: true }, () => {
         () => false,
       ),
     );
-    assert(!statuses.includes("lost"), statuses.join());
+    assert(!statuses.includes("rejected"), statuses.join());
     await followed;
   });
 });

@@ -83,7 +83,7 @@ export class HealthMonitor {
     this.#requestedAtMs = this.#clock.nowMs();
     // Switch to the caller's client if the previous one was closed by a logout or lost its permissions.
     const origin = this.#isRejected ? undefined : this.#members?.origin;
-    if (this.#members === undefined || origin === undefined || origin.status === "closed") {
+    if (this.#members === undefined || origin === undefined || origin.state === "closed") {
       void this.#members?.close();
       this.#isRejected = false;
       this.#members = new MemberClients(client);
@@ -112,7 +112,7 @@ export class HealthMonitor {
       await firstPoll;
       await sleep(this.#clock, secondPollDelayMs, signal);
       while (!signal.aborted && this.#clock.nowMs() - this.#requestedAtMs < retentionMs) {
-        if (this.#members?.origin.status !== "closed") await this.#poll(record);
+        if (this.#members?.origin.state !== "closed") await this.#poll(record);
         await sleep(this.#clock, intervalMs, signal);
       }
     } catch (error) {
@@ -139,7 +139,7 @@ export class HealthMonitor {
     const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
     const probes = await this.#checkEnvironment(report, options);
     // The client was closed during the poll. Discard the report: its failures are not member outages.
-    if (members.origin.status === "closed" && record.report !== undefined) return;
+    if (members.origin.state === "closed" && record.report !== undefined) return;
     const reachable = report.members.filter(({ endpoint }) => endpoint !== undefined);
     const responding = reachable.filter(({ status }) => status !== undefined);
     members.keep(new Set(responding.map(({ endpoint }) => endpoint!)));

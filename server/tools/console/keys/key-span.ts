@@ -1,5 +1,7 @@
 // Key ranges, and a raw Range call that returns the total key count, which the SDK's list methods omit.
-import { type Client, type KeyRange, rpcMethods } from "../../../../sdk/index.ts";
+
+import type { Client, KeyRange } from "../../../../sdk/index.ts";
+import { rpcMethods } from "../../../../sdk/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/byte-string.ts";
 
 export interface KeySpan {

@@ -12,8 +12,7 @@ import {
   ResignRequest,
 } from "../../../../proto/gen/v3electionpb/v3election.ts";
 import { LockRequest, LockResponse, UnlockRequest } from "../../../../proto/gen/v3lockpb/v3lock.ts";
-import { type RpcMethod, rpcMethods } from "../../../../sdk/index.ts";
-import { WireNamespace } from "../../../../sdk/internal.ts";
+import { type RpcMethod, rpcMethods, WireNamespace } from "../../../../sdk/internal.ts";
 
 type Rewrite = (message: Uint8Array) => Uint8Array;
 

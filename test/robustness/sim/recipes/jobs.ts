@@ -19,7 +19,7 @@ export const jobs: Workload = (cluster) => {
       "singleton",
       async ({ leadership }) => {
         for (let number = 1; number <= 10; number++) {
-          await leadership.commit(put(app, "singleton", `${leadership.epoch} ${number}`));
+          await leadership.commit(put(app, "singleton", `${leadership.token} ${number}`));
           await app.dwell();
           await app.sleep(1000);
         }
@@ -34,7 +34,7 @@ export const jobs: Workload = (cluster) => {
         if (slots.has(slot.getTime())) cluster.fail(`slot ${slot.toISOString()} was started twice`);
         slots.add(slot.getTime());
         await app.dwell();
-        await leadership.commit(put(app, "schedule", `${leadership.epoch} ${slot.getTime()}`));
+        await leadership.commit(put(app, "schedule", `${leadership.token} ${slot.getTime()}`));
         note("slot run");
       },
       options,

@@ -15,7 +15,7 @@ import { op } from "../../../../sdk/index.ts";
 import type { SimCluster } from "../sim-cluster.ts";
 import { type App, changesOf, type Workload } from "./app.ts";
 
-type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "guard" | "commit" | "release">;
+type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "ifOwner" | "commit" | "release">;
 type Wait = { readonly timeout?: number };
 
 type Contender = Pick<App, "client" | "host" | "pick"> & { readonly options: { readonly session: SessionOptions } };
@@ -77,7 +77,8 @@ function locksWith(cluster: SimCluster, session: SessionOptions): ReturnType<Wor
       ) as never;
     }
     // A transaction that is guarded early reaches the server even if the holder learns of its loss in between.
-    const early = app.random.below(2) === 0 ? owned.reduce((guarded, lock) => lock.guard(guarded), txn) : undefined;
+    const early =
+      app.random.below(2) === 0 ? owned.reduce((guarded, lock) => guarded.if(lock.ifOwner()), txn) : undefined;
     await app.dwell();
     observe();
     if (owned.some(({ signal }) => signal.aborted)) note("lock lost while held");

@@ -78,7 +78,7 @@ test("concurrent requests share one poll, and polling stops when idle", async ()
     (await monitor.snapshot(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
   );
   skippedMs = intervals.retentionMs;
-  await waitFor("polling stops", () => members.every(({ status }) => status === "closed"));
+  await waitFor("polling stops", () => members.every(({ state }) => state === "closed"));
   await monitor.snapshot(client);
   assert.equal(members.length, 2, "the next request restarts polling");
 });
@@ -153,7 +153,7 @@ test("the monitor stops using a user's credentials after that user logs out", as
   await client.close();
   await using next = await connect(server.endpoint);
   await monitor.snapshot(next);
-  await waitFor("the first user's member client is closed", () => members[0]?.status === "closed");
+  await waitFor("the first user's member client is closed", () => members[0]?.state === "closed");
   const { length } = (await monitor.snapshot(next)).timeline.agesMs;
   await waitFor("polling continues", async () => {
     const { timeline, members: shown } = await monitor.snapshot(next);

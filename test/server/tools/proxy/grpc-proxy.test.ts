@@ -1,4 +1,5 @@
 // Tests the gRPC proxy's coalescing, its isolation of credentials, and its upstream failover.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { hostname } from "node:os";
@@ -10,10 +11,9 @@ import {
   type ClientOptions,
   connect,
   type QuorateError,
-  type RpcMethod,
-  rpcMethods,
   type Watch,
 } from "../../../../sdk/index.ts";
+import { type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
 import type { Member } from "../../../../server/server.ts";
 import type { GrpcProxy } from "../../../../server/tools/proxy/grpc-proxy.ts";
 import { startLocalMember } from "../../../support/local-member.ts";

@@ -1,5 +1,5 @@
 // Sample workload for the screenshots: services, locks, an election, a queue and configuration.
-import { Elections, Mutex, openSession, Queue, Registry, Semaphore } from "../../../../../recipes/index.ts";
+import { Election, Mutex, openSession, Queue, Registry, Semaphore } from "../../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../../sdk/index.ts";
 import { sleep } from "../../../../support/wait.ts";
 
@@ -40,7 +40,7 @@ export async function openShop(endpoints: readonly string[]): Promise<Shop> {
   await new Mutex(client, "locks/orders/42", { session: first! }).acquire();
   new Mutex(client, "locks/orders/42", { session: second! }).acquire().catch(gone);
   new Mutex(client, "locks/orders/42", { session: third! }).acquire().catch(gone);
-  await new Elections(client, { session: first! }).campaign("leaders/reports", "reports-1");
+  await new Election(client, "leaders/reports", { session: first! }).campaign("reports-1");
   await new Semaphore(client, "limits/exports", { permits: 2, session: second! }).acquire();
   const queue = new Queue(client, "jobs/invoices");
   for (let request = 1_001; request <= 1_005; request++) await queue.add(`order ${request}`);
