@@ -1,5 +1,5 @@
 // Renders docs/reference/cli.md from the compiled command and flag declarations.
-import { loadCommands } from "../../dist/server/cli/client/command-description.js";
+import { loadCommands, summaryOf } from "../../dist/server/cli/client/command-description.js";
 import { commandTable } from "../../dist/server/cli/client/commands-table.js";
 import { globalFlags, variablesOf } from "../../dist/server/cli/client/global-flags.js";
 import { flagGroups, olderFlags } from "../../dist/server/cli/serve/flags-table.js";
@@ -35,10 +35,10 @@ function serverFlagTable(flags) {
   );
 }
 
-const commandSection = ({ name, usage = "", summary, details, flags = [], isStandalone }) => [
+const commandSection = ({ name, usage = "", summary, details, flags = [], isStandalone, isExperimental }) => [
   `### ${name}`,
   code(`quorate ${name} ${usage}`.trim()),
-  `${summary}.${isStandalone ? " Does not accept the global flags." : ""}`,
+  `${summaryOf({ summary, isExperimental })}.${isStandalone ? " Does not accept the global flags." : ""}`,
   ...(details ? [prose(details).replace(/^ {2}(?=\S)/gm, "    ")] : []),
   ...(flags.length > 0 ? [flagTable(flags.filter(({ isHidden }) => !isHidden))] : []),
 ];

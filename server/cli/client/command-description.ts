@@ -21,7 +21,13 @@ export interface CommandDescription {
   readonly flags?: readonly ClientFlag[];
   /** The command accepts neither the global flags nor their environment variables, like etcd's proxies. */
   readonly isStandalone?: true;
+  /** The command, its flags and its output may change in a minor release; see docs/compatibility.md. */
+  readonly isExperimental?: true;
 }
+
+/** Returns the line that describes a command in lists, in its help and in the reference. */
+export const summaryOf = ({ summary, isExperimental }: CommandDescription): string =>
+  isExperimental ? `${summary} (experimental)` : summary;
 
 /** Maps the first word of each command to a loader for the module that declares it. */
 export type CommandTable<Command extends CommandDescription = CommandDescription> = ReadonlyMap<

@@ -1,10 +1,17 @@
-// Reads a password from a terminal without echoing it, or as one line from a pipe.
+// Asks the user for a confirmation or a password. Prompts go to stderr, so that stdout contains only the command's output.
 import { PassThrough } from "node:stream";
 import { badArguments } from "./command-error.ts";
 import type { Io } from "./io.ts";
 import { LineReader } from "./line-reader.ts";
 
-/** Prompts on stderr, so that stdout contains only the command's output. */
+/** Returns whether the user answered yes. Any other answer, and the end of the input, mean no. */
+export async function confirm(question: string, { input, errors }: Io): Promise<boolean> {
+  errors.write(`${question} [y/N] `);
+  const answer = await new LineReader(input).next();
+  return /^y(es)?$/i.test(answer?.trim() ?? "");
+}
+
+/** Reads from a terminal without echoing, or one line from a pipe. */
 export async function promptPassword(message: string, { input, errors }: Io): Promise<string> {
   if (input.isTTY !== true) {
     errors.write(`${message} `);

@@ -8,7 +8,7 @@ const namespaced =
 const absolute = /^(compaction|snapshot save|lease list|quota|role (grant|revoke)-permission)\b/;
 /** Commands that use neither a context nor a namespace, because they work on local files. */
 const local =
-  /^(context|cert(?! issued)|completion|options|version|hashkv|snapshot (status|restore|list)|token generate|config keygen)\b/;
+  /^(context|cert(?! list)|completion|options|version|hashkv|snapshot (status|restore|list)|token generate|config keygen)\b/;
 
 export type Scope = "namespaced" | "absolute" | "cluster" | "local";
 
@@ -21,6 +21,6 @@ export function scopeOf(command: string): Scope {
 
 /** Commands that overwrite and delete nothing. All others show the context, so that a new command does so by default. */
 const harmless =
-  /^(get|watch|lock|elect|top|history|explain|doctor|endpoint|console|registry|snapshot save|lease (grant|timetolive|keep-alive)|service (register|run|checker)|config (render|exec))\b| (list|get|show|status|diff|history|export|issued)$/;
+  /^(get|watch|lock|elect|top|history|explain|doctor|endpoint|console|registry|snapshot save|lease (grant|timetolive|keep-alive)|service register|config (render|exec))\b| (list|get|show|status|diff|history|export)$/;
 
 export const isDestructive = (command: string): boolean => !harmless.test(command);

@@ -19,7 +19,7 @@ import { readTls, withScheme } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { issueCertificate } from "../credentials/certificates.ts";
 import { pkiDirOf } from "../credentials/local-credentials.ts";
-import { isJsonOutput, lines, print, table } from "../printers/report.ts";
+import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 
 interface Grant {
   readonly type: PermissionType;
@@ -79,16 +79,18 @@ const create: Command = {
     flag.list("locks", "Locks, elections, semaphores, groups, queues and topics that it uses"),
     flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
     flag.string(
-      "out",
+      "output",
       "File for the credentials, or - for stdout; defaults to <name>.context.json, after the namespace",
+      "",
+      "o",
     ),
     flag.duration("ttl", "Lifetime of the certificate and of each renewal", "2160h"),
   ],
   async run(context) {
     const { name, user, role } = identityOf(context, "create");
     const grants = grantsOf(context, name);
-    isJsonOutput(context);
-    const out = context.flags.string("out") || `${encodeURIComponent(user.replaceAll("/", "-"))}.context.json`;
+    checkOutputFormat(context);
+    const out = context.flags.string("output") || `${encodeURIComponent(user.replaceAll("/", "-"))}.context.json`;
     const path = out === "-" ? undefined : resolve(out);
     const client = await context.client();
     const { users, roles } = client.auth;
@@ -164,7 +166,7 @@ async function credentialsOf(
   const common = { version: 1, endpoints, ...(namespace && { namespace }) } as const;
   const old = path !== undefined && existsSync(path) ? readContext(path, {}) : undefined;
   const foreign = new CommandError(
-    `failed to use ${path}: it is not the file of ${user} in this cluster; delete it, or set --out`,
+    `failed to use ${path}: it is not the file of ${user} in this cluster; delete it, or set --output`,
   );
   const dirPath = pkiDirOf(flags, context.io.environment);
   // The directory may belong to another cluster than the flags name.
@@ -191,7 +193,7 @@ async function credentialsOf(
   }
   if (hasUser) {
     throw new CommandError(
-      `failed to write the credentials of ${user}: its password cannot be read. Set --out to its existing file, or run app delete first`,
+      `failed to write the credentials of ${user}: its password cannot be read. Set --output to its existing file, or run app delete first`,
     );
   }
   if (own?.cert !== undefined)
@@ -211,7 +213,7 @@ const remove: Command = {
     "Its keys stay. Its certificates work again if you create an application of the same name before they expire.",
   async run(context) {
     const { user, role } = identityOf(context, "delete");
-    isJsonOutput(context);
+    checkOutputFormat(context);
     const { users, roles } = (await context.client()).auth;
     if ((await roles.get(role).catch(ignoreCodes("NOT_FOUND"))) === undefined) {
       throw new CommandError(`failed to delete ${user}: it is not an application; see quorate user list`);

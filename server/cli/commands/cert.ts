@@ -1,4 +1,4 @@
-// `cert issue|issued|list|recovery-key|create-ca|rotate-ca`. Except for `issued`, they work on the PKI directory of a member.
+// `cert issue|list|status|create-recovery-key|create-ca|rotate-ca`. Except for `list`, they work on the PKI directory of a member.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -61,7 +61,7 @@ const issue: Command = {
   flags: [
     flag.duration("ttl", "Lifetime of the certificate", "8760h"),
     flag.boolean("renewable", "Let the SDK renew it, for the same lifetime, for as long as the user exists"),
-    flag.string("out", "Directory for the files; defaults to <user>-cert"),
+    flag.string("output", "Directory for the files; defaults to <user>-cert", "", "o"),
   ],
   run: explained("issue the certificate", async (context) => {
     const user = context.onlyArgument("cert issue takes one user name");
@@ -72,7 +72,7 @@ const issue: Command = {
       user,
       context.flags.boolean("renewable"),
     );
-    const out = context.flags.string("out") || `${encodeURIComponent(user)}-cert`;
+    const out = context.flags.string("output") || `${encodeURIComponent(user)}-cert`;
     const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
     await writePrivateFile(files.cacert, ca);
     await writePrivateFile(files.key, key);
@@ -87,11 +87,11 @@ const issue: Command = {
   }),
 };
 
-const list: Command = {
-  name: "cert list",
-  summary: "Lists the CAs and certificates of this member, with their expiry",
-  run: explained("list the certificates", async (context) => {
-    context.expectAtMost(0, "cert list takes no arguments");
+const status: Command = {
+  name: "cert status",
+  summary: "Shows the CAs and certificates of this member, with their expiry",
+  run: explained("read the certificates", async (context) => {
+    context.expectAtMost(0, "cert status takes no arguments");
     const dir = ownDir(context);
     const found = [
       ...caNames.flatMap((ca) => dir.trusted(ca).map((certificate) => [caFileOf(dir.path, ca), certificate] as const)),
@@ -107,11 +107,11 @@ const list: Command = {
   }),
 };
 
-const issued: Command = {
-  name: "cert issued",
+const list: Command = {
+  name: "cert list",
   summary: "Lists the client certificates that were issued, and the latest renewal of each client",
   async run(context) {
-    context.expectAtMost(0, "cert issued takes no arguments");
+    context.expectAtMost(0, "cert list takes no arguments");
     const { certificates } = await callExtension(context, "certificate records", certificateList, {});
     const entries = certificates.map(({ issuedMs, expiresMs, renewedBy, isStored, ...rest }) => ({
       ...rest,
@@ -130,11 +130,11 @@ const issued: Command = {
 };
 
 const recoveryKey: Command = {
-  name: "cert recovery-key",
+  name: "cert create-recovery-key",
   summary: "Prints a new recovery key, to which later snapshots encrypt the CAs",
   details: "Run it if the key is lost, and after rotate-ca. Earlier snapshots still need the earlier key.",
   run: explained("create the recovery key", async (context) => {
-    context.expectAtMost(0, "cert recovery-key takes no arguments");
+    context.expectAtMost(0, "cert create-recovery-key takes no arguments");
     const key = await createRecoveryKey(ownDir(context).path);
     await print(context, { recoveryKey: key }, () => `${recoveryKeyText(key)}\n`);
   }),
@@ -156,7 +156,7 @@ const nextSteps = {
   trust: "When every member has done this, and every client trusts the new ca/client-ca.pem, run the step `sign`.",
   sign: "When every member has done this, issue new certificates to all clients and run the step `finish`.",
   finish:
-    "When every member has done this, restart them one at a time and run `quorate cert recovery-key`. Members can join again after the restarts.",
+    "When every member has done this, restart them one at a time and run `quorate cert create-recovery-key`. Members can join again after the restarts.",
 } as const;
 
 /**
@@ -212,4 +212,4 @@ const rotateCa: Command = {
   }),
 };
 
-export const commands: readonly Command[] = [issue, issued, list, recoveryKey, createCa, rotateCa];
+export const commands: readonly Command[] = [issue, list, status, recoveryKey, createCa, rotateCa];

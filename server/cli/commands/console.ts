@@ -29,8 +29,8 @@ export const commands: readonly Command[] = [
       "Also works with etcd. If authentication is enabled, users log in and see only the keys that they can read. " +
       "On an address other than loopback it serves HTTPS, by default with a self-signed certificate.",
     flags: [
-      flag.string("listen-addr", "Address to listen on", "127.0.0.1:2390"),
-      flag.boolean("console-write", "Allow changes; the console is read-only by default"),
+      flag.string("addr", "Address to listen on", "127.0.0.1:2390"),
+      flag.boolean("write", "Allow changes; the console is read-only by default"),
       flag.list(
         "allowed-hosts",
         "Comma-separated hostnames accepted in the Host header, besides IP addresses and localhost",
@@ -50,7 +50,7 @@ async function run(context: CommandContext): Promise<void> {
   if (flags.string("user") !== "" || flags.string("auth-jwt-token") !== "") {
     throw badArguments("console does not accept --user or --auth-jwt-token: users log in from the browser");
   }
-  const { host, port } = parseHostPort(flags.string("listen-addr"), "--listen-addr");
+  const { host, port } = parseHostPort(flags.string("addr"), "--addr");
   const hostNames = readSites(flags, "allowed-hosts", parseHost);
   const tls = await chooseCertificate(context, host, hostNames);
   const endpoints = await findEndpoints(flags);
@@ -72,7 +72,7 @@ async function run(context: CommandContext): Promise<void> {
       tls,
       hostNames,
       namespace: context.namespace,
-      canWrite: flags.boolean("console-write"),
+      canWrite: flags.boolean("write"),
       assetsDir,
       version: productVersion,
       clock: systemClock,

@@ -20,7 +20,7 @@ import type { CommandContext } from "../client/context.ts";
 import { globalFlags } from "../client/global-flags.ts";
 import { promptPassword } from "../client/prompt.ts";
 import { clusterSettingOf, currentContextOf, currentFileOf, labelOf } from "../client/select-context.ts";
-import { isJsonOutput, lines, print, table } from "../printers/report.ts";
+import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 
 const tlsFlags = { cacert: "ca", cert: "cert", key: "key" } as const;
 const storedFlags = ["endpoints", "namespace", "user", "password", "auth-jwt-token", ...Object.keys(tlsFlags)];
@@ -31,7 +31,7 @@ function checkFlags(context: CommandContext, accepted: readonly string[] = []): 
     ({ name }) => context.flags.isTyped(name) && !["write-out", ...accepted].includes(name),
   );
   if (unused !== undefined) throw badArguments(`this context command does not accept --${unused.name}`);
-  isJsonOutput(context);
+  checkOutputFormat(context);
 }
 
 function nameOf(context: CommandContext, verb: string): string {

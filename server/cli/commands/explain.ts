@@ -19,6 +19,7 @@ const explainCommand = (kind: Kind, summary: string): Command => ({
   name: `explain ${kind}`,
   usage: kind === "lease" ? "<id>" : "<name>",
   summary,
+  isExperimental: true,
   details: `Prints text on a terminal and JSON otherwise. Exits with status 1 if the ${kind} does not exist.`,
   async run(context) {
     const [name] = context.args;

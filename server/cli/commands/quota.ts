@@ -11,7 +11,7 @@ import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { isJsonOutput, lines, print, table } from "../printers/report.ts";
+import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 
 /** The JSON forms, as listed and exported. A limit of 0 means none. */
 interface QuotaLimits {
@@ -51,15 +51,14 @@ const rateLimitsOf = ({ rateLimits }: QuotaListResponse): UserLimits[] =>
 
 /** Returns whether the prefix had a quota. */
 async function setQuota(context: CommandContext, { prefix, maxKeys, maxBytes }: QuotaLimits): Promise<boolean> {
-  // Fail on an unsupported output format before anything is changed.
-  isJsonOutput(context);
+  checkOutputFormat(context);
   const request = { prefix: toBytes(prefix), maxKeys: BigInt(maxKeys), maxBytes: BigInt(maxBytes) };
   return (await callExtension(context, feature, quotaMethods.quotaSet, request)).existed;
 }
 
 /** Returns whether the user had a limit. */
 async function setRateLimit(context: CommandContext, limits: UserLimits): Promise<boolean> {
-  isJsonOutput(context);
+  checkOutputFormat(context);
   const { existed, warning } = await callExtension(context, feature, quotaMethods.rateLimitSet, {
     user: limits.user,
     requestsPerSecond: BigInt(limits.requestsPerSecond),
@@ -169,7 +168,7 @@ export const commands: readonly Command[] = [
       const prefix = context.onlyArgument("quota set takes one prefix");
       const limits = { prefix, maxKeys: countFlag(context, "max-keys"), maxBytes: sizeFlag(context, "max-bytes") };
       if (limits.maxKeys === 0 && limits.maxBytes === 0)
-        throw badArguments("set --max-bytes or --max-keys; to remove a quota, use `quota remove`");
+        throw badArguments("set --max-bytes or --max-keys; to delete a quota, use `quota delete`");
       await setQuota(context, limits);
       const quotas = await waitForCount(context, [prefix]);
       await print(context, { quotas }, () => quotaTable(quotas));
@@ -185,20 +184,21 @@ export const commands: readonly Command[] = [
     },
   },
   {
-    name: "quota remove",
+    name: "quota delete",
     usage: "<prefix>",
-    summary: "Removes the quota of a prefix",
+    summary: "Deletes the quota of a prefix",
     async run(context) {
-      const prefix = context.onlyArgument("quota remove takes one prefix");
+      const prefix = context.onlyArgument("quota delete takes one prefix");
       const name = JSON.stringify(prefix);
       if (!(await setQuota(context, { prefix, maxKeys: 0, maxBytes: 0 })))
-        throw new CommandError(`failed to remove the quota: prefix ${name} has none; see \`quota list\``);
-      await print(context, { removed: prefix }, () => lines([`Removed the quota of ${name}.`]));
+        throw new CommandError(`failed to delete the quota: prefix ${name} has none; see \`quota list\``);
+      await print(context, { deleted: prefix }, () => lines([`Deleted the quota of ${name}.`]));
     },
   },
   {
     name: "quota export",
     summary: "Prints all quotas and rate limits as JSON",
+    isExperimental: true,
     details: "Snapshots contain neither. Run this as root, and apply its output with `quota import` after a restore.",
     async run(context) {
       context.expectAtMost(0, "quota export takes no arguments");
@@ -212,6 +212,7 @@ export const commands: readonly Command[] = [
     name: "quota import",
     usage: "[file]",
     summary: "Sets the quotas and rate limits in the output of `quota export`",
+    isExperimental: true,
     details: "Reads standard input if no file is given. Keeps other quotas and limits. It is safe to repeat.",
     async run(context) {
       context.expectAtMost(1, "quota import takes one file");
@@ -247,7 +248,7 @@ export const commands: readonly Command[] = [
         writeBytesPerSecond: sizeFlag(context, "write-bytes-per-second"),
       };
       if (limits.requestsPerSecond === 0 && limits.writeBytesPerSecond === 0)
-        throw badArguments("set --requests-per-second or --write-bytes-per-second, or use `rate-limit remove`");
+        throw badArguments("set --requests-per-second or --write-bytes-per-second, or use `rate-limit delete`");
       await setRateLimit(context, limits);
       await print(context, { rateLimits: [limits] }, () => rateLimitTable([limits]));
     },
@@ -262,16 +263,16 @@ export const commands: readonly Command[] = [
     },
   },
   {
-    name: "rate-limit remove",
+    name: "rate-limit delete",
     usage: "<user>",
-    summary: "Removes the rate limit of a user",
+    summary: "Deletes the rate limit of a user",
     flags: [defaultFlag],
     async run(context) {
       const user = userOf(context);
       const name = user === "" ? "the default rate limit" : `the rate limit of ${JSON.stringify(user)}`;
       if (!(await setRateLimit(context, { user, requestsPerSecond: 0, writeBytesPerSecond: 0 })))
-        throw new CommandError(`failed to remove ${name}: it is not set; see \`rate-limit list\``);
-      await print(context, { removed: user }, () => lines([`Removed ${name}.`]));
+        throw new CommandError(`failed to delete ${name}: it is not set; see \`rate-limit list\``);
+      await print(context, { deleted: user }, () => lines([`Deleted ${name}.`]));
     },
   },
 ];

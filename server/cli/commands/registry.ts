@@ -31,21 +31,20 @@ export const commands: readonly Command[] = [
     name: "registry serve",
     summary: "Serves the service registry over DNS, the Consul API, Prometheus service discovery and xDS",
     details:
-      "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV\n\nFor xDS clients, see quorate registry xds-bootstrap.",
+      "Serves only the protocols that are given an address. With --check-allow it also runs the health checks of " +
+      "persistent instances. Each --registry-NAME flag of a member " +
+      "is the flag --NAME of this command. Also works with etcd.\n\n" +
+      "Example: quorate registry serve --dns-addr 127.0.0.1:8600 --http-addr 127.0.0.1:8500",
     flags: [
-      flag.string("dns-addr", "Address to serve DNS on (UDP and TCP); empty to disable", "127.0.0.1:8600"),
-      flag.string(
-        "http-addr",
-        "Address to serve the Consul and Prometheus APIs on; empty to disable",
-        "127.0.0.1:8500",
-      ),
+      flag.string("dns-addr", "Address to serve DNS on (UDP and TCP), such as 127.0.0.1:8600"),
+      flag.string("http-addr", "Address to serve the Consul and Prometheus APIs on, such as 127.0.0.1:8500"),
       flag.string("xds-addr", "Address to serve xDS on, for gRPC clients and Envoy, such as 127.0.0.1:8502"),
       allowedHostsFlag,
       corsFlag,
       flag.string("cert-file", "Server certificate file for --http-addr and --xds-addr; enables TLS"),
       flag.string("key-file", "Private key file for --cert-file"),
       flag.string("domain", "DNS domain of services, as in web.service.DOMAIN", "quorate"),
-      flag.duration("ttl", "TTL of DNS records", "5s"),
+      flag.duration("dns-ttl", "TTL of DNS records", "5s"),
       flag.integer(
         "max-udp-payload-bytes",
         "Maximum size of a DNS response over UDP; for HAProxy, set it to accepted_payload_size",
@@ -68,24 +67,28 @@ export const commands: readonly Command[] = [
       ),
       flag.list(
         "check-allow",
-        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none; runs the checker",
+        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none; runs the checker (experimental)",
       ),
-      flag.integer("check-max-concurrency", "Maximum number of concurrent probes", "64"),
-      flag.duration("check-min-interval", "Minimum interval between the probes of one check", "1s"),
-      flag.boolean("consul-register", "Let Consul clients register services; requires --check-allow"),
+      flag.integer("check-max-concurrency", "Maximum number of concurrent probes (experimental)", "64"),
+      flag.duration("check-min-interval", "Minimum interval between the probes of one check (experimental)", "1s"),
+      flag.boolean("consul-register", "Let Consul clients register services; requires --check-allow (experimental)"),
       flag.string(
         "consul-advertise-addr",
         "IP address of this host, for Consul clients that run on it; by default it is detected",
       ),
       flag.string(
         "consul-id-scope",
-        "Where Consul service IDs are unique: address (of the caller), or global for callers behind a proxy",
+        "Where Consul service IDs are unique: address (of the caller), or global for callers behind a proxy (experimental)",
         "address",
       ),
-      flag.integer("consul-max-registrations", "Maximum number of instances registered by Consul clients", "10000"),
+      flag.integer(
+        "consul-max-registrations",
+        "Maximum number of instances registered by Consul clients (experimental)",
+        "10000",
+      ),
       flag.duration(
         "consul-deregister-after",
-        "Default time after which a critical Consul registration is removed; 0s to disable",
+        "Default time after which a critical Consul registration is removed; 0s to disable (experimental)",
         "72h",
       ),
       flag.list("consul-kv-prefix", "Comma-separated key prefixes that Consul clients may read, or * for all keys"),
@@ -103,7 +106,9 @@ async function run(context: CommandContext): Promise<void> {
   const xds = readXds(context, http);
   const checker = await readChecker(flags);
   if (dns === undefined && http === undefined && xds === undefined && checker === undefined) {
-    throw badArguments("at least one of --dns-addr, --http-addr, --xds-addr and --check-allow must be set");
+    throw badArguments(
+      "registry serve requires --dns-addr, --http-addr, --xds-addr or --check-allow, such as --dns-addr 127.0.0.1:8600",
+    );
   }
   const registration = readRegistration(flags);
   const kvPrefixes = flags.list("consul-kv-prefix").map((prefix) => (prefix === "*" ? "" : prefix));
@@ -249,7 +254,7 @@ function readDns(flags: FlagValues): DnsOptions | undefined {
   return {
     address: parseHostPort(flags.string("dns-addr"), "--dns-addr"),
     domain,
-    ttlSeconds: Math.min(maxTtlSeconds, Math.round(flags.durationMs("ttl") / 1000)),
+    ttlSeconds: Math.min(maxTtlSeconds, Math.round(flags.durationMs("dns-ttl") / 1000)),
     maxUdpPayloadBytes,
     skydns: prefix === "" ? undefined : { prefix, domains: flags.list("skydns-domain") },
     upstream: flags.list("upstream").map((server) => parseHostPort(server, "--upstream", dnsPort)),

@@ -1,4 +1,4 @@
-// `service list|show|register|run`: queries the service registry and registers instances. The commands for operators are
+// `service list|show|register`: queries the service registry and registers instances. The commands for operators are
 // in `service/manage.ts`.
 
 import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
@@ -18,13 +18,6 @@ import { SignalForwarder } from "../process/signals.ts";
 import { advise, checked, instanceFlags, readInstance } from "../service/arguments.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
 import { manageCommands, noCheckerWarning } from "../service/manage.ts";
-
-const registerFlags = [
-  ...instanceFlags,
-  flag.integer("ttl", "Lease TTL in seconds; the instance expires if keepalives stop for this long", "15"),
-  ...checkFlags,
-  passEnvFlag,
-];
 
 const list: Command = {
   name: "service list",
@@ -77,112 +70,118 @@ async function print(context: CommandContext, result: Printable): Promise<void> 
 
 const register: Command = {
   name: "service register",
-  usage: "<name>",
-  summary: "Registers a service instance until interrupted",
-  details: "Example: quorate service register billing --address 10.0.0.7:8443 --check-tcp 127.0.0.1:8443",
-  flags: registerFlags,
-  async run(context) {
-    context.expectAtMost(1, "service register takes one name");
-    if (!context.flags.isSet("check-command")) rejectProgramFlags(context, "--check-command");
-    const options = readRegistration(context, "register");
-    using stop = onStop();
-    const registry = registryFor(context, await context.client());
-    const registration = await registry.register({ ...options, signal: stop.signal }).catch((error: unknown) => {
-      if (stop.signal.aborted) throw new SilentExit(0);
-      return advise(context, "readwrite", `${options.service}/`)(error);
-    });
-    await context.out.write(`${registration.key}\n`);
-    reportStates(context, registration);
-    const over = new AbortController();
-    registration.on("state", (state) => {
-      if (isFinal(state)) over.abort();
-    });
-    await aborted(stop.signal, over.signal);
-    const { state } = registration;
-    await leave(context, registration);
-    if (!stop.signal.aborted) throw new CommandError(`${options.service} at ${registration.address} ${endings[state]}`);
-  },
-};
-
-const run: Command = {
-  name: "service run",
-  usage: "<name> -- <program> [args...]",
-  summary: "Runs a program and registers it as a service instance",
+  usage: "<name> [-- program args...]",
+  summary: "Registers a service instance until interrupted, or while a program runs",
   details:
-    "On SIGTERM, SIGINT or SIGQUIT, deregisters the instance, waits for --drain-delay, and then " +
+    "With a program: on SIGTERM, SIGINT or SIGQUIT, deregisters the instance, waits for --drain-delay, and then " +
     "forwards the signal to all processes of the program. A second signal skips the delay. Exits with the status of the program. If " +
-    "this command is killed, the program is terminated too.\n\nExample: quorate service run billing " +
+    "this command is killed, the program is terminated too.\n\nExample: quorate service register billing " +
     "--address 10.0.0.7:8443 --check-http http://127.0.0.1:8443/health -- python app.py",
   flags: [
-    ...registerFlags,
+    ...instanceFlags,
+    flag.duration("ttl", "Lease TTL; the instance expires if keepalives stop for this long", "15s"),
+    ...checkFlags,
     flag.duration(
       "drain-delay",
       "Delay between deregistering and signaling the program, so that clients stop using it",
       "2s",
     ),
     stopTimeoutFlag,
+    passEnvFlag,
   ],
   async run(context) {
     const { args, dashAt, flags } = context;
-    if (dashAt !== 1 || args.length < 2) {
+    const hasProgram = dashAt !== undefined;
+    if (hasProgram ? dashAt !== 1 || args.length < 2 : args.length > 1) {
       throw badArguments(
-        "service run requires a service name and a program after --: run quorate service run NAME --address HOST:PORT -- PROGRAM",
+        "service register takes one name, and a program after --: run quorate service register NAME --address HOST:PORT -- PROGRAM",
       );
     }
-    const options = readRegistration(context, "run");
-    const drainMs = toDrainDelayMs(flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
-    // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
-    const client = await context.connect(await context.endpoints(), { lazy: true, followMembership: true });
-    using signals = new SignalForwarder();
-    const program = await Program.start(args.slice(1), {
-      environment: programEnvironment(context),
-      stopTimeoutMs: flags.durationMs("stop-timeout"),
-      leftovers: "stop",
-      // Ctrl-C would reach the program before the drain.
-      sharesTerminal: drainMs === 0,
-      warn: (text) => context.warn(text),
-    });
-    signals.forwardOthersTo(program);
-    const over = new AbortController();
-    // The instance is deregistered while the processes that the program left behind are being stopped.
-    void program.exited.then(() => over.abort());
-
-    const isOver = AbortSignal.any([over.signal, signals.stop]);
-    const registration = await registryFor(context, client)
-      .register({ ...options, signal: isOver })
-      .catch(async (error: unknown) => {
-        if (isOver.aborted) return undefined;
-        context.warn("registration failed; stopping the program");
-        program.stop();
-        await program.ended;
-        return advise(context, "readwrite", `${options.service}/`)(error);
-      });
-    if (registration !== undefined) {
-      context.warn(`${options.service} at ${registration.address} is registered`);
-      reportStates(context, registration);
-    }
-    await aborted(isOver);
-    if (!over.signal.aborted && registration !== undefined) {
-      const signal = AbortSignal.any([over.signal, signals.forceStop]);
-      const result = await registration.drain({ drainDelay: drainMs, signal });
-      if (!result.removed) context.warn(result.error.message);
-    }
-    signals.forwardAllTo(program);
-    await program.exited;
-    if (registration !== undefined) await leave(context, registration);
-    const status = await program.ended;
-    if (status !== 0) throw new SilentExit(status);
+    if (hasProgram) return registerProgram(context, readRegistration(context));
+    const unused = ["drain-delay", "stop-timeout"].find((name) => flags.isTyped(name));
+    if (unused !== undefined) throw badArguments(`--${unused} requires a program after --`);
+    if (!flags.isSet("check-command")) rejectProgramFlags(context, "a program after --, or --check-command");
+    return registerUntilInterrupted(context, readRegistration(context));
   },
 };
 
+async function registerUntilInterrupted(
+  context: CommandContext,
+  options: RegisterOptions & CallOptions,
+): Promise<void> {
+  using stop = onStop();
+  const registry = registryFor(context, await context.client());
+  const registration = await registry.register({ ...options, signal: stop.signal }).catch((error: unknown) => {
+    if (stop.signal.aborted) throw new SilentExit(0);
+    return advise(context, "readwrite", `${options.service}/`)(error);
+  });
+  await context.out.write(`${registration.key}\n`);
+  reportStates(context, registration);
+  const over = new AbortController();
+  registration.on("state", (state) => {
+    if (isFinal(state)) over.abort();
+  });
+  await aborted(stop.signal, over.signal);
+  const { state } = registration;
+  await leave(context, registration);
+  if (!stop.signal.aborted) throw new CommandError(`${options.service} at ${registration.address} ${endings[state]}`);
+}
+
+async function registerProgram(context: CommandContext, options: RegisterOptions & CallOptions): Promise<void> {
+  const { args, flags } = context;
+  const drainMs = toDrainDelayMs(flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
+  // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
+  const client = await context.connect(await context.endpoints(), { lazy: true, followMembership: true });
+  using signals = new SignalForwarder();
+  const program = await Program.start(args.slice(1), {
+    environment: programEnvironment(context),
+    stopTimeoutMs: flags.durationMs("stop-timeout"),
+    leftovers: "stop",
+    // Ctrl-C would reach the program before the drain.
+    sharesTerminal: drainMs === 0,
+    warn: (text) => context.warn(text),
+  });
+  signals.forwardOthersTo(program);
+  const over = new AbortController();
+  // The instance is deregistered while the processes that the program left behind are being stopped.
+  void program.exited.then(() => over.abort());
+
+  const isOver = AbortSignal.any([over.signal, signals.stop]);
+  const registration = await registryFor(context, client)
+    .register({ ...options, signal: isOver })
+    .catch(async (error: unknown) => {
+      if (isOver.aborted) return undefined;
+      context.warn("registration failed; stopping the program");
+      program.stop();
+      await program.ended;
+      return advise(context, "readwrite", `${options.service}/`)(error);
+    });
+  if (registration !== undefined) {
+    context.warn(`${options.service} at ${registration.address} is registered`);
+    reportStates(context, registration);
+  }
+  await aborted(isOver);
+  if (!over.signal.aborted && registration !== undefined) {
+    const signal = AbortSignal.any([over.signal, signals.forceStop]);
+    const result = await registration.drain({ drainDelay: drainMs, signal });
+    if (!result.removed) context.warn(result.error.message);
+  }
+  signals.forwardAllTo(program);
+  await program.exited;
+  if (registration !== undefined) await leave(context, registration);
+  const status = await program.ended;
+  if (status !== 0) throw new SilentExit(status);
+}
+
 const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
-  new Registry(client, { session: { ttl: `${Number(flags.integer("ttl"))}s` } });
+  new Registry(client, { session: { ttl: `${flags.durationMs("ttl")}ms` } });
 
 /** Validates all registration flags before anything is started. */
-function readRegistration(context: CommandContext, command: "register" | "run"): RegisterOptions & CallOptions {
-  const instance = readInstance(context, command);
+function readRegistration(context: CommandContext): RegisterOptions & CallOptions {
+  const instance = readInstance(context, "register");
   const check = readCheck(context);
-  // These commands run until they are stopped, so they outlast an outage of any length.
+  if (context.flags.durationMs("ttl") < 1000) throw badArguments("invalid --ttl: expected at least 1s");
+  // The command runs until it is stopped, so it outlasts an outage of any length.
   return { ...instance, ...(check === undefined ? {} : { check }), timeout: Number.POSITIVE_INFINITY };
 }
 
@@ -214,4 +213,4 @@ async function leave(context: CommandContext, registration: Registration): Promi
   await registration.session?.close();
 }
 
-export const commands: readonly Command[] = [list, show, register, run, ...manageCommands];
+export const commands: readonly Command[] = [list, show, register, ...manageCommands];

@@ -198,8 +198,8 @@ function queryOf(context: CommandContext): Query {
     if (value >= 1 && value <= max) return value;
     throw badArguments(`invalid --${name} ${flags.string(name)}: expected 1 to ${max}`);
   };
-  const sort = flags.string("sort");
-  if (sort !== "bytes" && sort !== "count") throw badArguments(`invalid --sort ${sort}: expected bytes or count`);
+  const sort = flags.string("sort-by");
+  if (sort !== "bytes" && sort !== "count") throw badArguments(`invalid --sort-by ${sort}: expected bytes or count`);
   const prefix = byteStringFrom(toBytes(args[0] ?? ""));
   return { prefix, depth: inRange("depth", 32), limit: inRange("limit", 10_000), sort };
 }
@@ -231,13 +231,14 @@ export const commands: readonly Command[] = [
     name: "top",
     usage: "[prefix]",
     summary: "Shows the largest prefixes and the busiest clients",
+    isExperimental: true,
     details:
       "Groups the keys under the prefix by path segment, and sums the traffic of the last 30 to 60 seconds over all " +
       "members. On etcd it shows only prefixes, and downloads their keys. Exits with status 1 if a member is unreachable.",
     flags: [
       flag.integer("depth", "Number of path segments after the prefix by which to group keys", "1"),
       flag.integer("limit", "Maximum number of prefixes and of clients", "10"),
-      flag.string("sort", "Order: bytes (size, bytes written) or count (keys, requests)", "bytes"),
+      flag.string("sort-by", "Order: bytes (size, bytes written) or count (keys, requests)", "bytes"),
       flag.boolean("prefixes", "Show only prefixes"),
       flag.boolean("clients", "Show only clients"),
     ],

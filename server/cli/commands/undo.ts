@@ -8,9 +8,10 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
+import { confirm } from "../client/prompt.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { onStop } from "../client/until-signal.ts";
-import { isJsonOutput, lines, print, table } from "../printers/report.ts";
+import { onStop, type StopSignals } from "../client/until-signal.ts";
+import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
 import {
   type Action,
@@ -30,15 +31,17 @@ export const commands: readonly Command[] = [
     name: "undo",
     summary: "Returns the keys under a prefix to an earlier revision or time",
     details:
-      "Prints a preview and the command that applies it. Keys that another client changes after the preview are kept " +
+      "Prints a preview, and asks for confirmation. A script runs it with --dry-run, and then runs the command that " +
+      "it prints. Keys that another client changes after the preview are kept " +
       "and reported, with exit status 7. Keys that are attached to a lease are never deleted or overwritten. " +
-      "To resume an interrupted undo, run the same command again.",
+      "To resume an interrupted undo, run it with --yes and the same --to and --from.",
     flags: [
       flag.string("prefix", 'Key prefix to undo; "" for all keys'),
       flag.string("to", "Revision to return to, or a time such as 2026-01-31T09:30:00Z or 10m (ago)"),
       flag.integer("from", "Undo the changes up to this revision; 0 for the current one"),
       flag.boolean("leased", "Also restore deleted keys whose lease is still alive"),
-      flag.boolean("apply", "Write the changes; requires the --from that the preview printed"),
+      flag.boolean("dry-run", "Print the preview and the command that applies it, and write nothing"),
+      flag.boolean("yes", "Apply the changes without confirmation; requires the --from that --dry-run printed"),
       flag.string(
         "plan-file",
         "File that holds the changes until all are applied (default: quorate-undo-TO-FROM.jsonl)",
@@ -67,50 +70,86 @@ async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "undo takes no arguments");
   if (!flags.isTyped("prefix") || flags.string("to") === "")
     throw badArguments("undo requires --prefix and --to, for example: undo --prefix /app/ --to 10m");
-  const isApplying = flags.boolean("apply");
-  if (isApplying && flags.integer("from") === 0n)
-    throw badArguments("--apply requires --from: run the command without --apply to get a preview and that revision");
-  // Rejects an unsupported output format before the first write.
-  isJsonOutput(context);
+  const mode = modeOf(context);
+  checkOutputFormat(context);
 
-  using stop = onStop();
-  const client = await context.client();
+  const range = await resolveRange(context);
+  if (mode !== "yes") {
+    const hasChanges = await preview(context, range);
+    if (mode === "dry-run" || !hasChanges) return;
+    await context.out.flush();
+    if (!(await confirm("Apply these changes?", context.io)))
+      throw new CommandError("undo canceled; nothing was written");
+  }
+  await apply(context, range);
+}
+
+function modeOf({ flags, io }: CommandContext): "dry-run" | "confirm" | "yes" {
+  // A dry run wins, so that adding the flag to any command line makes it harmless.
+  if (flags.boolean("dry-run")) return "dry-run";
+  if (flags.boolean("yes")) {
+    // Without --from, the command would also undo the changes that were made after the preview.
+    if (flags.integer("from") !== 0n) return "yes";
+    throw badArguments("--yes requires --from: run the command with --dry-run to get a preview and that revision");
+  }
+  if (io.input.isTTY === true) return "confirm";
+  throw badArguments(
+    "failed to ask for confirmation: standard input is not a terminal; add --dry-run, and run the command that it prints",
+  );
+}
+
+async function resolveRange(context: CommandContext): Promise<UndoRange> {
+  const { flags } = context;
   const prefix = toBytes(flags.string("prefix"));
-  const probe = prefix.length === 0 ? new Uint8Array(1) : prefix;
-  const { revision: current } = await client.kv.list(probe, { limit: 1, ...context.callOptions });
+  const current = await currentRevision(context, prefix);
   const from = flags.integer("from") || current;
   const to = await resolveTarget(context, flags.string("to"));
   if (from > current) throw badArguments(`invalid --from: revision ${from} is after the current revision ${current}`);
   if (to > from) throw badArguments(`invalid --to: revision ${to} is after revision ${from}`);
-
-  const range = { prefix, from, to, includesLeased: flags.boolean("leased") };
-  const bar = context.progressBar("undo");
-  async function* found(): AsyncGenerator<Difference> {
-    let count = 0;
-    try {
-      const all = (isApplying ? guardedDifferences : withConflicts)(client, range, current, stop.signal);
-      for await (const difference of all) {
-        bar.update(0, `found ${++count} changed keys`);
-        yield difference;
-      }
-    } catch (error) {
-      if (!(error instanceof QuorateError) || error.code !== "COMPACTED") stop.rethrow(error);
-      throw new CommandError(
-        `failed to undo to revision ${to}: it has been compacted, and nothing was written. ` +
-          "Choose a later revision, or copy the keys from a restored backup with make-mirror.",
-      );
-    } finally {
-      bar.clear();
-    }
-  }
-  await (isApplying ? apply(context, range, found(), stop.signal) : preview(context, range, found()));
+  return { prefix, from, to, includesLeased: flags.boolean("leased") };
 }
 
-async function preview(context: CommandContext, range: UndoRange, found: AsyncIterable<Difference>): Promise<void> {
+async function currentRevision(context: CommandContext, prefix: Uint8Array): Promise<bigint> {
+  // The user may be unable to read any key outside the prefix.
+  const key = prefix.length === 0 ? new Uint8Array(1) : prefix;
+  const client = await context.client();
+  return (await client.kv.list(key, { limit: 1, ...context.callOptions })).revision;
+}
+
+/** Yields the keys that `search` finds to differ, and shows the progress. */
+async function* findDifferences(
+  context: CommandContext,
+  range: UndoRange,
+  search: typeof withConflicts,
+  stop: StopSignals,
+): AsyncGenerator<Difference> {
+  const client = await context.client();
+  const current = await currentRevision(context, range.prefix);
+  const bar = context.progressBar("undo");
+  let count = 0;
+  try {
+    for await (const difference of search(client, range, current, stop.signal)) {
+      bar.update(0, `found ${++count} changed keys`);
+      yield difference;
+    }
+  } catch (error) {
+    if (!(error instanceof QuorateError) || error.code !== "COMPACTED") stop.rethrow(error);
+    throw new CommandError(
+      `failed to undo to revision ${range.to}: it has been compacted, and nothing was written. ` +
+        "Choose a later revision, or copy the keys from a restored backup with make-mirror.",
+    );
+  } finally {
+    bar.clear();
+  }
+}
+
+/** Prints what the undo would write. Returns whether it would write anything. */
+async function preview(context: CommandContext, range: UndoRange): Promise<boolean> {
+  using stop = onStop();
   const { from, to } = range;
   const counts = { restore: 0, revert: 0, delete: 0, skipLeased: 0, skipExpired: 0, skipChanged: 0 };
   const examples: { action: Action; key: string }[] = [];
-  for await (const { action, key } of found) {
+  for await (const { action, key } of findDifferences(context, range, withConflicts, stop)) {
     if (++counts[action] <= maxListedKeys) examples.push({ action, key: keyText(key) });
   }
   const command = counts.restore + counts.revert + counts.delete === 0 ? undefined : applyCommand(context, range);
@@ -124,9 +163,14 @@ async function preview(context: CommandContext, range: UndoRange, found: AsyncIt
     return (
       lines([`Preview: undo revisions ${to + 1n} to ${from}. Nothing was written.`]) +
       (rows.length === 0 ? "" : table(["Action", "Keys", "Key"], rows)) +
-      lines(command === undefined ? ["There is nothing to undo."] : ["To apply these changes, run:", `  ${command}`])
+      lines(
+        command === undefined
+          ? ["There is nothing to undo."]
+          : ["This command applies the changes without confirmation:", `  ${command}`],
+      )
     );
   });
+  return command !== undefined;
 }
 
 /** Returns the command that applies the previewed changes, with the same connection flags. */
@@ -138,15 +182,12 @@ function applyCommand(context: CommandContext, { from, to, includesLeased }: Und
     ...(includesLeased ? ["--leased"] : []),
     ...(flags.isTyped("plan-file") ? [`--plan-file=${shellQuote(flags.string("plan-file"))}`] : []),
   ];
-  return `${words.join(" ")} --apply`;
+  return `${words.join(" ")} --yes`;
 }
 
-async function apply(
-  context: CommandContext,
-  range: UndoRange,
-  found: AsyncIterable<Difference>,
-  signal: AbortSignal,
-): Promise<void> {
+async function apply(context: CommandContext, range: UndoRange): Promise<void> {
+  using stop = onStop();
+  const { signal } = stop;
   const { prefix, from, to, includesLeased } = range;
   const client = await context.client();
   const path = context.flags.string("plan-file") || `quorate-undo-${to}-${from}.jsonl`;
@@ -156,7 +197,9 @@ async function apply(
   // Unrelated clusters can have the same cluster ID. The plans of release 0.3 have no lineage ID.
   const headers = [JSON.stringify([...fields, client.lineageId]), JSON.stringify(fields)] as const;
   async function* writes(): AsyncGenerator<Difference> {
-    for await (const difference of found) if (isWrite(difference)) yield difference;
+    for await (const difference of findDifferences(context, range, guardedDifferences, stop)) {
+      if (isWrite(difference)) yield difference;
+    }
   }
   await using plan = await PlanFile.open(path, headers, writes());
   const { progress } = plan;

@@ -6,7 +6,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { escapeControls, isJsonOutput } from "../printers/report.ts";
+import { checkOutputFormat, escapeControls } from "../printers/report.ts";
 
 export const keysVariable = "QUORATE_CONFIG_KEYS";
 
@@ -58,7 +58,7 @@ export const configCommand = ({ maxArguments = 1, run, ...description }: ConfigC
     if (!name) throw badArguments(`${description.name} requires a name: run quorate config list to see all names`);
     context.expectAtMost(maxArguments, `${description.name} takes ${description.usage}`);
     // Reject an unsupported format before anything is changed.
-    isJsonOutput(context);
+    checkOutputFormat(context);
     await run(context, name).catch((error: unknown) => {
       throw toCommandError(error);
     });

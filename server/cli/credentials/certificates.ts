@@ -102,7 +102,7 @@ export async function ensureRecoveryKey(path: string): Promise<{ readonly key?: 
     return { key, text: recoveryKeyText(key) };
   } catch (error) {
     return {
-      text: `failed to create the recovery key: ${(error as Error).message}; run \`quorate cert recovery-key\``,
+      text: `failed to create the recovery key: ${(error as Error).message}; run \`quorate cert create-recovery-key\``,
     };
   }
 }

@@ -3,11 +3,21 @@ import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { drawTable } from "./table.ts";
 
-/** @throws CommandError if --write-out names a format other than json, simple or table. */
-export function isJsonOutput({ flags, format, io }: CommandContext): boolean {
-  if (!flags.isSet("write-out")) return (io.output as Partial<NodeJS.WriteStream>).isTTY !== true;
-  if (format === "json" || format === "simple" || format === "table") return format === "json";
+/**
+ * A command that changes something calls this first, so that it does not fail after the change, when it prints the result.
+ *
+ * @throws CommandError if --write-out names a format other than json, simple or table.
+ */
+export function checkOutputFormat({ format }: CommandContext): void {
+  if (format === "json" || format === "simple" || format === "table") return;
   throw new CommandError(`${format} not supported as output format`, exitStatus.unsupported);
+}
+
+/** @throws CommandError as {@link checkOutputFormat} does. */
+export function isJsonOutput(context: CommandContext): boolean {
+  checkOutputFormat(context);
+  if (context.flags.isSet("write-out")) return context.format === "json";
+  return (context.io.output as Partial<NodeJS.WriteStream>).isTTY !== true;
 }
 
 /** Prints `value` as JSON, or the result of `toText`. */

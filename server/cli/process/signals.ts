@@ -1,5 +1,5 @@
 // Signal handling for commands that run a program. Termination signals are held back until `forwardAllTo`, so that
-// `service run` can drain first; a second one skips its drain delay.
+// `service register` can drain first; a second one skips its drain delay.
 import { type Program, terminationSignals } from "./program.ts";
 
 export type SignalTarget = Pick<Program, "forward">;

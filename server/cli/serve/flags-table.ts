@@ -588,13 +588,13 @@ export const flagGroups: readonly FlagGroup[] = [
         "registry-check-allow",
         "string",
         "",
-        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none. Runs the checker.",
+        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none. Runs the checker (experimental).",
       ),
       used(
         "registry-consul-register",
         "boolean",
         "false",
-        "Let Consul clients register services. Requires --registry-http-addr and --registry-check-allow.",
+        "Let Consul clients register services (experimental). Requires --registry-http-addr and --registry-check-allow.",
       ),
       used(
         "registry-consul-advertise-addr",

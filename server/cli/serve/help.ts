@@ -1,6 +1,6 @@
 // Renders `quorate --help` and `quorate serve --help`.
 import type { Argv } from "yargs";
-import { loadCommands } from "../client/command-description.ts";
+import { loadCommands, summaryOf } from "../client/command-description.ts";
 import { commandTable } from "../client/commands-table.ts";
 import { init } from "../commands/init.ts";
 import { addFlagHelp, createYargs } from "../yargs.ts";
@@ -37,7 +37,7 @@ async function addCommands(parser: Argv): Promise<void> {
   parser.command("serve", "Runs a cluster member (the default command)");
   for (const word of commandTable.keys()) {
     const family = await loadCommands(commandTable, word);
-    if (family.length === 1) parser.command(family[0]!.name, family[0]!.summary);
+    if (family.length === 1) parser.command(family[0]!.name, summaryOf(family[0]!));
     else parser.command(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
   }
   parser.command("help <command>", "Shows help for a command");

@@ -201,8 +201,8 @@ function consoleOf(table: SettingsTable): Sidecar {
   return {
     name: "console",
     flags: [
-      `--listen-addr=${listenAddress}`,
-      `--console-write=${table.boolean("console-write")}`,
+      `--addr=${listenAddress}`,
+      `--write=${table.boolean("console-write")}`,
       ...(table.setting("console-namespace") === undefined ? [] : [`--namespace=${table.string("console-namespace")}`]),
       `--allowed-hosts=${hosts.join()}`,
       `--plaintext=${isPlaintext}`,

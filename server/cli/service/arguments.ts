@@ -17,13 +17,12 @@ export const instanceFlags = [
 ];
 
 /** Validates the service name and {@link instanceFlags}. `weight` is set only if the flag is. */
-export function readInstance({ args, flags }: CommandContext, command: "register" | "run" | "add"): RegisterOptions {
+export function readInstance({ args, flags }: CommandContext, command: "register" | "add-persistent"): RegisterOptions {
   const [name] = args;
   const address = flags.string("address");
   if (name === undefined || address === "") {
-    const program = command === "run" ? " -- PROGRAM" : "";
     throw badArguments(
-      `service ${command} requires a service name and an address: run quorate service ${command} NAME --address HOST:PORT${program}`,
+      `service ${command} requires a service name and an address: run quorate service ${command} NAME --address HOST:PORT`,
     );
   }
   const [id, zone] = [flags.string("id"), flags.string("zone")];

@@ -1,4 +1,4 @@
-// The --check-* flags of `service register`, `service run` and `service add`.
+// The --check-* flags of `service register`, `service register` and `service add-persistent`.
 import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
 import { createProbe } from "../../../recipes/registry/persistent/probes.ts";
 import { checkedChecks, needsRunOn } from "../../../recipes/registry/records/check-options.ts";

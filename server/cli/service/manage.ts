@@ -1,20 +1,18 @@
-// `service drain|resume|weight|add|remove|checker`: the commands that operators use on instances.
+// `service drain|resume|set-weight|add-persistent|delete-persistent`: the commands that operators use on instances.
 
 import { type DrainResult, type InstanceInspection, Registry } from "../../../recipes/index.ts";
-import { ProbeAllowList } from "../../../recipes/internal.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { runService } from "../client/service.ts";
 import { advise, checked, instanceFlags, readInstance, readWeight } from "./arguments.ts";
 import { probeFlags, readPersistentProbes } from "./checks.ts";
 
 export const noCheckerWarning = (services: readonly string[]): string =>
   `no health checker is running for ${services.join(", ")}, so the status of persistent instances is not updated: ` +
-  "run quorate service checker --check-allow NETWORK:PORT";
+  "run quorate registry serve --check-allow NETWORK:PORT";
 
 const instanceHelp =
   "<instance> is an address or ID, as shown by service show. If several processes share it, all of them are changed.";
@@ -92,28 +90,29 @@ const resume: Command = {
   },
 };
 
-const weight: Command = {
-  name: "service weight",
+const setWeight: Command = {
+  name: "service set-weight",
   usage: "<name> <instance> <weight>",
   summary: "Sets the load balancing weight of an instance",
   details: `${instanceHelp} A process keeps the weight until it restarts.`,
   async run(context) {
     const value = readWeight(context.args[2] ?? "1", "weight");
-    const selection = await select(context, weight, 3);
+    const selection = await select(context, setWeight, 3);
     await request(context, selection, ["set the weight of", `has weight ${value}`], (one) =>
       selection.registry.setWeight(one, value, selection.wait),
     );
   },
 };
 
-const add: Command = {
-  name: "service add",
+const addPersistent: Command = {
+  name: "service add-persistent",
   usage: "<name>",
   summary: "Adds or replaces a persistent instance, such as a database",
+  isExperimental: true,
   details:
-    "The instance stays registered until service remove. With checks, it receives traffic only while all of them " +
-    "pass, which requires a running service checker. A replaced instance keeps its weight unless --weight is given." +
-    "\n\nExample: quorate service add db --address 10.0.0.5:5432 --check-tcp 10.0.0.5:5432",
+    "The instance stays registered until service delete-persistent. With checks, it receives traffic only while all of them " +
+    "pass, which requires a checker: see --check-allow of registry serve. A replaced instance keeps its weight unless --weight is given." +
+    "\n\nExample: quorate service add-persistent db --address 10.0.0.5:5432 --check-tcp 10.0.0.5:5432",
   flags: [
     ...instanceFlags,
     ...probeFlags,
@@ -123,8 +122,8 @@ const add: Command = {
     ),
   ],
   async run(context) {
-    context.expectAtMost(1, "service add takes one name");
-    const instance = readInstance(context, "add");
+    context.expectAtMost(1, "service add-persistent takes one name");
+    const instance = readInstance(context, "add-persistent");
     const checks = readPersistentProbes(context.flags, instance.address);
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
@@ -136,68 +135,24 @@ const add: Command = {
   },
 };
 
-const remove: Command = {
-  name: "service remove",
+const deletePersistent: Command = {
+  name: "service delete-persistent",
   usage: "<name> <instance>",
-  summary: "Removes a persistent instance",
+  summary: "Deletes a persistent instance",
+  isExperimental: true,
   details: "<instance> is an address or ID, as shown by service show.",
   async run(context) {
-    const { registry, service, instances, wait } = await select(context, remove, 2);
+    const { registry, service, instances, wait } = await select(context, deletePersistent, 2);
     const persistent = instances.filter(({ kind }) => kind === "persistent");
     if (persistent.length === 0) {
       const reason = "it is not a persistent instance; stop its process, or run quorate service drain";
-      throw new CommandError(`failed to remove ${service} at ${instances[0]!.address}: ${reason}`);
+      throw new CommandError(`failed to delete ${service} at ${instances[0]!.address}: ${reason}`);
     }
     for (const { id } of persistent) {
       await registry.persistent.remove({ service, id }, wait).catch(advise(context, "readwrite", `${service}/`));
-      await context.out.write(`instance ${id} of ${service} is removed\n`);
+      await context.out.write(`instance ${id} of ${service} is deleted\n`);
     }
   },
 };
 
-const checker: Command = {
-  name: "service checker",
-  usage: "[prefix]",
-  summary: "Runs the health checks of persistent instances until interrupted",
-  details:
-    "Run several with the same flags for availability; one is elected for each service. Without [prefix] it checks " +
-    "all services.\n\nExample: quorate service checker --check-allow 10.0.0.0/8:5432,10.0.0.0/8:8000-8999",
-  flags: [
-    flag.list("check-allow", "Networks and ports that probes may connect to, such as 10.0.0.0/8:5432 or [::1]:*"),
-    flag.integer("check-max-concurrency", "Maximum number of probes in flight", "64"),
-    flag.duration("check-min-interval", "Shortest interval of a check; shorter ones are raised to it", "1s"),
-  ],
-  async run(context) {
-    context.expectAtMost(1, "service checker takes at most a prefix");
-    const { args, flags } = context;
-    const [prefix = ""] = args;
-    const allow = flags.list("check-allow");
-    if (allow.length === 0) {
-      throw badArguments("service checker requires --check-allow, such as --check-allow 10.0.0.0/8:5432");
-    }
-    checked(() => new ProbeAllowList(allow));
-    const registry = new Registry(await context.client());
-    await runService(context, async (root) => {
-      const logger = root.child("cli/service");
-      const running = await registry
-        .startHealthChecker({
-          ...{ prefix, allow, minInterval: flags.durationMs("check-min-interval") },
-          maxConcurrency: Number(flags.integer("check-max-concurrency")),
-        })
-        .catch(advise(context, "readwrite", prefix))
-        .catch((error: Error) => {
-          throw error instanceof CommandError ? error : new CommandError(error.message, 1, { cause: error });
-        });
-      running.on("warning", (error) =>
-        logger.log("warn", "health checker failed; retrying", { error: error as Error }),
-      );
-      running.on("change", ({ service, id, check: { id: check, status, output } }) =>
-        logger.log(status === "passing" ? "info" : "warn", "check changed", { service, id, check, status, output }),
-      );
-      logger.log("info", "health checker started", { prefix, allow: allow.join(",") });
-      return running;
-    });
-  },
-};
-
-export const manageCommands: readonly Command[] = [drain, resume, weight, add, remove, checker];
+export const manageCommands: readonly Command[] = [drain, resume, setWeight, addPersistent, deletePersistent];

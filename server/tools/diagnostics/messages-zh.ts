@@ -196,7 +196,8 @@ export const messagesZh = {
     "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
   "backup.foreign":
     "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并移走或删除旧集群的文件；quorate snapshot list 可列出它们。",
-  "backup.noCas": "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert recovery-key。",
+  "backup.noCas":
+    "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert create-recovery-key。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---

@@ -217,7 +217,7 @@ export const texts = {
   "backup.foreign":
     "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and move or delete the files of former clusters; quorate snapshot list shows them.",
   "backup.noCas":
-    "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert recovery-key on a member.",
+    "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert create-recovery-key on a member.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---

@@ -120,6 +120,8 @@ async function startHosts(network: VirtualNetwork, dir: string): Promise<Pick<Wo
   ]);
   const flags = [
     "--user=root:root",
+    "--dns-addr=127.0.0.1:8600",
+    "--http-addr=127.0.0.1:8500",
     "--consul-register",
     "--consul-kv-prefix=config/",
     "--check-allow=127.0.0.1:*,10.77.0.0/24:*",

@@ -22,7 +22,7 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   const start = (...args: readonly string[]): TestProcess =>
     startBackground({ program: process.execPath, args: [quorateProgram, ...args, endpoints] });
   const register = (service: string, number: number): TestProcess =>
-    start("service", "register", service, `--address=10.0.0.${number}:80`, `--ttl=${ttlSeconds}`);
+    start("service", "register", service, `--address=10.0.0.${number}:80`, `--ttl=${ttlSeconds}s`);
   const [dnsPort, httpPort] = (await freePorts(2)) as [number, number];
   await using _discovery = start(
     "registry",

@@ -168,7 +168,7 @@ test("a context with inline PEM is self-contained, and never gains the local mem
     for (const line of ["user add app --no-password", "role add app", "user grant-role app app"]) await must(line);
     await must("role grant-permission app readwrite staging/ --prefix");
     const out = join(dir, "app");
-    await must(`cert issue app --out=${out}`);
+    await must(`cert issue app --output=${out}`);
     const cluster = `--endpoints=${clientUrl} --cacert=${out}/ca.pem`;
     await must(`context set app ${cluster} --cert=${out}/cert.pem --key=${out}/key.pem --namespace=staging/`);
     await must("put k 1 --context=app");

@@ -98,7 +98,7 @@ test("three members with TLS are restored with the recovery key, from S3 and the
   await waitFor("the console listens", () => get("/ui/").then(Boolean, () => false), 60_000, 200);
   assert.match(await get(/\/ui\/app-\w+\.css/.exec(await get("/ui/"))![0]), /^[^<].*display:/s);
 
-  await asRoot("cert", "issue", "root", "--out=app");
+  await asRoot("cert", "issue", "root", "--output=app");
   const key = `--recovery-key=${/qrk1\S+/.exec(founder.stdout)![0]}`;
   /** Kills the members once a scheduled backup has the write, and starts a member from that backup. */
   const restore = async (location: string, members: readonly TestProcess[], name: string, ...flags: string[]) => {

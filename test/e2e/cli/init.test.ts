@@ -74,7 +74,7 @@ test("three commands in network namespaces give three members with mutual TLS an
   );
   await c.must("put", "greeting", "hello");
 
-  await b.must("cert", "issue", "app", `--out=${outsider.cwd}`);
+  await b.must("cert", "issue", "app", `--output=${outsider.cwd}`);
   const client = ["--endpoints=https://10.77.0.3:2379", "--cacert=ca.pem"];
   assert.match(
     await outsider.fails(1, ...client, "--cert=cert.pem", "--key=key.pem", "get", "greeting"),

@@ -98,7 +98,7 @@ describe("quorate install", { skip }, () => {
   });
 
   test("DNS and the console work without further setup", async () => {
-    await a.must(`quorate ${timeouts} service add db --address=10.0.0.5:5432`);
+    await a.must(`quorate ${timeouts} service add-persistent db --address=10.0.0.5:5432`);
     const query = `dns.setServers(["${c.address}"]); dns.promises.resolve4("db.service.quorate").then(console.log)`;
     await waitFor("DNS has the instance", async () =>
       (await b.run(`/opt/node -e '${query}'`)).stdout.includes("10.0.0.5"),
@@ -117,7 +117,7 @@ describe("quorate install", { skip }, () => {
 
   test("one more command connects an application", async () => {
     const file = await a.must(
-      `quorate ${timeouts} app create shop --calls=db --out=/run/shop.json >/dev/null; cat /run/shop.json`,
+      `quorate ${timeouts} app create shop --calls=db --output=/run/shop.json >/dev/null; cat /run/shop.json`,
     );
     await b.must(`cat >/run/shop.json <<'END'\n${file}END`);
     assert.match(await b.must(`${asShop} service show db`), /10\.0\.0\.5/);

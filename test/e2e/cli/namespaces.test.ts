@@ -60,7 +60,7 @@ for (const target of targets()) {
       const { prefixes } = JSON.parse(await must("h/", ["top", "--prefixes", "--limit=1"]));
       assert.equal(prefixes[0].prefix, "app/");
       const plan = `--plan-file=${join(server.dataDir, "plan")}`;
-      const { command } = JSON.parse(await must("h/", ["undo", "--prefix=", `--to=${revision}`, plan]));
+      const { command } = JSON.parse(await must("h/", ["undo", "--dry-run", "--prefix=", `--to=${revision}`, plan]));
       await must("other/", command.replace("''", "").split(" ").slice(1));
       assert.deepEqual([(await root.kv.get("h/app/a"))?.value, (await root.kv.get("app/a"))?.value], ["old", "new"]);
     });

@@ -65,7 +65,7 @@ test("the console reports an address in use with a hint", async () => {
   await once(other, "listening");
   try {
     const { port } = other.address() as AddressInfo;
-    const { status, stderr } = await runQuorate(["console", `--listen-addr=127.0.0.1:${port}`]);
+    const { status, stderr } = await runQuorate(["console", `--addr=127.0.0.1:${port}`]);
     assert.equal(status, 1);
     assert.match(
       stderr,

@@ -92,9 +92,18 @@ test("config exec --restart starts npm again only after the application has stop
 
 // npm forwards the signal to its child, which is the application itself if the shell has replaced itself with it.
 for (const script of ["node app.js; true", "exec node app.js"]) {
-  test(`service run signals the application of the npm script "${script}" once, and waits for it`, async (t) => {
+  test(`service register signals the application of the npm script "${script}" once, and waits for it`, async (t) => {
     const { quorate, write, has } = project(t, script);
-    const child = quorate(["service", "run", "web", "--address=127.0.0.1:1", "--drain-delay=0", "--", "npm", "start"]);
+    const child = quorate([
+      "service",
+      "register",
+      "web",
+      "--address=127.0.0.1:1",
+      "--drain-delay=0",
+      "--",
+      "npm",
+      "start",
+    ]);
     await appPid(child);
     await child.waitForOutput("is registered");
     child.signal("SIGTERM");
@@ -125,10 +134,10 @@ for (const manager of ["yarn", "pnpm.cjs"]) {
   });
 }
 
-test("service run stops what a crashed wrapper leaves behind", async (t) => {
+test("service register stops what a crashed wrapper leaves behind", async (t) => {
   const { quorate, write, has } = project(t);
   const wrapper = "node app.js & read line; exit 3";
-  const child = quorate(["service", "run", "crash", "--address=127.0.0.1:1", "--", "sh", "-c", wrapper]);
+  const child = quorate(["service", "register", "crash", "--address=127.0.0.1:1", "--", "sh", "-c", wrapper]);
   await appPid(child);
   await child.waitForOutput("is registered");
   child.child.stdin!.write("\n");
@@ -240,7 +249,7 @@ test("no child process inherits credentials unless --pass-env names them", async
   const commands = [
     ["lock", "env", ...program],
     ["watch", "event", `--rev=${revision}`, ...program],
-    ["service", "run", "env", "--address=127.0.0.1:1", ...program],
+    ["service", "register", "env", "--address=127.0.0.1:1", ...program],
     ["service", "register", "env", "--address=127.0.0.1:2", `--check-command=${script} >/proc/$PPID/cwd/seen`],
     ["config", "exec", "config/env", ...program],
     ["config", "render", "config/env", "--template=template", "--output=output", `--reload-command=${script}`],
@@ -299,10 +308,10 @@ test("on a terminal, a signal reaches the program's orphans, but no other proces
   await shell.waitForOutput(/app finished.*pipe 0/s);
 });
 
-test("on a terminal, service run suspends its program on Ctrl-Z, and drains before it forwards Ctrl-C", async (t) => {
+test("on a terminal, service register suspends its program on Ctrl-Z, and drains before it forwards Ctrl-C", async (t) => {
   const { shell, type, write } = terminal(t);
   write("ask.sh", '#!/bin/sh\necho asking; read a; echo "read $a"; ./job.sh\n');
-  type("./quorate service run drained --address=127.0.0.1:1 --ttl=60 --drain-delay=1h -- ./ask.sh\n");
+  type("./quorate service register drained --address=127.0.0.1:1 --ttl=60s --drain-delay=1h -- ./ask.sh\n");
   await shell.waitForOutput("asking");
   type("one\n");
   await shell.waitForOutput("read one");

@@ -55,7 +55,7 @@ export async function runProgram(
 /** Runs a client command in this process, which is much faster than spawning it. */
 export async function runInProcess(
   args: readonly string[],
-  options: Pick<RunOptions, "input" | "env"> = {},
+  options: Pick<RunOptions, "input" | "env"> & { readonly isTerminal?: boolean } = {},
 ): Promise<ProcessResult> {
   const [stdout, stderr]: [Buffer[], Buffer[]] = [[], []];
   const collect = (chunks: Buffer[]): Writable =>
@@ -65,9 +65,9 @@ export async function runInProcess(
         done();
       },
     });
-  const { input = "", env = {} } = options;
+  const { input = "", env = {}, isTerminal = false } = options;
   const status = await runClient(args, {
-    input: Readable.from(input.length === 0 ? [] : [Buffer.from(input)]),
+    input: Object.assign(Readable.from(input.length === 0 ? [] : [Buffer.from(input)]), { isTTY: isTerminal }),
     output: collect(stdout),
     errors: collect(stderr),
     environment: { ...longTimeouts, ...env },

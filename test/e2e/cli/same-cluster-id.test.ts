@@ -75,7 +75,7 @@ test("undo rejects the plan of another cluster with the same ID, and resumes one
       "--prefix=k",
       "--to=2",
       "--from=3",
-      "--apply",
+      "--yes",
       `--plan-file=${path}`,
       ...flags,
     ]);

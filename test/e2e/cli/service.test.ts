@@ -49,9 +49,11 @@ function defineTests(target: Target): void {
   const on = (name: string, body: () => Promise<void>): void => void test(`${name} (${target.name})`, body);
   const run = (...args: readonly string[]) => runInProcess(["--endpoints", server.endpoint, "service", ...args]);
 
-  function start(...args: readonly string[]): TestProcess {
+  const start = (...args: readonly string[]) => launch("service", ...args);
+
+  function launch(...args: readonly string[]): TestProcess {
     const env = { ...cleanEnvironment(), ...longTimeouts };
-    const child = launchNode([quorateProgram, "--endpoints", server.endpoint, "service", ...args], {
+    const child = launchNode([quorateProgram, "--endpoints", server.endpoint, ...args], {
       stdout: "ignore",
       env,
     });
@@ -59,7 +61,7 @@ function defineTests(target: Target): void {
     return child;
   }
 
-  /** Starts the program above under `service run`. */
+  /** Starts the program above under `service register`. */
   async function startProgram(service: string, ...flags: readonly string[]) {
     const [port] = await freePorts(1);
     const files = mkdtempSync(join(scratch, "p-"));
@@ -68,7 +70,7 @@ function defineTests(target: Target): void {
     writeFileSync(health, "200");
     const address = `127.0.0.1:${port}`;
     const running = start(
-      ...["run", service, "--address", address, "--check-http", `http://${address}/`, "--check-interval=50ms"],
+      ...["register", service, "--address", address, "--check-http", `http://${address}/`, "--check-interval=50ms"],
       ...["--check-timeout=20s", ...flags, "--", process.execPath, "-e", program, `${port}`, log, health],
     );
     const lines = (): string[] => readFileSync(log, "utf8").trim().split("\n");
@@ -128,24 +130,28 @@ function defineTests(target: Target): void {
     const marker = join(scratch, "never");
     const program = ["--", "sh", "-c", `echo > ${marker}`];
     for (const [args, expected] of [
-      [["run", "s", ...program], /run quorate service run NAME --address HOST:PORT -- PROGRAM/],
-      [["run", "s", "--address=a:1"], /and a program after --: run quorate service run/],
+      [["register", "s", ...program], /run quorate service register NAME --address HOST:PORT\n/],
+      [["register", "s", "--address=a:1", "sh"], /and a program after --: run quorate service register/],
       [
-        ["run", "s", "--address=0.0.0.0:80", ...program],
+        ["register", "s", "--address=0.0.0.0:80", ...program],
         /invalid address "0\.0\.0\.0:80": .*use an address that clients can/,
       ],
-      [["run", "s", "--address=a:1", "--metadata={", ...program], /--metadata: expected JSON/],
-      [["run", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program], /--metadata: expected a JSON object/],
-      [["run", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a non-negative number/],
-      [["run", "s", "--address=a:1", "--check-http=x", ...program], /--check-http: expected a URL/],
-      [["run", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /mutually exclusive/],
-      [["run", "s/", "--address=a:1", ...program], /expected no trailing slash/],
+      [["register", "s", "--address=a:1", "--metadata={", ...program], /--metadata: expected JSON/],
+      [
+        ["register", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program],
+        /--metadata: expected a JSON object/,
+      ],
+      [["register", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a non-negative number/],
+      [["register", "s", "--address=a:1", "--check-http=x", ...program], /--check-http: expected a URL/],
+      [["register", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /mutually exclusive/],
+      [["register", "s/", "--address=a:1", ...program], /expected no trailing slash/],
       [["register", "s"], /run quorate service register NAME --address HOST:PORT\n/],
-      [["add", "s", "--address=a:1", "--check-tcp=a"], /--check-tcp: expected host:port/],
+      [["add-persistent", "s", "--address=a:1", "--check-tcp=a"], /--check-tcp: expected host:port/],
       [["drain", "s"], /run quorate service drain <name> <instance>/],
-      [["weight", "s", "a:1", "heavy"], /invalid weight: expected a non-negative number/],
-      [["checker"], /requires --check-allow/],
-      [["checker", "--check-allow=10.0.0.0/8"], /invalid allow list rule/],
+      [["set-weight", "s", "a:1", "heavy"], /invalid weight: expected a non-negative number/],
+      [["register", "s", "--address=a:1", "--"], /and a program after --/],
+      [["register", "s", "--address=a:1", "--drain-delay=1s"], /--drain-delay requires a program/],
+      [["register", "s", "--address=a:1", "--ttl=0", ...program], /--ttl: expected at least 1s/],
       [["show"], /run quorate service list/],
     ] as const) {
       const { status, stderr } = await run(...args);
@@ -153,7 +159,7 @@ function defineTests(target: Target): void {
       assert.match(stderr, expected);
     }
     assert.throws(() => readFileSync(marker), /ENOENT/);
-    const missing = await run("run", "s", "--address=a:1", "--", "/no/such/program");
+    const missing = await run("register", "s", "--address=a:1", "--", "/no/such/program");
     assert.deepEqual(
       [missing.status, missing.stderr],
       [1, "Error: failed to run /no/such/program: spawn /no/such/program ENOENT\n"],
@@ -165,7 +171,7 @@ function defineTests(target: Target): void {
     const check = { run: () => assert(failure === undefined, failure), interval: 10, timeout: "1m" } as const;
     await using registration = await registry.register({ service: "ops", address: "a:1", check });
     const output = async (...args: readonly string[]) => (await run(...args, "--command-timeout=1m")).stdout.toString();
-    assert.equal(await output("weight", "ops", "a:1", "2.5"), "ops at a:1 has weight 2.5\n");
+    assert.equal(await output("set-weight", "ops", "a:1", "2.5"), "ops at a:1 has weight 2.5\n");
     assert.equal(await output("drain", "ops", "a:1"), "ops at a:1 is drained\n");
     assert.deepEqual([registration.state, registration.weight], ["drained", 2.5]);
     assert.match(await output("list", "ops", "-w=table"), /│ +ops │ +0 │ +0 │ +1 │/);
@@ -176,7 +182,7 @@ function defineTests(target: Target): void {
     );
     assert.equal(await output("show", "ops", "-w=simple"), "");
     assert.match((await run("drain", "ops", "b:1")).stderr, /ops has no instance b:1: run quorate service show ops/);
-    assert.match((await run("remove", "ops", "a:1")).stderr, /not a persistent instance/);
+    assert.match((await run("delete-persistent", "ops", "a:1")).stderr, /not a persistent instance/);
 
     const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
     await client.kv.put(`user.rpc/${leaseId}`, "10.0.0.7:8080", { leaseId });
@@ -186,28 +192,28 @@ function defineTests(target: Target): void {
     await client.lease.revoke(leaseId);
   });
 
-  on("a persistent instance is added, checked by service checker and removed", async () => {
+  on("a persistent instance is added, checked by registry serve and deleted", async () => {
     const address = server.endpoint.replace("http://", "");
-    const added = await run("add", "db", `--address=${address}`, "--id=main", `--check-tcp=${address}`);
+    const added = await run("add-persistent", "db", `--address=${address}`, "--id=main", `--check-tcp=${address}`);
     assert.equal(added.status, 0, added.stderr);
     for (const args of [["list"], ["show", "db"]]) {
-      assert.match((await run(...args)).stderr, /no health checker is running for db.*quorate service checker/);
+      assert.match((await run(...args)).stderr, /no health checker is running for db.*quorate registry serve/);
     }
-    const checker = start("checker", "db/", `--check-allow=${address}`);
+    const checker = launch("registry", "serve", `--check-allow=${address}`);
     await waitFor("it is listed", async () => (await registry.inspect("db"))[0]?.state === "listed");
     const shown = await run("show", "db", "-w=simple");
     assert.deepEqual([shown.stdout.toString(), shown.stderr], [`${address}\n`, ""]);
     checker.signal("SIGTERM");
     await checker.exited;
     assert.equal((await registry.inspect("db"))[0]?.isCheckerMissing, true, "the checker resigned");
-    assert.equal((await run("remove", "db", "main")).stdout.toString(), "instance main of db is removed\n");
+    assert.equal((await run("delete-persistent", "db", "main")).stdout.toString(), "instance main of db is deleted\n");
     assert.deepEqual(await registry.inspect("db"), []);
 
-    const local = ["add", "db", "--address=10.0.0.5:5432", "--id=main", "--check-tcp=localhost:5432"];
+    const local = ["add-persistent", "db", "--address=10.0.0.5:5432", "--id=main", "--check-tcp=localhost:5432"];
     assert.match((await run(...local)).stderr, /name the host with --check-run-on/);
     assert.equal((await run(...local, "--check-run-on=10.0.0.5")).stderr, "");
     assert.match((await registry.inspect("db"))[0]!.reason!, /no result from a health checker on 10\.0\.0\.5/);
-    await run("remove", "db", "main");
+    await run("delete-persistent", "db", "main");
   });
 
   on("register keeps an instance registered until it is interrupted", async () => {
@@ -248,12 +254,12 @@ function defineTests(target: Target): void {
 
   on("a program that exits is deregistered immediately, and its exit status is propagated", async () => {
     await using resolver = await resolve("short");
-    const running = await startProgram("short", "--ttl=600");
+    const running = await startProgram("short", "--ttl=10m");
     await waitFor("the instance is registered", () => isListed(resolver));
     process.kill(running.programPid(), "SIGKILL");
     assert.deepEqual(await running.exited, [137, null], running.stderr);
     await waitFor("the instance is deregistered", () => !isListed(resolver));
-    const { status } = await run("run", "s", "--address=a:1", "--", "sh", "-c", "exit 3");
+    const { status } = await run("register", "s", "--address=a:1", "--", "sh", "-c", "exit 3");
     assert.equal(status, 3);
   });
 
@@ -261,7 +267,7 @@ function defineTests(target: Target): void {
     await using resolver = await resolve("orphan");
     const log = join(mkdtempSync(join(scratch, "o-")), "log");
     const script = `sleep 1000 & echo "$$ $!" > ${log}; wait`;
-    const running = start("run", "orphan", "--address=a:1", "--", "sh", "-c", script);
+    const running = start("register", "orphan", "--address=a:1", "--", "sh", "-c", script);
     await waitFor("the instance is registered", () => isListed(resolver));
     await waitFor("the program runs", () => {
       try {
@@ -291,7 +297,7 @@ function defineTests(target: Target): void {
       [["list", "shop/"], 'read "shop/" --prefix'],
       [["show", "shop"], 'read "shop/" --prefix'],
       [["register", "shop", "--address=a:1"], 'readwrite "shop/" --prefix'],
-      [["run", "shop", "--address=a:1", "--", "sleep", "1000"], 'readwrite "shop/" --prefix'],
+      [["register", "shop", "--address=a:1", "--", "sleep", "1000"], 'readwrite "shop/" --prefix'],
     ] as const) {
       const { status, stderr } = await asGuest(...args);
       assert.equal(status, 1);

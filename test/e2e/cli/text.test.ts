@@ -11,7 +11,12 @@ import { FlagValues } from "../../../server/cli/client/flag-values.ts";
 import { globalFlags, variablesOf } from "../../../server/cli/client/global-flags.ts";
 import { helpText } from "../../../server/cli/client/help.ts";
 import { LineReader } from "../../../server/cli/client/line-reader.ts";
-import { leadingWords, parseCommand, parseCommandArguments } from "../../../server/cli/client/parse-command.ts";
+import {
+  flagsOf,
+  leadingWords,
+  parseCommand,
+  parseCommandArguments,
+} from "../../../server/cli/client/parse-command.ts";
 import { promptPassword } from "../../../server/cli/client/prompt.ts";
 import { toBytes } from "../../../server/cli/client/raw-text.ts";
 import { isOpen, parseCompare, parseOperation, splitWords } from "../../../server/cli/client/txn-grammar.ts";
@@ -258,6 +263,25 @@ test("each command of a group has its own flags, and the help names it", async (
   assert.deepEqual(await completions(["registry", "serve", "--xds"], commandTable), ["--xds-addr"]);
   assert.deepEqual(await completions(["registry", "xds-bootstrap", "--fo"], commandTable), ["--for"]);
   assert.match(await serveHelp(undefined), /quorate registry \.\.\. +serve, xds-bootstrap/);
+});
+
+test("each --registry-NAME and --console-NAME flag of a member is the flag --NAME of the command", () => {
+  for (const [prefix, name] of [
+    ["registry-", "registry serve"],
+    ["console-", "console"],
+  ] as const) {
+    const own = flagsOf(commands.find((command) => command.name === name)!).map((flag) => prefix + flag.name);
+    const unmatched = [...flagsByName.keys()].filter((flag) => flag.startsWith(prefix) && !own.includes(flag));
+    assert.deepEqual(unmatched, []);
+  }
+});
+
+test("the help states which commands are experimental", async () => {
+  for (const name of ["config publish", "explain queue", "service add-persistent"]) {
+    assert.match(await helpText(name.split(" ")), /\(experimental\)\..*may change in a minor release/s, name);
+  }
+  assert.match(await helpText(["service"]), /Deletes a persistent instance \(experimental\)/);
+  assert.doesNotMatch(await helpText(["service", "register"]), /experimental/);
 });
 
 test("a mistyped flag is rejected with a suggestion", async () => {

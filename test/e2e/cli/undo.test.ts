@@ -30,6 +30,7 @@ for (const target of targets()) {
     }
     const undo = (...args: string[]) =>
       run(["undo", `--endpoints=${server.endpoint}`, `--plan-file=${planFile()}`, ...args]);
+    const dryRun = (...args: string[]) => undo(...args, "--dry-run");
     /** Runs the command that a preview printed. */
     const apply = ({ output }: Awaited<ReturnType<typeof run>>, ...more: string[]) =>
       run([...output.command.split(" ").slice(1), ...more]);
@@ -58,7 +59,7 @@ for (const target of targets()) {
       await client.kv.delete({ from: "a/deleted", to: "a/f" });
       for (const key of ["a/modified", "a/created", "b"]) await put(key, "new");
       const from = await put("a/rewritten", "old");
-      const preview = await undo("--prefix=a/", `--to=${to}`);
+      const preview = await dryRun("--prefix=a/", `--to=${to}`);
       assert.deepEqual(preview.output.counts, {
         restore: 2,
         revert: 1,
@@ -73,7 +74,7 @@ for (const target of targets()) {
       assert.deepEqual(await content("b"), { "": "new" });
       assert(!existsSync(planFile()));
       assert.equal((await apply(preview)).status, 0, "repeating a finished undo is no conflict");
-      assert.equal((await undo("--prefix=a/", `--to=${to}`)).output.command, undefined);
+      assert.equal((await dryRun("--prefix=a/", `--to=${to}`)).output.command, undefined);
     });
 
     test("keys that change after the preview are kept and reported", async () => {
@@ -82,7 +83,7 @@ for (const target of targets()) {
       const to = await put("c/quiet", "old");
       await client.kv.delete({ prefix: "c/" });
       for (const key of ["modified", "created"]) await put(`c/${key}`, "bad");
-      const preview = await undo("--prefix=c/", `--to=${to}`);
+      const preview = await dryRun("--prefix=c/", `--to=${to}`);
       for (const key of ["deleted", "modified", "created"]) await put(`c/${key}`, "later");
       const { status, output } = await apply(preview);
       assert.deepEqual([status, output.undone, output.conflict], [7, 1, 3]);
@@ -95,7 +96,7 @@ for (const target of targets()) {
       const { revision: from } = await client.kv.delete({ prefix: "d/" });
       await put("d/again", "later");
       await client.kv.delete("d/again");
-      const { status, output } = await apply(await undo("--prefix=d/", `--to=${to}`, `--from=${from}`));
+      const { status, output } = await apply(await dryRun("--prefix=d/", `--to=${to}`, `--from=${from}`));
       assert.deepEqual(await content("d/"), { once: "old" });
       assert.deepEqual([status, output.skipped], [7, [{ key: "d/again", reason: "conflict" }]]);
     });
@@ -107,7 +108,7 @@ for (const target of targets()) {
       for (const key of ["again", "new", "rewritten"]) await put(`p/${key}`, "later");
       await client.kv.delete("p/again");
       await put("p/fixed", "old");
-      const preview = await undo("--prefix=p/", `--to=${to}`, `--from=${from}`);
+      const preview = await dryRun("--prefix=p/", `--to=${to}`, `--from=${from}`);
       assert.deepEqual(preview.output.examples, [
         { action: "skipChanged", key: "p/again" },
         { action: "restore", key: "p/fixed" },
@@ -127,7 +128,7 @@ for (const target of targets()) {
       await client.kv.delete({ prefix: "l/" });
       await client.lease.revoke(ended!.id);
       const from = await put("l/lock", "held", alive!.id);
-      const { counts } = (await undo("--prefix=l/", `--to=${to}`)).output;
+      const { counts } = (await dryRun("--prefix=l/", `--to=${to}`)).output;
       assert.deepEqual(counts, { restore: 1, revert: 0, delete: 0, skipLeased: 3, skipExpired: 1, skipChanged: 0 });
 
       const { signal } = new AbortController();
@@ -141,7 +142,7 @@ for (const target of targets()) {
       await client.lease.revoke(ending!.id);
       const outcomes = await applyBatch(client, batch, { name: "cluster", signal, log: assert.fail });
       assert.deepEqual(outcomes, ["undone", "expired", "undone"]);
-      assert.equal((await apply(await undo("--prefix=l/", `--to=${to}`, `--from=${from}`, "--leased"))).status, 0);
+      assert.equal((await apply(await dryRun("--prefix=l/", `--to=${to}`, `--from=${from}`, "--leased"))).status, 0);
       assert.deepEqual(await content("l/"), { alive: "v", lock: "held", plain: "v" });
       assert.equal((await client.kv.get("l/alive"))?.leaseId, alive!.id);
     });
@@ -152,7 +153,7 @@ for (const target of targets()) {
       for (const key of ["a", "b", "c"]) to = await put(`w/${key}`, key.repeat(1_000_000));
       const expected = await content("w/");
       await client.kv.delete({ prefix: "w/" });
-      assert.equal((await apply(await undo("--prefix=w/", `--to=${to}`))).status, 0);
+      assert.equal((await apply(await dryRun("--prefix=w/", `--to=${to}`))).status, 0);
       assert.deepEqual(await content("w/"), expected);
     });
 
@@ -161,13 +162,35 @@ for (const target of targets()) {
       const timeMs = Date.now();
       await waitFor("the clock advances", () => Date.now() > timeMs);
       await put("t/key", "new");
-      const preview = await undo("--prefix=t/", `--to=${new Date(timeMs).toISOString()}`);
+      const preview = await dryRun("--prefix=t/", `--to=${new Date(timeMs).toISOString()}`);
       if (target.name === "etcd") return assert.match(preview.stderr, /the server is not Quorate 0\.3/);
       assert.equal(preview.output.to, Number(to));
       assert.equal((await apply(preview)).status, 0);
       assert.deepEqual(await content("t/"), { key: "old" });
-      assert.match((await undo("--prefix=t/", "--to=48h")).stderr, /older than the recorded history/);
-      assert.match((await undo("--prefix=t/", "--to=2026-01-31T09:30")).stderr, /invalid --to/);
+      assert.match((await dryRun("--prefix=t/", "--to=48h")).stderr, /older than the recorded history/);
+      assert.match((await dryRun("--prefix=t/", "--to=2026-01-31T09:30")).stderr, /invalid --to/);
+    });
+
+    test("without --yes and --from, nothing is written unless the user confirms on a terminal", async () => {
+      const to = await put("y/key", "old");
+      await put("y/key", "new");
+      const args = ["--prefix=y/", `--to=${to}`];
+      const answer = (input: string, isTerminal: boolean) =>
+        runInProcess(["undo", `--endpoints=${server.endpoint}`, `--plan-file=${planFile()}`, ...args], {
+          input,
+          isTerminal,
+        });
+      assert.match((await undo(...args, "--yes")).stderr, /--yes requires --from/);
+      assert.match((await answer("y\n", false)).stderr, /standard input is not a terminal; add --dry-run/);
+      for (const input of ["n\n", "\n", ""]) {
+        const { status, stderr } = await answer(input, true);
+        assert.match(stderr, /Apply these changes\? .*undo canceled/);
+        assert.equal(status, 1);
+      }
+      assert.equal((await apply(await dryRun(...args), "--dry-run")).status, 0);
+      assert.deepEqual(await content("y/"), { key: "new" });
+      assert.equal((await answer("y\n", true)).status, 0);
+      assert.deepEqual(await content("y/"), { key: "old" });
     });
 
     test("bad arguments and a foreign plan file are rejected before writing", async () => {
@@ -175,13 +198,12 @@ for (const target of targets()) {
       const from = await put("x/key", "new");
       for (const [args, message] of [
         [[`--to=${to}`], /requires --prefix/],
-        [["--prefix=x/", `--to=${to}`, "--apply"], /--apply requires --from/],
         [["--prefix=x/", `--to=${from + 1n}`], /is after revision/],
         [["--prefix=x/", `--to=${to}`, `--from=${from + 1n}`], /after the current revision/],
         [["--prefix=x/", "--to=0"], /invalid --to/],
       ] as const)
-        assert.match((await undo(...args)).stderr, message);
-      const preview = await undo("--prefix=x/", `--to=${to}`);
+        assert.match((await dryRun(...args)).stderr, message);
+      const preview = await dryRun("--prefix=x/", `--to=${to}`);
       const other = join(server.dataDir, "other");
       writeFileSync(other, "unrelated");
       assert.match((await apply(preview, `--plan-file=${other}`)).stderr, /not the plan of this undo/);
@@ -199,7 +221,7 @@ for (const target of targets()) {
       const to = await fill("r/", 300);
       const expected = await content("r/");
       const { revision } = await client.kv.delete({ prefix: "r/" });
-      const preview = await undo("--prefix=r/", `--to=${to}`);
+      const preview = await dryRun("--prefix=r/", `--to=${to}`);
       const quorate = async (command: string) =>
         assert.equal((await runInProcess([`--endpoints=${server.endpoint}`, ...command.split(" ")])).stderr, "");
       for (const command of [

@@ -65,7 +65,7 @@ test("services survive the loss of all three members and a restore from S3", { s
     return founder.stdout;
   };
   const recoveryKey = `--recovery-key=${/qrk1\S+/.exec(await startCluster())![0]}`;
-  await quorate("cert", "issue", "root", `--pki-dir=${pkiDir}`, `--out=${certDir}`);
+  await quorate("cert", "issue", "root", `--pki-dir=${pkiDir}`, `--output=${certDir}`);
   const clientOptions = {
     endpoints: machines.map(({ clientUrl }) => clientUrl),
     tls: { caFile: join(certDir, "ca.pem"), certFile: join(certDir, "cert.pem"), keyFile: join(certDir, "key.pem") },

@@ -31,7 +31,7 @@ const storedExpiryMs = (path: string): number => expiryMsOf(JSON.parse(readFileS
 
 async function createApp(cluster: ManagedCluster, node: Node, name: string, ...flags: string[]): Promise<string> {
   const out = join(cluster.dir, `${name}.json`);
-  return JSON.parse(await asRoot(node, "app", "create", name, `--out=${out}`, ...flags)).context;
+  return JSON.parse(await asRoot(node, "app", "create", name, `--output=${out}`, ...flags)).context;
 }
 
 /** Returns options with the cluster's wall clock, and a function that runs the client's next certificate check. */
@@ -93,14 +93,14 @@ test("an application can do what its flags say, in its namespace, and nothing el
 
   const fails = async (...args: string[]) =>
     (await runInProcess([`--pki-dir=${founder.pki.path}`, "app", ...args])).stderr;
-  assert.match(await fails("create", "root", `--out=${cluster.dir}/root.json`), /is not an application/);
-  assert.match(await fails("create", "other", `--out=${path}`), /is not the file of other/);
+  assert.match(await fails("create", "root", `--output=${cluster.dir}/root.json`), /is not an application/);
+  assert.match(await fails("create", "other", `--output=${path}`), /is not the file of other/);
   assert.match(
-    await fails("create", "staging", `--out=${cluster.dir}/staging.json`),
+    await fails("create", "staging", `--output=${cluster.dir}/staging.json`),
     /overlap with those of staging\/shop/,
   );
   assert.match(await fails("delete", "root"), /is not an application/);
-  const [record, ...others] = JSON.parse(await asRoot(founder, "cert", "issued"));
+  const [record, ...others] = JSON.parse(await asRoot(founder, "cert", "list"));
   assert.deepEqual([record.user, record.isRenewable, others.length], ["staging/shop", true, 1]);
   assert.match(cluster.log.join("\n"), new RegExp(`CertificateRecord.*${record.serialNumber}`));
 });
@@ -113,9 +113,9 @@ for (const target of targets()) {
     await mustRunCli(...root, "user", "add", "root:pw", "--role=root");
     await mustRunCli(...root, "auth", "enable");
     const create = [...root, "--user=root:pw", "app", "create", "shop"];
-    await mustRunCli(...create, `--out=${out}`);
-    await mustRunCli(...create, `--out=${out}`, "--calls=billing");
-    assert.match((await runInProcess([...create, `--out=${out}.json`])).stderr, /password cannot be read/);
+    await mustRunCli(...create, `--output=${out}`);
+    await mustRunCli(...create, `--output=${out}`, "--calls=billing");
+    assert.match((await runInProcess([...create, `--output=${out}.json`])).stderr, /password cannot be read/);
     await using client = await connect(optionsOf(out));
     await client.kv.get("billing/x");
     await assert.rejects(client.kv.put("billing/x", "1"), { code: "PERMISSION_DENIED" });
@@ -141,7 +141,7 @@ test("the SDK renews its certificate through three lifetimes, and stores each re
   assert(Number.isNaN(await metricOf(founder.metricsUrl, inUse("shop"))));
   assert.deepEqual([warnings, statSync(path).mode & 0o777], [[], 0o600]);
   assert.equal(await mustRunCli(`--context=${path}`, "put", "shop/a", "1"), "OK\n");
-  const records = JSON.parse(await asRoot(founder, "cert", "issued"));
+  const records = JSON.parse(await asRoot(founder, "cert", "list"));
   assert.deepEqual(
     records.map(({ renewal }: { renewal: unknown }) => renewal),
     [{ address: "127.0.0.1", isStored: true }],
@@ -160,7 +160,7 @@ test("a short-lived client renews certificate files, and receives the extended C
   await using cluster = new ManagedCluster();
   const { founder } = await cluster.init();
   await asRoot(founder, "user", "add", "cron", "--no-password");
-  const issue = ["cert", "issue", "cron", "--renewable", `--ttl=${9 * 365 * 24}h`, `--out=${cluster.dir}/cron`];
+  const issue = ["cert", "issue", "cron", "--renewable", `--ttl=${9 * 365 * 24}h`, `--output=${cluster.dir}/cron`];
   const files = JSON.parse(await asRoot(founder, ...issue));
   const expiries = (): number[] => [files.cert, files.cacert].map((file) => expiryMsOf(readFileSync(file)));
   const before = expiries();
@@ -187,7 +187,9 @@ test("a renewal that cannot be stored is used, and doctor names the client", asy
   assert(expiryMsOf((await readTls(tls))?.cert) > storedExpiryMs(path) + 69 * dayMs);
   assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
   // The stored renewal of another certificate of that user, at the same address, does not hide it.
-  const second = JSON.parse(await asRoot(founder, "app", "create", "shop", `--out=${cluster.dir}/second.json`)).context;
+  const second = JSON.parse(
+    await asRoot(founder, "app", "create", "shop", `--output=${cluster.dir}/second.json`),
+  ).context;
   await (await connect({ ...optionsOf(second), ...controlled(cluster).options })).close({ timeout: "1m" });
   assert(storedExpiryMs(second) > storedExpiryMs(path) + 69 * dayMs);
   assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
@@ -202,7 +204,7 @@ test("root stores no renewal under a directory of another user", {
   await using cluster = new ManagedCluster();
   const { founder } = await cluster.init();
   const { context: path } = JSON.parse(
-    await asRoot(founder, "app", "create", "shop", `--out=${cluster.dir}/other/shop.json`),
+    await asRoot(founder, "app", "create", "shop", `--output=${cluster.dir}/other/shop.json`),
   );
   chownSync(join(cluster.dir, "other"), 65_534, 65_534);
   const [before, { options, warnings }] = [storedExpiryMs(path), controlled(cluster)];
@@ -223,7 +225,7 @@ test("a running client picks up a context file that was issued again, but not an
   assert.equal((await readTls(tls))?.cert, first);
   writeFileSync(path, "{");
   assert.equal((await readTls(tls))?.cert, first);
-  await asRoot(founder, "app", "create", "shop", `--out=${next}`);
+  await asRoot(founder, "app", "create", "shop", `--output=${next}`);
   cpSync(next, path);
   assert.equal((await readTls(tls))?.cert, certOf(next));
 });
@@ -233,12 +235,12 @@ test("a member renews only a current, renewable certificate of the caller, and n
   const [{ founder }, { founder: stranger }] = [await cluster.init(), await cluster.init()];
   const certOf = (path: string): string => JSON.parse(readFileSync(path, "utf8")).tls.cert;
   const foreign = JSON.parse(
-    await asRoot(stranger, "cert", "issue", "shop", "--renewable", `--out=${cluster.dir}/foreign`),
+    await asRoot(stranger, "cert", "issue", "shop", "--renewable", `--output=${cluster.dir}/foreign`),
   );
   const [path, other] = [await createApp(cluster, founder, "shop"), await createApp(cluster, founder, "other")];
   const issue = async (...flags: string[]): Promise<string> =>
     readFileSync(
-      JSON.parse(await asRoot(founder, "cert", "issue", "shop", `--out=${cluster.dir}/own`, ...flags)).cert,
+      JSON.parse(await asRoot(founder, "cert", "issue", "shop", `--output=${cluster.dir}/own`, ...flags)).cert,
       "utf8",
     );
   await using client = await connect(optionsOf(path));

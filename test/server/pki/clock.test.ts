@@ -75,7 +75,9 @@ test("a member replaces the certificate for joining, also if its issuer's clock 
 test("`cert issue` and `cert rotate-ca` do not pass on a CA that is not yet valid", async (t) => {
   const [own, next] = [new PkiDir(tempDir(t)), new PkiDir(tempDir(t))];
   for (const dir of [own, next]) await dir.createAuthorities(Date.now() + aheadMs);
-  const { cacert } = JSON.parse(await mustRunCli(`--pki-dir=${own.path}`, "cert", "issue", "a", `--out=${tempDir(t)}`));
+  const { cacert } = JSON.parse(
+    await mustRunCli(`--pki-dir=${own.path}`, "cert", "issue", "a", `--output=${tempDir(t)}`),
+  );
   assert(isValid(read(cacert)));
   await mustRunCli(`--pki-dir=${own.path}`, "cert", "rotate-ca", "trust", next.path);
   assert.deepEqual(

@@ -151,7 +151,7 @@ export const asRoot = (node: Pick<Node, "pki">, ...args: string[]): Promise<stri
 
 /** Issues a client certificate and returns the flags that use it. */
 export async function issueFlags(node: Node, user: string, out: string): Promise<string[]> {
-  const { cacert, cert, key } = JSON.parse(await asRoot(node, "cert", "issue", user, `--out=${out}`));
+  const { cacert, cert, key } = JSON.parse(await asRoot(node, "cert", "issue", user, `--output=${out}`));
   return [`--cacert=${cacert}`, `--cert=${cert}`, `--key=${key}`];
 }
 

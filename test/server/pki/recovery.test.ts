@@ -10,7 +10,7 @@ import { asRoot, issueFlags, ManagedCluster, metricOf, mustRunCli, type Node } f
 
 const hasCas = (node: Node): Promise<number> => metricOf(node.metricsUrl, 'quorate_snapshot_has_cas{pki="managed"}');
 const createKey = async (node: Node): Promise<string> =>
-  JSON.parse(await asRoot(node, "cert", "recovery-key")).recoveryKey;
+  JSON.parse(await asRoot(node, "cert", "create-recovery-key")).recoveryKey;
 const restore = (file: string, node: Node, ...flags: string[]) =>
   runInProcess(["snapshot", "restore", file, `--data-dir=${node.dataDir}`, "--max-session-ttl=0", ...flags]);
 

@@ -43,7 +43,7 @@ test("discovery works right after init, and lends its identity to no Consul clie
   );
   await using member = launchQuorate(cluster.dir, "init", ...node.flags);
   await member.waitForOutput("HTTP API listening");
-  await asRoot(node, "service", "add", "db", "--address=10.0.0.5:5432");
+  await asRoot(node, "service", "add-persistent", "db", "--address=10.0.0.5:5432");
   await asRoot(node, "put", "secret", "1");
   const resolver = new Resolver({ timeout: 500, tries: 1 });
   resolver.setServers([`127.0.0.1:${dnsPort}`]);
@@ -103,7 +103,7 @@ test("off loopback the console serves HTTPS, unless --plaintext is set", async (
   t.after(() => network.close());
   const machine = await network.createMachine(1);
   const start = (port: number, ...flags: string[]) =>
-    machine.launch(process.execPath, [quorateProgram, "console", `--listen-addr=0.0.0.0:${port}`, ...flags], {
+    machine.launch(process.execPath, [quorateProgram, "console", `--addr=0.0.0.0:${port}`, ...flags], {
       env: cleanEnvironment(),
     });
   const [secure, plain] = [start(2390), start(2391, "--plaintext")];
@@ -121,7 +121,7 @@ test("a replaced certificate is served without a restart, and an unusable one is
   writeFileSync(keyFile, first.keyPem);
   const [xdsPort, ...ports] = await freePorts(3);
   const files = [`--cert-file=${certFile}`, `--key-file=${keyFile}`];
-  await using web = launchQuorate(dir, "console", `--listen-addr=127.0.0.1:${ports[0]}`, ...files);
+  await using web = launchQuorate(dir, "console", `--addr=127.0.0.1:${ports[0]}`, ...files);
   const listeners = ["--dns-addr=", `--http-addr=127.0.0.1:${ports[1]}`, `--xds-addr=127.0.0.1:${xdsPort}`];
   await using consul = launchQuorate(dir, "registry", "serve", ...listeners, ...files);
   await Promise.all([web, consul].map((child) => child.waitForOutput("listening on https:")));

@@ -56,7 +56,7 @@ test("quotas and rate limits", async (t) => {
   const assertLogged = (pattern: RegExp): void => assert.match(logged.join("\n"), pattern);
 
   assert.match((await run("", "rate-limit set app --requests-per-second=1")).stderr, /auth is disabled/);
-  await must("", "rate-limit remove app");
+  await must("", "rate-limit delete app");
   for (const user of ["root", "app", "other"]) await must("", `user add ${user}:secret`);
   await must("", "role add app");
   for (const prefix of ["app/", "/v2/keys/"]) await must("", `role grant-permission app readwrite ${prefix} --prefix`);
@@ -108,8 +108,8 @@ test("quotas and rate limits", async (t) => {
     ])
       assert(scraped.includes(`quorate_prefix_quota_${series}\n`), series);
     assertLogged(/prefix quota exceeded {"prefix":"app\/a\/"/);
-    for (const prefix of ["app/", "app/a/"]) await must("root", `quota remove ${prefix}`);
-    assert.match((await run("root", "quota remove app/")).stderr, /has none/);
+    for (const prefix of ["app/", "app/a/"]) await must("root", `quota delete ${prefix}`);
+    assert.match((await run("root", "quota delete app/")).stderr, /has none/);
     assert((await metrics()).includes('quorate_prefix_quota_max_bytes{prefix="app/"} 0'));
     await app.kv.put("app/a/4", "");
   });
@@ -125,7 +125,7 @@ test("quotas and rate limits", async (t) => {
     await (await queue.take()).release();
     for (let n = 0; n < 30; n++) await (await queue.take()).done();
     assert.deepEqual(await queue.add("again", { id: "7" }), { id: "7", isDuplicate: true });
-    await must("root", "quota remove app/jobs/");
+    await must("root", "quota delete app/jobs/");
   });
 
   await t.test("failure reasons that use up the reserve do not stop a queue's consumers", async () => {
@@ -134,7 +134,7 @@ test("quotas and rate limits", async (t) => {
     for (let n = 0; n < 20; n++) await queue.add("x");
     await must("root", "quota set app/failing/ --max-keys=5");
     for (let n = 0; n < 20; n++) await (await queue.take()).fail("unavailable", { delayMs: 3_600_000 });
-    await must("root", "quota remove app/failing/");
+    await must("root", "quota delete app/failing/");
   });
 
   await t.test("top shows the largest prefixes and the busiest clients that the user may see", async () => {
@@ -149,7 +149,10 @@ test("quotas and rate limits", async (t) => {
       top.clients.map(({ user, address }: { user: string; address: string }) => `${user} ${address}`),
       ["root 127.0.0.1", "app 127.0.0.1", " 127.0.0.1"],
     );
-    assert.equal((await json("root", "top --prefixes --depth=2 --sort=count --limit=1")).prefixes[0].prefix, "big/x/");
+    assert.equal(
+      (await json("root", "top --prefixes --depth=2 --sort-by=count --limit=1")).prefixes[0].prefix,
+      "big/x/",
+    );
     assert.match(await must("root", "top -w table"), /big\/ +│ +2501 │.*Busiest clients/s);
     const own = await json("app", "top app/");
     assert.deepEqual(
@@ -163,7 +166,7 @@ test("quotas and rate limits", async (t) => {
   await t.test("only root changes or exports limits, and an export can be imported", async () => {
     for (const prefix of ["app/", "big/"]) await must("root", `quota set ${prefix} --max-keys=9000`);
     for (const user of ["other", "--default"]) await must("root", `rate-limit set ${user} --requests-per-second=5000`);
-    for (const args of ["quota set app/ --max-keys=1", "quota remove app/", "rate-limit remove --default"])
+    for (const args of ["quota set app/ --max-keys=1", "quota delete app/", "rate-limit delete --default"])
       assert.match((await run("app", args)).stderr, /permission denied/);
     for (const args of ["quota list", "top --clients", "top --prefixes"])
       assert.match((await run("", args)).stderr, /user name is empty/);
@@ -173,10 +176,10 @@ test("quotas and rate limits", async (t) => {
     const exported = await must("root", "quota export");
     const removeAll = async (): Promise<void> => {
       for (const args of [
-        "quota remove app/",
-        "quota remove big/",
-        "rate-limit remove other",
-        "rate-limit remove --default",
+        "quota delete app/",
+        "quota delete big/",
+        "rate-limit delete other",
+        "rate-limit delete --default",
       ])
         await must("root", args);
     };
@@ -262,7 +265,7 @@ test("quotas and rate limits", async (t) => {
     await waitFor("more requests are rejected", async () => (await rejections()) > before + 3);
     assert.equal(lock.signal.aborted, false);
     await lock.release();
-    await must("root", "rate-limit remove --default");
+    await must("root", "rate-limit delete --default");
     await Promise.all([put, (await acquiring).release()]);
     assert.equal((await root.kv.get("app/once"))?.version, 1n);
     await session.close();

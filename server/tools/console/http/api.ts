@@ -118,7 +118,10 @@ export class ConsoleApi {
     const { authenticator, cookieName, canWrite } = this.#options;
     return async (c, next) => {
       if ("write" in route && !canWrite) {
-        throw new ApiError("READ_ONLY", "the console is read-only; start it with --console-write to enable editing");
+        throw new ApiError(
+          "READ_ONLY",
+          "the console is read-only; start it with --write, or its member with --console-write",
+        );
       }
       const isUserActivity = c.req.header(csrfHeader) !== "background";
       c.set("principal", await authenticator.authenticate(getCookie(c, cookieName), isUserActivity));

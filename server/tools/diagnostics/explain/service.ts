@@ -50,7 +50,7 @@ export async function explainService(context: ExplainContext): Promise<Explanati
   const findings = [
     ...(instances.length === 0 ? [finding("problem", "service.none", { name })] : []),
     ...(instances.some(({ isCheckerMissing }) => isCheckerMissing)
-      ? [finding("warning", "service.noChecker", { name }, "quorate service checker --check-allow NETWORK:PORT")]
+      ? [finding("warning", "service.noChecker", { name }, "quorate registry serve --check-allow NETWORK:PORT")]
       : []),
     ...instances.slice(0, maxListedInstances).map((instance) => instanceFinding(instance, nowMs)),
     ...(count > 0

@@ -13,6 +13,7 @@ test("`registry serve` rejects invalid flags before it starts", async () => {
       /^Error: failed to read \/nonexistent\/a\.pem: /,
     ],
     [[`--cert-file=${certFile}`, `--key-file=${keyFile}`], /it is not for servers/],
+    [["--dns-addr=", "--http-addr="], /requires --dns-addr, --http-addr, --xds-addr or --check-allow/],
     [["--domain=a..b"], /^Error: invalid --domain: expected a domain name such as quorate, got "a\.\.b"/],
     [["--max-udp-payload-bytes=100"], /expected 512 to 65507/],
     [["--check-allow=10.0.0.0/8"], /invalid --check-allow/],

@@ -34,7 +34,7 @@ spec:
               {{- else }}
               surplus=$(seq {{ .Values.replicas }} 6 | sed 's/.*/{{ $name }}-&.{{ $domain }}/')
               [ -n "$surplus" ] || exit 0
-              quorate cert issue root --pki-dir=/etc/quorate/shared --ttl=10m --out=/run/quorate
+              quorate cert issue root --pki-dir=/etc/quorate/shared --ttl=10m --output=/run/quorate
               # Only a change that removes no pod may proceed while the cluster is down. A pending pod has no address,
               # and one from `kubectl scale` is not in the list.
               has_pods() { for host in $surplus; do getent hosts "$host" && return; done; }

@@ -15,7 +15,7 @@ const text = texts({
     namespaceHint:
       "Keys, services and locks are relative to this prefix. Members, leases and users belong to the whole cluster",
     readOnly: "Read-only",
-    readOnlyHint: "Start the console with --console-write to enable editing",
+    readOnlyHint: "Start the console with --write, or its member with --console-write, to enable editing",
     logOut: "Log out",
   },
   zh: {
@@ -25,7 +25,7 @@ const text = texts({
     namespace: "命名空间",
     namespaceHint: "键、服务和锁都相对于此前缀。成员、租约和用户属于整个集群",
     readOnly: "只读",
-    readOnlyHint: "使用 --console-write 启动控制台以启用编辑",
+    readOnlyHint: "使用 --write 启动控制台，或使用 --console-write 启动其成员，以启用编辑",
     logOut: "退出登录",
   },
 });

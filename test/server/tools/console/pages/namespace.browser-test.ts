@@ -13,6 +13,6 @@ test("shows the namespace in the header and in suggested commands", async () => 
   await using browserPage = await openPage(`${server.url}services`);
   const { page } = browserPage;
   await page.getByText("Namespace staging/").waitFor();
-  assert.match(await page.locator(".command code").innerText(), /^quorate --namespace=staging\/ service run /);
+  assert.match(await page.locator(".command code").innerText(), /^quorate --namespace=staging\/ service register /);
   await expectAccessible(page);
 });

@@ -11,7 +11,7 @@ test("shows backups, tokens and certificates to an operator, and to no other use
   const node = await cluster.start(await cluster.define("init", `--backup-location=${join(cluster.dir, "backups")}`));
   await asRoot(node, "user", "add", "alice:pw", "--role=root");
   await asRoot(node, "user", "add", "bob:pw");
-  await asRoot(node, "app", "create", "shop", `--out=${join(cluster.dir, "shop.json")}`);
+  await asRoot(node, "app", "create", "shop", `--output=${join(cluster.dir, "shop.json")}`);
   const leaf = leafFileOf(node.pki.path, "server");
   const tls = { caFile: caFileOf(node.pki.path, "client"), certFile: leaf, keyFile: leaf };
   await using server = await startConsole({ endpoints: node.clientUrl, tls });
@@ -29,7 +29,7 @@ test("shows backups, tokens and certificates to an operator, and to no other use
   await page.getByRole("row", { name: /in 23 hr.* 0 created by quorate init/ }).waitFor();
   await page.getByRole("row", { name: /shop in 89 days.* renewable/ }).waitFor();
   await expectAccessible(page);
-  const { recoveryKey } = JSON.parse(await asRoot(node, "cert", "recovery-key"));
+  const { recoveryKey } = JSON.parse(await asRoot(node, "cert", "create-recovery-key"));
   await page.reload();
   await page.getByText(`begins with ${recoveryKey.slice(0, 13)}.`).waitFor();
 

@@ -120,7 +120,7 @@ function Backups({ security: { backups, certificates, recoveryKeyId } }: { reado
       {recoveryKeyId !== undefined && <Notice level="good">{text().recoveryKey(recoveryKeyId)}</Notice>}
       {recoveryKeyId === undefined && certificates !== undefined && (
         <Notice level="warning">
-          {text().noRecoveryKey} <Command>quorate cert recovery-key</Command>
+          {text().noRecoveryKey} <Command>quorate cert create-recovery-key</Command>
         </Notice>
       )}
     </Section>

@@ -148,7 +148,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
       )}
       {update?.isCheckerMissing && (
         <Notice level="warning">
-          {t.noChecker} <code>quorate service checker --check-allow NETWORK:PORT</code>
+          {t.noChecker} <code>quorate registry serve --check-allow NETWORK:PORT</code>
         </Notice>
       )}
       {update !== undefined && update.instances.length > 0 && <Figures {...update} />}
@@ -156,7 +156,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
         <EmptyState
           title={t.none}
           hint={t.noneHint}
-          command={`quorate service run ${shellQuote(name)} --address HOST:PORT -- COMMAND`}
+          command={`quorate service register ${shellQuote(name)} --address HOST:PORT -- COMMAND`}
         />
       )}
       {update !== undefined && update.instances.length > 0 && (

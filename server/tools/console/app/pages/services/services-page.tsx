@@ -128,7 +128,7 @@ function ServiceList(): JSX.Element {
         <EmptyState
           title={t.none}
           hint={t.noneHint}
-          command="quorate service run NAME --address HOST:PORT -- COMMAND"
+          command="quorate service register NAME --address HOST:PORT -- COMMAND"
         />
       ) : found.length === 0 ? (
         <EmptyState title={t.noMatch} hint={t.noMatchHint}>
