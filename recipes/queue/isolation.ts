@@ -5,7 +5,7 @@
 // all queues, and a consumer processes no other item beside it. Only a suspect is dead-lettered after a crash.
 import { bytesCodec, type Client, compare, op } from "../../sdk/index.ts";
 import type { QueueContext } from "./context.ts";
-import { dueImmediately, type QueueLayout } from "./layout.ts";
+import { dueImmediately } from "./layout.ts";
 
 /**
  * Failures after which a crash makes an item a suspect. The first crash does not, unless attempts are running out:
@@ -45,8 +45,7 @@ export class SuspectSlot {
 
 /** Requeues the claimed items whose claim has expired, or dead-letters them. Idempotent. */
 export async function requeueAbandoned(
-  { client, maxAttempts }: QueueContext,
-  layout: QueueLayout,
+  { client, layout, maxAttempts }: QueueContext,
   signal: AbortSignal,
 ): Promise<void> {
   const { claimed, claims } = layout;

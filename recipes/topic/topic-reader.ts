@@ -65,16 +65,14 @@ export interface TopicMessage<T = string> {
   readonly value: T;
 }
 
-const messagesPrefix = (name: string): string => `${name}/messages/`;
-/** The messages that {@link publishedKey} counts. */
-export const countedPrefix = (name: string): string => `${messagesPrefix(name)}n-`;
+export const messageKeyPrefix = (name: string): string => `${name}/messages/n-`;
 export const publishedKey = (name: string): string => `${name}/published/count`;
 
 /** How far a reader has come. */
 interface Cursor {
   /** Position of the last message. */
   readonly position: bigint;
-  /** Number of counted messages that were delivered, reported as missed, or published before the reader started. */
+  /** Number of messages that were delivered, reported as missed, or published before the reader started. */
   readonly count: number;
 }
 
@@ -258,7 +256,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
         op.get(this.#keyOf("readers"), { codec: lenientText }),
         op.get(this.#keyOf("counts"), { codec: lenientText }),
         op.get(publishedKey(this.#name), { codec: bytesCodec }),
-        op.count({ prefix: countedPrefix(this.#name) }),
+        op.count({ prefix: messageKeyPrefix(this.#name) }),
       );
     const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
     const [stored, storedCount, published, retained = 0] = responses;
@@ -266,10 +264,8 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     let cursor: Cursor;
     if (name !== undefined && stored !== undefined && /^\d+$/.test(stored.value)) {
       const [, position, count] = /^(\d+) (\d+)$/.exec(storedCount?.value ?? "") ?? [];
-      cursor = {
-        position: BigInt(stored.value),
-        count: position === stored.value ? Number(count) : maxCountAt(BigInt(stored.value), published),
-      };
+      // If the position was edited, its count is unknown. The total cannot report a false loss, and `#list` corrects it.
+      cursor = { position: BigInt(stored.value), count: position === stored.value ? Number(count) : total };
     } else {
       cursor =
         from === "oldest"
@@ -311,17 +307,18 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#watch = undefined;
   }
 
-  #isCounted({ key }: Pick<KeyInfo, "key">): boolean {
-    return key.startsWith(countedPrefix(this.#name)) && isChildKey(messagesPrefix(this.#name), key);
+  /** Tells a message from a key of a topic whose name is nested under this one. */
+  #isMessage({ key }: Pick<KeyInfo, "key">): boolean {
+    return isChildKey(messageKeyPrefix(this.#name), key);
   }
 
   /** Queues a message. Without `kv`, it has expired since it was listed. */
   #take(info: Pick<KeyInfo, "key" | "createRevision">, kv: KeyValue<Uint8Array> | undefined): void {
     const { position, count } = this.#received;
     if (info.createRevision <= position) return;
-    const cursor = { position: info.createRevision, count: count + Number(this.#isCounted(info)) };
+    const cursor = { position: info.createRevision, count: count + Number(this.#isMessage(info)) };
     this.#received = cursor;
-    if (!isChildKey(messagesPrefix(this.#name), info.key)) return;
+    if (!this.#isMessage(info)) return;
     if (kv !== undefined) this.#waiting.push({ cursor, kv });
     else this.#queueMissed(1);
   }
@@ -333,7 +330,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
 
   /** Lists a page of the keys after the last message received. After the last page, starts watching. */
   async #list(): Promise<void> {
-    const range = { prefix: messagesPrefix(this.#name) };
+    const range = { prefix: messageKeyPrefix(this.#name) };
     const { position, count } = this.#received;
     const filter = { createRevision: { min: position + 1n }, sort: { by: "createRevision" } } as const;
     const list = this.#client
@@ -341,7 +338,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       .then(
         op.keys(range, { ...filter, limit: maxListedKeys }),
         op.get(publishedKey(this.#name), { codec: bytesCodec }),
-        op.count({ prefix: countedPrefix(this.#name) }),
+        op.count({ prefix: messageKeyPrefix(this.#name) }),
       );
     const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
     if (revision < position) {
@@ -355,7 +352,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#listed = [...keys];
     const isLastPage = keys.length < maxListedKeys;
     // Before the last page, `retained` may include messages that were already read, so further losses can follow.
-    const ahead = isLastPage ? keys.filter((info) => this.#isCounted(info)).length : retained;
+    const ahead = isLastPage ? keys.filter((info) => this.#isMessage(info)).length : retained;
     const missed = Number(published?.version ?? 0) - count - ahead;
     // A negative result corrects an estimated count, or follows a deletion of the counter.
     if (missed > 0 || (missed < 0 && isLastPage)) {
@@ -421,9 +418,3 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
 }
 
 const warn = (text: string): void => process.emitWarning(text, "QuorateTopicWarning");
-
-/** Estimates the count at a position that was saved without one. It is never too low, which would report a false loss. */
-function maxCountAt(position: bigint, published: KeyValue<unknown> | undefined): number {
-  if (published === undefined || published.createRevision > position) return 0;
-  return Number(published.version) - Number(published.modRevision > position);
-}

@@ -3,7 +3,6 @@
 //   <name>/published/count              written with every message, so that its version is the number of messages
 //   <name>/readers/<reader>             the position of a named reader, as a decimal string
 //   <name>/counts/<reader>              "<position> <count>": how many messages the reader had passed at that position
-// Version 0.3 does not count: it omits `n-`, and writes neither `published/` nor `counts/`.
 
 import {
   bytesCodec,
@@ -21,7 +20,7 @@ import { encodeValue } from "../../sdk/internal.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
-import { countedPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
+import { messageKeyPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
 
 /** Options of {@link Topic}. */
 export interface TopicOptions<T> {
@@ -89,7 +88,7 @@ export class Topic<T = string> {
   async #publish(value: Uint8Array, deadline: WaitDeadline): Promise<bigint> {
     for (;;) {
       const leaseId = await this.#leases.current(deadline);
-      const key = countedPrefix(this.name) + uniquePart(this.#client, leaseId);
+      const key = messageKeyPrefix(this.name) + uniquePart(this.#client, leaseId);
       // The key is unique to this call, so a retry cannot publish a duplicate.
       const publishing = this.#client
         .txn()

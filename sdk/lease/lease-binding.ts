@@ -80,7 +80,7 @@ export class LeaseBinding {
       const fields = { lease: formatLeaseId(lease.id), endpoint: endpoint.address.url, reason: failure.message };
       if (!this.#hasWarned) warn(fields, "failed to enable revokeOnDisconnect; only the TTL applies");
       this.#hasWarned = true;
-      // This is etcd, a proxy or an older member. Another connection may lead to a member that has the service.
+      // This is etcd or a proxy. Another connection may lead to a member that has the service.
       while (failure.status === grpcStatus.unimplemented && connection.isUsable && !lease.signal.aborted)
         await sleep(invoker.clock, retryBackoff.maxMs, lease.signal, { ref: false });
     }

@@ -51,28 +51,20 @@ export async function untilInstance(
 }
 
 /**
- * Returns the addresses that other resolvers would route to now.
- * - Go's `naming/endpoints` takes every value that unmarshals into `{Op uint8, Addr string}`, even without an address.
- * - Earlier versions of this library take every object with an `Addr`, unless it is leaving.
+ * Returns the addresses that Go's `naming/endpoints` would route to now. It takes every value that unmarshals into
+ * `{Op uint8, Addr string}`, even without an address.
  */
-export async function otherResolvers(client: Client, service: string): Promise<{ go: string[]; earlier: string[] }> {
+export async function goAddresses(client: Client, service: string): Promise<string[]> {
   const { items } = await client.kv.list({ prefix: `${service}/` });
   const objects = items
-    .map(({ value }) => JSON.parse(value) as { Op?: unknown; Addr?: string; Instance?: { state?: string } } | null)
+    .map(({ value }) => JSON.parse(value) as { Op?: unknown; Addr?: string } | null)
     .flatMap((value) => (Array.isArray(value) ? [] : [value ?? {}]));
-  return {
-    go: objects.filter(({ Op = 0 }) => typeof Op === "number").map(({ Addr = "" }) => Addr),
-    earlier: objects.flatMap(({ Addr, Instance }) =>
-      Addr === undefined || Instance?.state === "leaving" ? [] : [Addr],
-    ),
-  };
+  return objects.filter(({ Op = 0 }) => typeof Op === "number").map(({ Addr = "" }) => Addr);
 }
 
-export const unrouted = { go: [], earlier: [] };
-
 /**
- * Takes instances of `service` through every state, and checks at each step that a real resolver of another client or
- * version lists only those that are healthy.
+ * Takes instances of `service` through every state, and checks at each step that a real resolver of another client
+ * lists only those that are healthy.
  */
 export async function checkOtherResolver(
   registry: Registry,

@@ -7,7 +7,7 @@ import { connect } from "../../sdk/index.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
-import { otherResolvers, startHttpTarget, unrouted, untilInstance } from "./health-support.ts";
+import { goAddresses, startHttpTarget, untilInstance } from "./health-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 /** A health check that fails with `failure` while that is set. */
@@ -34,7 +34,7 @@ eachTarget((world) => {
     state.failure = undefined;
     await client.lease.revoke(restored.leaseId);
     await untilInstance(registry, service, { state: "drained" });
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
   });
 
   test("during a rolling deploy, a healthy successor hides the unhealthy process with its ID or address", async () => {
@@ -143,7 +143,7 @@ simulate(
     state.failure = "database is down";
     const { instanceId, key } = await untilInstance(registry, service, { state: "unhealthy", reason: state.failure });
     assert.deepEqual([instanceId, key], [registration.instanceId, registration.key]);
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
     await waitFor("the resolver drops it although it was the last", () => resolver.endpoints.length === 0);
     await waitFor("the views show it", () => list.services[0]?.unhealthy === 1 && !catalog.endpoints(service).length);
     const { id, zone, weight, reason, checks } = catalog.instances(service)[0]!;
@@ -152,7 +152,7 @@ simulate(
 
     state.failure = undefined;
     await waitFor("only the endpoint key is left", async () => (await keysBelow(client, prefix)).join() === key);
-    assert.deepEqual(await otherResolvers(client, service), { go: ["a:1"], earlier: ["a:1"] });
+    assert.deepEqual(await goAddresses(client, service), ["a:1"]);
     assert.deepEqual(problems, []);
 
     state.failure = "x".repeat(100_000);

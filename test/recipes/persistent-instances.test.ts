@@ -5,7 +5,7 @@ import { type CheckOptions, Election, Registry } from "../../recipes/index.ts";
 import { changeState } from "../../recipes/registry/records/persistent-store.ts";
 import { type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
-import { otherResolvers, startHttpTarget, unrouted, untilInstance } from "./health-support.ts";
+import { goAddresses, startHttpTarget, untilInstance } from "./health-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 const fast = { interval: 10, timeout: "30s" } as const;
@@ -68,7 +68,7 @@ eachTarget((world) => {
     assert.deepEqual([resolver.endpoints[0]?.id, resolver.endpoints[0]?.zone], ["main", "eu-1"]);
     const [instance] = await registry.inspect(service);
     assert.deepEqual([await registry.setWeight(instance!, 4), await registry.drain(instance!)], ["done", "done"]);
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
     await waitFor("the resolver drops it although it was the last", () => resolver.endpoints.length === 0);
 
     // A deploy script adds it again, at another address.
@@ -76,7 +76,7 @@ eachTarget((world) => {
     await registry.persistent.update(ref, { drained: true, reason: "upgrade" });
     const drained = await untilInstance(registry, service, { state: "drained", reason: "upgrade" });
     await registry.persistent.add((await registry.persistent.get(ref))!);
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
     assert.equal(await registry.resume(drained), "done");
     await waitFor("it is back", () => resolver.endpoints[0]?.address === "b:1" && resolver.endpoints[0].weight === 4);
 
@@ -106,12 +106,12 @@ eachTarget((world) => {
     assert.equal((await registry.inspect(service))[0]?.revision, revision, "neither call rewrites the endpoint");
 
     await expire(client, service);
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
     await untilInstance(registry, service, expired);
     await persistent.heartbeat(ref, { status: "warning", output: "slow" });
-    assert.deepEqual((await otherResolvers(client, service)).go, ["a:1"]);
+    assert.deepEqual(await goAddresses(client, service), ["a:1"]);
     await persistent.heartbeat(ref, { status: "critical", output: "disk full" });
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
     await untilInstance(registry, service, { state: "unhealthy", reason: "ttl: disk full" });
     assert.equal(await persistent.heartbeat(ref, { check: "other" }), false);
     await persistent.remove(ref);
@@ -151,7 +151,7 @@ eachTarget((world) => {
     await using _ = await registry.startHealthChecker({ prefix: service, allow: [] });
     await expire(client, service);
     await untilInstance(registry, service, { state: "unhealthy" });
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
   });
 
   test("one elected checker probes an instance, another takes over, and a missing one is shown", async () => {
@@ -182,7 +182,7 @@ eachTarget((world) => {
     target.status = 503;
     const output = `${target.url} returned HTTP status 503`;
     await untilInstance(registry, service, { state: "unhealthy", reason: `http: ${output}` });
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    assert.deepEqual(await goAddresses(client, service), []);
     await waitFor("the resolver drops it", () => resolver.endpoints.length === 0 && changes.length > 0);
     assert.deepEqual([first.services, second.services, changes], [[service], [], [`localhost:1 ${output}`]]);
 
@@ -233,7 +233,7 @@ eachTarget((world) => {
     await host.close();
     await expire(client, `${prefix}own`, "http");
     await untilInstance(registry, `${prefix}own`, absent);
-    assert.deepEqual(await otherResolvers(client, `${prefix}own`), unrouted);
+    assert.deepEqual(await goAddresses(client, `${prefix}own`), []);
   });
 
   test("the checker lists an instance without checks again after a process has used its ID", async () => {
@@ -269,7 +269,7 @@ eachTarget((world) => {
       leadership,
     });
     await assert.rejects(removing, { code: "LEADERSHIP_LOST" });
-    assert.deepEqual((await otherResolvers(client, service)).go, ["a:1"]);
+    assert.deepEqual(await goAddresses(client, service), ["a:1"]);
   });
 
   test("deregisterAfter removes a critical instance, unless only the allow list makes it critical", async () => {
@@ -327,7 +327,7 @@ eachTarget((world) => {
       maxConcurrency: 1,
       minInterval: "1h",
     });
-    await waitFor("all are listed", async () => (await otherResolvers(client, service)).go.length === 6);
+    await waitFor("all are listed", async () => (await goAddresses(client, service)).length === 6);
     assert.deepEqual([count.max, target.connections, (await registry.inspect(service)).length], [1, 6, 6]);
   });
 });

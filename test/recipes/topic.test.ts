@@ -101,7 +101,7 @@ eachTarget((world) => {
     await client.lease.revoke(message!.leaseId);
     assert.deepEqual(await keysBelow(client, `${name}/messages/`), []);
     // A message that the codec cannot decode.
-    await client.kv.put(`${name}/messages/odd`, "not json");
+    await new Topic(client, name).publish("not json");
     await topic.publish({ article: 2 });
     const invalid: bigint[] = [];
     const reader = topic.read({ from: "oldest", onInvalid: (_error, at) => invalid.push(at) });

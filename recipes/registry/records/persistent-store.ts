@@ -8,7 +8,6 @@ import { warningWeightOf } from "./check-options.ts";
 import { encodeEndpoint, type Instance, readEndpoint, servicePrefix } from "./endpoint-record.ts";
 import {
   type CheckResult,
-  encodePersistent,
   encodeState,
   type HeartbeatRecord,
   heartbeatPrefix,
@@ -143,8 +142,7 @@ async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undefined> {
 function stateWrites(ref: PersistentRef, stored: StoredState, { record, heartbeats }: PersistentState): Op<unknown>[] {
   const key = persistentKey(ref.service, ref.id);
   const writes: Op<unknown>[] = [];
-  if (record !== stored.record)
-    writes.push(record === undefined ? op.delete(key) : op.put(key, encodePersistent(record)));
+  if (record !== stored.record) writes.push(record === undefined ? op.delete(key) : op.put(key, encodeState(record)));
   for (const id of stored.heartbeats.keys()) if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(ref, id)));
   for (const [id, { leaseId, status, output, ttlMs }] of heartbeats) {
     const before = stored.heartbeats.get(id);

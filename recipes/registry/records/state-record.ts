@@ -7,11 +7,7 @@
 // Go's resolver takes every JSON object under `<service>/` for an endpoint, even one without an address, and skips other
 // values. Each value here is therefore an array, `["quorate.registry/1", {...}]`. The keys are nested, so that resolvers
 // which do not know them treat them as data of another service.
-//
-// Release 0.3 drops the fields of a check that it does not know whenever it rewrites a record, but keeps annotations. A
-// check with later fields is therefore stored twice: in a form that 0.3 can act on, and in full in an annotation.
 
-import { isDeepStrictEqual } from "node:util";
 import { reasonOf } from "../../errors.ts";
 import {
   type Check,
@@ -93,24 +89,8 @@ export const outputIntervalMs = 30_000;
 
 export const encodeState = (record: object): string => JSON.stringify([stateMarker, record]);
 
-/** The annotation that holds the full form of checks. It exists only in the stored record. */
+/** Stored records may have the definitions of some checks in this annotation. It is read, but never written. */
 export const checksAnnotation = "quorate.checks";
-
-/** Returns a check as release 0.3 sees it. A probe with `runOn` becomes a TTL check, so that no other host runs it. */
-function baseOf(check: Check): Check {
-  const { followRedirects: _redirects, warningThreshold: _warning, successThreshold: _success, runOn, ...base } = check;
-  const { id, name, deregisterAfter } = base;
-  return runOn === undefined ? base : checkedCheck({ id, name, ttl: ttlOf(check), deregisterAfter });
-}
-
-export function encodePersistent(record: PersistentRecord): string {
-  const full = record.checks.map(({ check }) => check).filter((check) => !isDeepStrictEqual(baseOf(check), check));
-  return encodeState({
-    ...record,
-    checks: record.checks.map(({ check, result }) => ({ check: baseOf(check), result })),
-    annotations: { ...record.annotations, ...(full.length === 0 ? {} : { [checksAnnotation]: JSON.stringify(full) }) },
-  });
-}
 
 type Fields = { readonly [field: string]: unknown };
 
@@ -157,15 +137,11 @@ function checkList<T>(value: unknown): readonly T[] {
 }
 
 function parseChecks(value: unknown, annotation: string): PersistentRecord["checks"] {
-  const full = checkList<CheckOptions>(parseRecord(annotation)).map(checkedCheck);
-  return checkList<{ check: CheckOptions; result?: Fields }>(value).map(({ check, result }) => {
-    const base = checkedCheck(check);
-    return {
-      // Release 0.3 may have replaced the check and kept the annotation.
-      check: full.find((one) => isDeepStrictEqual(baseOf(one), base)) ?? base,
-      result: result === undefined ? undefined : parseResult(result),
-    };
-  });
+  const annotated = checkList<CheckOptions>(parseRecord(annotation)).map(checkedCheck);
+  return checkList<{ check: CheckOptions; result?: Fields }>(value).map(({ check, result }) => ({
+    check: annotated.find(({ id }) => id === check.id) ?? checkedCheck(check),
+    result: result === undefined ? undefined : parseResult(result),
+  }));
 }
 
 export const readStatus = parser(

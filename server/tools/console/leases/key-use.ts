@@ -16,7 +16,7 @@ const forms: readonly (readonly [KeyUse, string])[] = [
   ["readWriteLock", "(.+)/(?:read|write)/(?:read|write)-LEASE-.+"],
   ["semaphore", "(.+)/holders/LEASE-.+"],
   ["barrier", "(.+)/waiters/LEASE-.+"],
-  ["message", "(.+)/messages/(?:n-)?LEASE-.+"],
+  ["message", "(.+)/messages/n-LEASE-.+"],
   ["item", "(?:__)?(.+)//claims/.+"],
   ["receipt", "_*([^_].*?)(?://writers)?/LEASE-.+"],
 ];

@@ -202,7 +202,7 @@ class SimConnection implements Transport {
         this.#send("toClient", () => {
           stopListening();
           this.#onDisconnect = onDisconnect;
-          // The other connections stand for etcd, a proxy or an older member.
+          // The other connections stand for etcd or a proxy.
           if (this.#network.random.below(4) > 0) {
             this.#pipeline = new Pipeline({
               start: (messages, streamSignal) => this.#startPipeline(messages, streamSignal),
