@@ -151,12 +151,7 @@ export {
 export type { CheckOptions, CheckStatus } from "./registry/records/check-options.ts";
 export type { PersistentRef } from "./registry/records/persistent-store.ts";
 export type { HealthCheck } from "./registry/registration/health-probe.ts";
-export {
-  type RegisterOptions,
-  Registration,
-  type RegistrationEvents,
-  type RegistrationState,
-} from "./registry/registration/registration.ts";
+export type { RegisterOptions, Registration, RegistrationState } from "./registry/registration/registration.ts";
 export { Registry, type RegistryOptions } from "./registry/registry.ts";
 export type { EjectionOptions } from "./registry/resolver/outlier-detection.ts";
 export type { LoadBalancingStrategy } from "./registry/resolver/pick.ts";

@@ -74,7 +74,7 @@ export class Registry {
    *   with a `check`.
    * @throws {InvalidArgumentError} The service name, address, ID or zone is invalid.
    */
-  async register(options: RegisterOptions & CallOptions): Promise<Registration> {
+  async register(options: RegisterOptions): Promise<Registration> {
     checkOptions(
       options,
       ["service", "address", "port", "metadata", "zone", "weight", "id", "check", "signal", "timeout"],

@@ -157,8 +157,9 @@ async function runSteps(
 export async function deregister(registration: Registration, drainDelayMs: number): Promise<void> {
   // Unlike a drain, closing cannot be undone by a resume request that arrives during the shutdown.
   const closing = registration.close({ timeout: withinPm2Limit(cleanupTimeoutMs) });
-  const removal = await tracked(`the deregistration of ${registration.service}`, closing);
-  if (!removal.removed) warnOfShutdown(removal.error.message);
+  await tracked(`the deregistration of ${registration.service}`, closing).catch((error: Error) =>
+    warnOfShutdown(error.message),
+  );
   await tracked(`the drain delay of ${drainDelayMs} ms`, sleep(systemClock, drainDelayMs));
 }
 

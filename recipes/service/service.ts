@@ -40,7 +40,7 @@ import { Connections, ShutdownStep, type Stoppable } from "./stoppable.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
 export interface ServiceOptions<T = unknown>
-  extends Omit<RegisterOptions, "service" | "address" | "port">,
+  extends Omit<RegisterOptions, "service" | "address" | "port" | "signal" | "timeout">,
     RegistryOptions,
     Pick<ShutdownOptions, "drainDelay" | "gracePeriod"> {
   /**

@@ -157,7 +157,7 @@ simulate(
 
     state.failure = "x".repeat(100_000);
     assert.equal((await untilInstance(registry, service, { state: "unhealthy" })).reason?.length, 501);
-    assert.deepEqual(await registration.close({ timeout: "1m" }), { removed: true });
+    await registration.close({ timeout: "1m" });
     assert.deepEqual(await keysBelow(client, prefix), []);
   },
 );

@@ -62,17 +62,17 @@ simulate("deregistering during an outage is reported as unconfirmed and complete
   const [drained, closed] = await Promise.all(["a:1", "b:1"].map((address) => registry.register({ service, address })));
   cut.proxy.refuse();
   const updating = drained!.update({ metadata: "never stored" });
-  const results = await Promise.all([drained!.drain({ drainDelay: 10 }), closed!.close()]);
-  for (const result of results) {
-    assert(!result.removed);
-    assert.match(result.error.message, /no confirmation from the cluster, retrying in the background: .*127\.0\.0\./);
+  const errors = await Promise.all([rejection(drained!.drain()), rejection(closed!.close())]);
+  for (const error of errors) {
+    assert.equal(error.name, "IndeterminateError");
+    assert.match(error.message, /no confirmation from the cluster, retrying in the background: .*127\.0\.0\./);
   }
   assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);
   cut.proxy.heal();
   await updating;
   await waitFor("both are gone", async () => (await direct.kv.count({ prefix: service })) === 0);
   assert.equal(session.state, "held");
-  assert.deepEqual(await drained!.close(), { removed: true });
+  await drained!.close();
 });
 
 simulate("register() and resolve() time out with the cause", async (world) => {

@@ -197,7 +197,11 @@ eachTarget((world) => {
     const [one, other] = [await world.connect(), await world.connect()];
     const service = `${world.prefix()}s`;
     const first = await new Registry(one).register({ service, address: "a:1", id: "one" });
+    const ends: string[] = [];
+    const recordEnd = (error: Error | undefined) => ends.push((error as QuorateError | undefined)?.code ?? "requested");
+    first.on("close", recordEnd);
     const second = await new Registry(other).register({ service, address: "a:1", id: "one" });
+    second.on("close", recordEnd);
     await waitFor("the first knows", () => first.state === "replaced");
     assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
     assert.equal(((await rejection(first.update({ weight: 2 }))) as QuorateError).code, "REPLACED");
@@ -207,6 +211,8 @@ eachTarget((world) => {
     assert.equal(second.state, "registered");
     // A restarted process takes over its ID while the old lease is still valid.
     await second.close();
+    await second.close();
+    assert.deepEqual(ends, ["REPLACED", "requested"], "each registration emits close once");
   });
 
   test("a registration stays replaced if that is seen before the response to its write", async () => {
@@ -221,7 +227,7 @@ eachTarget((world) => {
     });
     await assert.rejects(first.update({ weight: 2 }), { code: "REPLACED" });
     await responded;
-    assert.deepEqual(await first.close(), { removed: true });
+    await first.close();
     await waitFor("its watch is closed", () => client.inspect().watches.length === 0);
     await second?.close();
   });
@@ -244,7 +250,7 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const registration = await new Registry(client).register({ service, address: "a:1" });
     const states = statesOf(registration);
-    await registration.drain({ drainDelay: 10 });
+    await registration.drain();
     assert.equal(await client.kv.get(registration.key), undefined);
     await registration.update({ metadata: "changed meanwhile" });
     assert.equal(await client.kv.get(registration.key), undefined);

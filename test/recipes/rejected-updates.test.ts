@@ -113,14 +113,14 @@ eachTarget((world) => {
   test("calls after close(), and concurrent drain() and resume(), all settle", async () => {
     const client = await world.connect();
     const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
-    const [drained] = await Promise.all([registration.drain(), registration.resume()]);
-    assert(drained.removed || /resumed concurrently/.test(drained.error.message), String(drained));
+    const draining = registration.drain().catch((error: Error) => assert.match(error.message, /resumed concurrently/));
+    await Promise.all([draining, registration.resume()]);
     assert.notEqual(await client.kv.get(registration.key), undefined);
     const closing = registration.close();
     for (const late of [registration.resume(), registration.update({ weight: 2 })]) {
       assert((await rejection(late)) instanceof ClosedError);
     }
-    assert.deepEqual(await closing, { removed: true });
+    await closing;
     assert.equal(await client.kv.get(registration.key), undefined);
   });
 });
@@ -150,7 +150,7 @@ eachTarget((world) => {
     assert.deepEqual([registration.state, registration.weight], ["registered", 1]);
     await allow("readwrite");
     await registration.update({ weight: 3 });
-    assert.deepEqual(await registration.close(), { removed: true });
+    await registration.close();
     await admin.auth.disable();
   });
 });

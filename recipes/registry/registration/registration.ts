@@ -1,17 +1,16 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
 import { EventEmitter } from "node:events";
-import type { CallOptions, Client, Duration } from "../../../sdk/index.ts";
-import { TimeoutError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { sleep, timeoutSignal } from "../../../sdk/internal/clock.ts";
+import { timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
 import { waitTimeoutError } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
-import { Presence, type RemovalResult } from "../../internal/leased-key/presence.ts";
+import { Presence } from "../../internal/leased-key/presence.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { defaultTimeoutMs, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
@@ -32,8 +31,8 @@ import { failureOutput, outputIntervalMs, statusKey } from "../records/state-rec
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import { type Status, StatusKey } from "./status-key.ts";
 
-/** Options of {@link Registry.register}. */
-export interface RegisterOptions {
+/** Options of {@link Registry.register}. `timeout` and `signal` apply to the wait for the first registration. */
+export interface RegisterOptions extends CallOptions {
   /**
    * Service name. Instances are stored under `<service>/`. Names may contain slashes: `user` and `user/admin` are
    * separate services, although Go's resolver for `user` sees the instances of both.
@@ -54,7 +53,7 @@ export interface RegisterOptions {
    */
   readonly zone?: string | undefined;
   /** Relative load-balancing weight, 0 or greater. Default: 1. */
-  readonly weight?: number;
+  readonly weight?: number | undefined;
   /**
    * Instance ID, without slashes. If another process later registers the same ID, this registration becomes `replaced`.
    *
@@ -62,12 +61,12 @@ export interface RegisterOptions {
    * one endpoint with the sum of their weights. A process that starts at the address of a crashed one replaces it
    * immediately.
    */
-  readonly id?: string;
+  readonly id?: string | undefined;
   /**
    * A periodic health check. While it fails, the instance receives no traffic, and the CLI, the console and
    * {@link Catalog.instances} show it as unhealthy with the message of the error. Default: none.
    */
-  readonly check?: HealthCheck;
+  readonly check?: HealthCheck | undefined;
 }
 
 /**
@@ -91,14 +90,6 @@ export type RegistrationState =
   | "failed"
   | "closed";
 
-/** Events of a {@link Registration}. */
-export interface RegistrationEvents {
-  /** Emitted on every state transition. */
-  state: [state: RegistrationState, previous: RegistrationState];
-  /** An operation failed and is being retried, or an update was rejected. */
-  warning: [error: unknown];
-}
-
 /** How long the removal of the endpoint key waits for the status key. A store that is out of space rejects only the latter. */
 const statusWaitMs = 500;
 
@@ -118,7 +109,17 @@ interface Content {
  * Close the registration before its client, as `await using` does. Closing the client first looks like a crash, so
  * resolvers may keep the service's last instance for a minute.
  */
-export class Registration extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
+export class Registration
+  extends EventEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: RegistrationState, previous: RegistrationState];
+    /** An operation failed and is being retried, or an update was rejected. */
+    warning: [error: Error];
+    /** Emitted once, on the first final state. `error` is set for `failed`, and has the code `REPLACED` for `replaced`. */
+    close: [error: Error | undefined];
+  }>
+  implements AsyncDisposable
+{
   /** The service name. */
   readonly service: string;
   /** The advertised address: `host:port`, `host` or `unix:PATH`. */
@@ -174,13 +175,13 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),
       onChange: (error) => this.#report(error),
-      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error as Error)),
     });
     this.#statusKey = new StatusKey({
       sessions,
       key: statusKey(this.service, this.instanceId),
       onRequest: (request) => this.#onRequest(request),
-      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error as Error)),
     });
     this.#probe =
       options.check === undefined
@@ -253,27 +254,20 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   }
 
   /**
-   * Deregisters the instance while it keeps serving, so that it receives no new requests. Waits up to `timeout`
-   * (default: 3 s) for the cluster to confirm, and then for `drainDelay` (default: 0), which gives clients time to
-   * notice and requests time to finish. Cluster errors are returned rather than thrown, so that shutdown works during
-   * an outage. Only {@link resume} reverts this; an operator cannot.
+   * Stops traffic to this instance while it keeps serving. Resolves once the cluster confirms it. Only {@link resume}
+   * reverts this; an operator cannot.
    *
-   * See {@link gracefulShutdown} for the complete shutdown sequence.
-   *
-   * @example
-   * const { removed } = await registration.drain({ drainDelay: "2s" });
-   * if (!removed) console.warn("deregistration was not confirmed");
+   * @throws {IndeterminateError} The cluster did not confirm it within `timeout` (default: 3 s), and it is retried in
+   *   the background; or {@link resume} was called meanwhile.
    */
-  async drain(options: { readonly drainDelay?: Duration | undefined } & CallOptions = {}): Promise<RemovalResult> {
-    checkOptions(options, ["drainDelay", "signal", "timeout"], "drain");
-    const delayMs = toMs(options.drainDelay ?? 0, "drainDelay");
+  async drain(options: CallOptions = {}): Promise<void> {
+    checkOptions(options, ["signal", "timeout"], "drain");
     this.#drainedBy = "self";
     this.#presence.hide();
     this.#statusKey.hide();
     this.#report(undefined);
     const result = await this.#presence.remove(options, (signal) => this.#reconciler.unpublish(signal));
-    await sleep(this.#client.clock, delayMs, options.signal);
-    return result;
+    if (!result.removed) throw result.error;
   }
 
   /**
@@ -293,15 +287,19 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
 
   /**
    * Deregisters the instance permanently, unless another process has replaced it. Resolves once the cluster confirms
-   * the removal, or after `timeout` (default: 3 s). Cluster errors are returned rather than thrown. Idempotent.
+   * the removal. Idempotent.
+   *
+   * @throws {IndeterminateError} The cluster did not confirm it within `timeout` (default: 3 s). The registration is
+   *   closed nevertheless: the removal is retried in the background, and the key expires with its session at the latest.
    */
-  async close(options: CallOptions = {}): Promise<RemovalResult> {
+  async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options, ["signal", "timeout"], "close");
     this.#probe?.close();
     this.#presence.finish("closed", undefined);
-    return this.#presence.remove(options, async (signal) => {
+    const result = await this.#presence.remove(options, async (signal) => {
       await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]);
     });
+    if (!result.removed) throw result.error;
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -319,7 +317,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
         this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
       );
     } catch (error) {
-      await this.close();
+      // The first error is the cause. An unconfirmed removal is retried in the background.
+      await this.close().catch(() => undefined);
       throw error;
     }
   }
@@ -436,7 +435,15 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       registrationChannel.publish({ service, key, state, epoch, error });
     }
     safeEmit(() => this.emit("state", state, previous));
+    if (!isFinal(state) || isFinal(previous)) return;
+    const cause =
+      state === "replaced"
+        ? new QuorateError("REPLACED", `${this.key} was replaced by another process`)
+        : (error as Error | undefined);
+    safeEmit(() => this.emit("close", cause));
   }
 }
+
+const isFinal = (state: RegistrationState): boolean => state === "replaced" || state === "failed" || state === "closed";
 
 const states = { absent: "registering", present: "registered", suspended: "suspended" } as const;

@@ -4,7 +4,8 @@
 import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import { toDrainDelayMs } from "../../../recipes/service/graceful-shutdown.ts";
-import type { CallOptions, Client } from "../../../sdk/index.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { sleep } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
@@ -105,10 +106,7 @@ const register: Command = {
   },
 };
 
-async function registerUntilInterrupted(
-  context: CommandContext,
-  options: RegisterOptions & CallOptions,
-): Promise<void> {
+async function registerUntilInterrupted(context: CommandContext, options: RegisterOptions): Promise<void> {
   using stop = onStop();
   const registry = registryFor(context, await context.client());
   const registration = await registry.register({ ...options, signal: stop.signal }).catch((error: unknown) => {
@@ -118,16 +116,14 @@ async function registerUntilInterrupted(
   await context.out.write(`${registration.key}\n`);
   reportStates(context, registration);
   const over = new AbortController();
-  registration.on("state", (state) => {
-    if (isFinal(state)) over.abort();
-  });
+  registration.once("close", () => over.abort());
   await aborted(stop.signal, over.signal);
   const { state } = registration;
   await leave(context, registration);
   if (!stop.signal.aborted) throw new CommandError(`${options.service} at ${registration.address} ${endings[state]}`);
 }
 
-async function registerProgram(context: CommandContext, options: RegisterOptions & CallOptions): Promise<void> {
+async function registerProgram(context: CommandContext, options: RegisterOptions): Promise<void> {
   const { args, flags } = context;
   const drainMs = toDrainDelayMs(flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
   // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
@@ -163,8 +159,8 @@ async function registerProgram(context: CommandContext, options: RegisterOptions
   await aborted(isOver);
   if (!over.signal.aborted && registration !== undefined) {
     const signal = AbortSignal.any([over.signal, signals.forceStop]);
-    const result = await registration.drain({ drainDelay: drainMs, signal });
-    if (!result.removed) context.warn(result.error.message);
+    await registration.drain({ signal }).catch((error: Error) => context.warn(error.message));
+    await sleep(client.clock, drainMs, signal);
   }
   signals.forwardAllTo(program);
   await program.exited;
@@ -177,7 +173,7 @@ const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
   new Registry(client, { session: { ttl: `${flags.durationMs("ttl")}ms` } });
 
 /** Validates all registration flags before anything is started. */
-function readRegistration(context: CommandContext): RegisterOptions & CallOptions {
+function readRegistration(context: CommandContext): RegisterOptions {
   const instance = readInstance(context, "register");
   const check = readCheck(context);
   if (context.flags.durationMs("ttl") < 1000) throw badArguments("invalid --ttl: expected at least 1s");
@@ -208,8 +204,7 @@ const textOf = (failure: unknown): string =>
   `health check failed: ${failure instanceof Error ? failure.message : failure}`;
 
 async function leave(context: CommandContext, registration: Registration): Promise<void> {
-  const result = await registration.close();
-  if (!result.removed) context.warn(result.error.message);
+  await registration.close().catch((error: Error) => context.warn(error.message));
   await registration.session?.close();
 }
 

@@ -111,9 +111,9 @@ const zones: Case = async (fixture) => {
   await new Traffic(fixture.client, "zones").reaches("first", "second", "far", "zoneless");
   await traffic.reaches("first");
   const figure = await traffic.survives(async () => {
-    await first.registration.drain({ drainDelay: 0 });
+    await first.registration.drain();
     await traffic.reaches("second");
-    await second.registration.drain({ drainDelay: 0 });
+    await second.registration.drain();
     await traffic.reaches("far", "zoneless");
     await second.registration.resume();
     await traffic.reaches("second");

@@ -2,6 +2,7 @@
 // list must show exactly the running processes, with the data that each one set last.
 import assert from "node:assert/strict";
 import { Group, type Registration, Registry } from "../../../../recipes/index.ts";
+import { IndeterminateError } from "../../../../sdk/index.ts";
 import type { App, Workload } from "./app.ts";
 
 interface Instance {
@@ -51,7 +52,8 @@ export const registry: Workload = ({ world, fail }) => {
     };
     const toggle = () => ((own.isDrained = !own.isDrained) ? own.registration.drain() : own.registration.resume(wait));
     const replace = async () => {
-      await own.registration.close();
+      // An unconfirmed removal continues in the background.
+      await own.registration.close().catch((error: unknown) => assert(error instanceof IndeterminateError));
       own.registration = await register(own.version);
       own.isDrained = false;
     };

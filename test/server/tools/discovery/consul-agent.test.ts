@@ -137,7 +137,7 @@ testEachStore(
     assert.match((await world.health("web"))[0]!.Checks[0]!.Output, /the database is down/);
     isHealthy = true;
     await world.waitForChecks("web", "passing");
-    await registration.drain({ drainDelay: 0 });
+    await registration.drain();
     await world.waitForChecks("web", "");
   },
 );
