@@ -13,6 +13,7 @@ import { abortError, closedError, toClientError } from "./call/server-errors.ts"
 import { StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
 import { timeoutMsOf, UnaryInvoker } from "./call/unary-invoker.ts";
+import type { Clock } from "./clock.ts";
 import { parseProxy } from "./connection/address.ts";
 import { loadGrpc } from "./connection/connection.ts";
 import { reservedChannelOptions } from "./connection/connection-options.ts";
@@ -22,21 +23,14 @@ import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
-import {
-  type Clock,
-  keepAliveDuring,
-  keepProcessAlive,
-  systemClock,
-  type Timer,
-  timeoutSignal,
-} from "./internal/clock.ts";
+import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSignal } from "./internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
 import { WireNamespace } from "./keys/wire-namespace.ts";
-import { type CollectionOptions, Keyspace } from "./keyspace.ts";
+import { Keyspace } from "./keyspace.ts";
 import { Leases } from "./lease/lease.ts";
 import { formatLeaseId } from "./lease/lease-handle.ts";
 import { childLogger, type Logger, silentLogger } from "./logger.ts";
@@ -58,16 +52,6 @@ import type { WatchOptions } from "./watch/watch-options.ts";
  */
 export type ClientState = "connecting" | "connected" | "suspended" | "rejected" | "closed";
 
-/** The events of a {@link Client}. */
-export interface ClientEvents {
-  /** The client has closed. Emitted once. */
-  close: [];
-  /** The state has changed. */
-  state: [state: ClientState, previous: ClientState];
-  /** The client switched to a restored or replaced store. See {@link ClientOptions.onStoreReplaced}. */
-  storeReplaced: [reason: StoreMismatchError];
-}
-
 /** Options of {@link Client.close}. */
 export interface CloseOptions {
   /** Time limit for revoking the leases. Default 2 s. */
@@ -86,7 +70,17 @@ const empty = new Uint8Array(0);
  * Pending calls and `next()` of a referenced watch keep the process alive. Leases, collections and idle connections do
  * not; use `ref()` for that.
  */
-export class Client extends EventEmitter<ClientEvents> implements AsyncDisposable {
+export class Client
+  extends EventEmitter<{
+    /** The client has closed. Emitted once. */
+    close: [];
+    /** The state has changed. */
+    state: [state: ClientState, previous: ClientState];
+    /** The client switched to a restored or replaced store. See {@link ClientOptions.onStoreReplaced}. */
+    storeReplaced: [reason: StoreMismatchError];
+  }>
+  implements AsyncDisposable
+{
   /** Key-value operations. */
   readonly kv: Kv;
   /** Lease operations. */
@@ -249,9 +243,13 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     return this.#root.watch(keys, options);
   }
 
-  /** Creates a local cache of a range that a watch keeps up to date. See {@link Collection}. */
-  collection<T = string>(keys: KeyRange, options: CollectionOptions<T> = {}): Collection<T> {
-    return this.#root.collection(keys, options);
+  /**
+   * Creates a local cache of a range that a watch keeps up to date. See {@link Collection}.
+   *
+   * @experimental
+   */
+  watchCollection<T = string>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
+    return this.#root.watchCollection(keys, options);
   }
 
   /** Returns a view of the keys under `prefix`. See {@link Keyspace}. */
@@ -325,6 +323,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   /**
    * Returns the state of connections, watches and leases for debugging, as JSON-serializable data. IDs are hexadecimal.
+   *
+   * @experimental
    */
   inspect() {
     const describe = (endpoint: Endpoint) => ({
@@ -390,7 +390,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     const signal = timeoutSignal(this.clock, timeoutMs);
     for (const lease of [...this.lease.handles].reverse()) {
       try {
-        await lease.revoke({ signal });
+        await lease.close({ signal });
       } catch (error) {
         // The lease will expire, so this must not fail `close()`.
         const reason = error instanceof QuorateError ? error.message : String(error);

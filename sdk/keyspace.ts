@@ -1,7 +1,6 @@
 // Key operations within a namespace.
 
 import { checkOptions } from "./internal/options.ts";
-import type { Codec } from "./keys/codec.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, withPrefix } from "./keys/keys.ts";
 import { Kv } from "./keys/kv.ts";
 import { Txn } from "./keys/txn.ts";
@@ -9,14 +8,6 @@ import { Collection } from "./watch/collection.ts";
 import type { WatchHost } from "./watch/watch.ts";
 import { Watch } from "./watch/watch.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
-
-/** Options of a {@link Collection}. */
-export interface CollectionOptions<T> {
-  /** Decodes the values. Default: UTF-8 strings. */
-  readonly codec?: Codec<T, never>;
-  /** Ends the collection with `AbortError`. */
-  readonly signal?: AbortSignal | undefined;
-}
 
 /** @internal The parts of the client that a keyspace uses. */
 export type KeyspaceHost = Omit<WatchHost<Watch<unknown>>, "context" | "onEnd"> & {
@@ -63,9 +54,13 @@ export class Keyspace {
     return watch;
   }
 
-  /** Creates a local cache of a range that a watch keeps up to date. See {@link Collection}. */
-  collection<T = string>(keys: KeyRange, options: CollectionOptions<T> = {}): Collection<T> {
-    checkOptions(options, ["codec", "signal"], "collection");
+  /**
+   * Creates a local cache of a range that a watch keeps up to date. See {@link Collection}.
+   *
+   * @experimental
+   */
+  watchCollection<T = string>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
+    checkOptions(options, ["codec", "signal"], "watchCollection");
     return new Collection(this.watch<T>(keys, { ...options, snapshot: true, ref: false }));
   }
 

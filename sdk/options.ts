@@ -1,7 +1,8 @@
 // The options of the client and of its calls.
+
 import type { ClientMiddleware } from "nice-grpc-common";
+import type { Clock } from "./clock.ts";
 import type { Duration } from "./duration.ts";
-import type { Clock } from "./internal/clock.ts";
 import type { Random } from "./internal/random.ts";
 import type { Dial } from "./internal/transport.ts";
 import type { Logger } from "./logger.ts";
@@ -32,25 +33,6 @@ export interface TlsOptions {
   readonly rejectUnauthorized?: boolean;
 }
 
-/** TLS options, or a function that returns them for each new connection. */
-export type TlsSource = TlsOptions | (() => TlsOptions | Promise<TlsOptions>);
-
-/** An etcd user. */
-export interface Credentials {
-  readonly username: string;
-  readonly password: string;
-}
-
-/**
- * How calls are distributed. `sticky` (default) uses one random member until it fails, which spreads clients evenly
- * over few connections. `pickFirst` uses the first reachable endpoint in the list. `roundRobin` sends each call to the
- * next member.
- */
-export type LoadBalancingPolicy = "sticky" | "pickFirst" | "roundRobin";
-
-/** grpc-js channel options by name, such as `{ "grpc.keepalive_time_ms": 30_000 }`. */
-export type ChannelOptions = { readonly [name: string]: string | number | undefined };
-
 /** Options of {@link connect}. Unknown options are rejected. */
 export interface ClientOptions {
   /**
@@ -64,10 +46,16 @@ export interface ClientOptions {
    * `http:`, and always has its certificate verified. Set `false` to address only the given members. Default `true`.
    */
   readonly followMembership?: boolean;
-  /** TLS options for `https:` and `unixs:` endpoints. Default: Node's trusted CAs and no client certificate. */
-  readonly tls?: TlsSource;
+  /**
+   * TLS options for `https:` and `unixs:` endpoints, or a function that returns them for each new connection. Default:
+   * Node's trusted CAs and no client certificate.
+   */
+  readonly tls?: TlsOptions | (() => TlsOptions | Promise<TlsOptions>);
   /** Username and password. The client logs in again when the server rejects its token. */
-  readonly credentials?: Credentials;
+  readonly credentials?: {
+    readonly username: string;
+    readonly password: string;
+  };
   /** An auth token obtained elsewhere, such as a JWT. It is never renewed. Cannot be combined with `credentials`. */
   readonly token?: string;
   /**
@@ -75,8 +63,12 @@ export interface ClientOptions {
    * keys of `"production"`. Leases, users and permissions belong to the whole cluster. See {@link Client.namespace}.
    */
   readonly namespace?: string | Uint8Array;
-  /** Default `"sticky"`. */
-  readonly loadBalancingPolicy?: LoadBalancingPolicy;
+  /**
+   * How calls are distributed. `sticky` (default) uses one random member until it fails, which spreads clients evenly
+   * over few connections. `pickFirst` uses the first reachable endpoint in the list. `roundRobin` sends each call to the
+   * next member.
+   */
+  readonly loadBalancingPolicy?: "sticky" | "pickFirst" | "roundRobin";
   /** The default `timeout` of unary calls, including retries. Default 10 s. */
   readonly requestTimeout?: Duration;
   /** Time limit for connecting to one member, and for a call to wait for any connection. Default 5 s. */
@@ -127,8 +119,11 @@ export interface ClientOptions {
    * including the SDK's own handshakes and health checks. It must pass its options on to `call.next`.
    */
   readonly middleware?: readonly ClientMiddleware[];
-  /** Options for the grpc-js channel of each connection. Options that conflict with the SDK's own are rejected. */
-  readonly channelOptions?: ChannelOptions;
+  /**
+   * Options for the grpc-js channel of each connection, such as `{ "grpc.keepalive_time_ms": 30_000 }`. Options that
+   * conflict with the SDK's own are rejected.
+   */
+  readonly channelOptions?: { readonly [name: string]: string | number | undefined };
   /**
    * An HTTP CONNECT proxy for all TCP endpoints: `http://[user:password@]host:port`. Default: none. The environment
    * variables `http_proxy`, `https_proxy` and `grpc_proxy` are ignored.
@@ -173,3 +168,11 @@ export interface CallOptions {
    */
   readonly timeout?: Duration | undefined;
 }
+
+export type TlsSource = NonNullable<ClientOptions["tls"]>;
+
+export type Credentials = NonNullable<ClientOptions["credentials"]>;
+
+export type LoadBalancingPolicy = NonNullable<ClientOptions["loadBalancingPolicy"]>;
+
+export type ChannelOptions = NonNullable<ClientOptions["channelOptions"]>;

@@ -10,7 +10,7 @@ import type {
   LeaseHandle,
   LeaseLostReason,
   LeaseState,
-  RevokeOnDisconnect,
+  OpenLeaseOptions,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { createDeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
@@ -52,7 +52,7 @@ export interface SessionOptions {
    * by a proxy or firewall can then end the session before its holder notices, so guard writes with
    * {@link HeldLock.commit}. On etcd only the TTL applies. Default: false.
    */
-  readonly revokeOnDisconnect?: RevokeOnDisconnect | undefined;
+  readonly revokeOnDisconnect?: OpenLeaseOptions["revokeOnDisconnect"];
 }
 
 export const ttlDefault: DurationString = "15s";
@@ -98,7 +98,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     this.client = client;
     this.#lease = lease;
     lease.signal.addEventListener("abort", () => this.#check(), { once: true });
-    lease.onStateChange((state) => this.#report(state));
+    lease.on("state", (state) => this.#report(state));
     this.#check();
   }
 
@@ -146,7 +146,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
    * Idempotent.
    */
   async close(options: CallOptions = {}): Promise<void> {
-    await this.#lease.revoke(options);
+    await this.#lease.close(options);
   }
 
   /** Calls `close()` at the end of an `await using` block. */

@@ -168,13 +168,13 @@ function clientListeners({ counter, histogram, level }: Instruments): Listeners 
     watch: ({ event }) => {
       onWatch({ event });
       if (event === "start") watches(1);
-      else if (event === "end") watches(-1);
+      else if (event === "close") watches(-1);
     },
-    lease: ({ event, ms, reason }) => {
+    lease: ({ event, durationMs, reason }) => {
       if (event === "grant") leases(1);
       else if (event === "renew") onRenewal();
       else if (event === "late") onLate();
-      else if (event === "stall") onStall({}, ms);
+      else if (event === "stall") onStall({}, durationMs);
       else {
         leases(-1);
         if (reason !== undefined && reason !== "released") onLoss({ reason });

@@ -1,9 +1,9 @@
 // OpenTelemetry spans for calls and locks. The caller passes in the API module, because spans are exported only through
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
-import type { CallDiagnostics } from "../../sdk/index.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import type { CallDiagnostics } from "../../sdk/internal.ts";
 import type { OwnershipDiagnostics, RequestDiagnostics } from "../diagnostics.ts";
 import { listen } from "./listen.ts";
 import { errorType, requestCode, statusNames } from "./status-names.ts";

@@ -8,12 +8,9 @@ import { type Header, toHeader } from "../keys/key-value.ts";
 import { type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
 import type { CallOptions } from "../options.ts";
 
-/** The access that a permission grants. */
-export type PermissionType = "read" | "write" | "readwrite";
-
 /** A permission of a role. Keys are absolute: the client's namespace does not apply. */
 export interface RolePermission {
-  readonly type: PermissionType;
+  readonly type: "read" | "write" | "readwrite";
   /** The key, or the start of the range, decoded as UTF-8. */
   readonly key: string;
   readonly keyBytes: Uint8Array;
@@ -21,24 +18,19 @@ export interface RolePermission {
   readonly rangeEndBytes: Uint8Array;
 }
 
-/** The response to an auth request that returns no data. */
-export interface AuthResponse {
-  readonly header: Header;
-}
-
 const toWireType = {
   read: Permission_Type.READ,
   write: Permission_Type.WRITE,
   readwrite: Permission_Type.READWRITE,
 } as const;
-const fromWireType = new Map<number, PermissionType>([
+const fromWireType = new Map<number, RolePermission["type"]>([
   [Permission_Type.READ, "read"],
   [Permission_Type.WRITE, "write"],
   [Permission_Type.READWRITE, "readwrite"],
 ]);
 const noNamespace = new Uint8Array(0);
 
-const headerOnly = ({ header }: ResponseWithHeader): AuthResponse => ({ header: toHeader(header) });
+const headerOnly = ({ header }: ResponseWithHeader): { readonly header: Header } => ({ header: toHeader(header) });
 
 /** Authentication and RBAC, available as `client.auth`. Once auth is enabled, changes require the `root` role. */
 export class Auth {
@@ -60,12 +52,12 @@ export class Auth {
    *
    * @throws {QuorateError} `FAILED_PRECONDITION` unless the user `root` exists and has the role `root`.
    */
-  async enable(options: CallOptions = {}): Promise<AuthResponse> {
+  async enable(options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.enable, {}, options));
   }
 
   /** Disables authentication (`AuthDisable`). Users and roles are kept. */
-  async disable(options: CallOptions = {}): Promise<AuthResponse> {
+  async disable(options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.disable, {}, options));
   }
 
@@ -75,7 +67,7 @@ export class Auth {
    */
   async status(
     options: CallOptions = {},
-  ): Promise<AuthResponse & { readonly isEnabled: boolean; readonly revision: bigint }> {
+  ): Promise<{ readonly header: Header; readonly isEnabled: boolean; readonly revision: bigint }> {
     const { header, enabled, authRevision } = await this.#invoker.unary(authMethods.status, {}, options);
     return { header: toHeader(header), isEnabled: enabled, revision: authRevision };
   }
@@ -95,7 +87,11 @@ export class Users {
    *
    * @throws {QuorateError} `ALREADY_EXISTS` if the name is taken.
    */
-  async add(name: string, password: string | undefined, options: CallOptions = {}): Promise<AuthResponse> {
+  async add(
+    name: string,
+    password: string | undefined,
+    options: CallOptions = {},
+  ): Promise<{ readonly header: Header }> {
     const request = {
       name,
       password: password ?? "",
@@ -110,13 +106,16 @@ export class Users {
    *
    * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
    */
-  async get(name: string, options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
+  async get(
+    name: string,
+    options: CallOptions = {},
+  ): Promise<{ readonly header: Header; readonly roles: readonly string[] }> {
     const { header, roles } = await this.#invoker.unary(authMethods.userGet, { name }, options);
     return { header: toHeader(header), roles };
   }
 
   /** Lists the names of all users (`UserList`). */
-  async list(options: CallOptions = {}): Promise<AuthResponse & { readonly users: readonly string[] }> {
+  async list(options: CallOptions = {}): Promise<{ readonly header: Header; readonly users: readonly string[] }> {
     const { header, users } = await this.#invoker.unary(authMethods.userList, {}, options);
     return { header: toHeader(header), users };
   }
@@ -126,7 +125,7 @@ export class Users {
    *
    * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
    */
-  async remove(name: string, options: CallOptions = {}): Promise<AuthResponse> {
+  async delete(name: string, options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.userDelete, { name }, options));
   }
 
@@ -135,7 +134,11 @@ export class Users {
    *
    * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
    */
-  async changePassword(name: string, password: string, options: CallOptions = {}): Promise<AuthResponse> {
+  async changePassword(
+    name: string,
+    password: string,
+    options: CallOptions = {},
+  ): Promise<{ readonly header: Header }> {
     const request = { name, password, hashedPassword: "" };
     return headerOnly(await this.#invoker.unary(authMethods.userChangePassword, request, options));
   }
@@ -145,7 +148,7 @@ export class Users {
    *
    * @throws {QuorateError} `NOT_FOUND` if the user or the role does not exist.
    */
-  async grantRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
+  async grantRole(user: string, role: string, options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.userGrantRole, { user, role }, options));
   }
 
@@ -154,7 +157,7 @@ export class Users {
    *
    * @throws {QuorateError} `NOT_FOUND` if the user does not exist; `FAILED_PRECONDITION` if it does not have the role.
    */
-  async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
+  async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.userRevokeRole, { name: user, role }, options));
   }
 }
@@ -173,7 +176,7 @@ export class Roles {
    *
    * @throws {QuorateError} `ALREADY_EXISTS` if the name is taken.
    */
-  async add(name: string, options: CallOptions = {}): Promise<AuthResponse> {
+  async add(name: string, options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.roleAdd, { name }, options));
   }
 
@@ -185,7 +188,7 @@ export class Roles {
   async get(
     role: string,
     options: CallOptions = {},
-  ): Promise<AuthResponse & { readonly permissions: readonly RolePermission[] }> {
+  ): Promise<{ readonly header: Header; readonly permissions: readonly RolePermission[] }> {
     const { header, perm } = await this.#invoker.unary(authMethods.roleGet, { role }, options);
     const permissions = perm.map(({ permType, key, rangeEnd }) => ({
       type: fromWireType.get(permType) ?? "readwrite",
@@ -197,7 +200,7 @@ export class Roles {
   }
 
   /** Lists the names of all roles (`RoleList`). */
-  async list(options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
+  async list(options: CallOptions = {}): Promise<{ readonly header: Header; readonly roles: readonly string[] }> {
     const { header, roles } = await this.#invoker.unary(authMethods.roleList, {}, options);
     return { header: toHeader(header), roles };
   }
@@ -207,7 +210,7 @@ export class Roles {
    *
    * @throws {QuorateError} `NOT_FOUND` if the role does not exist.
    */
-  async remove(role: string, options: CallOptions = {}): Promise<AuthResponse> {
+  async delete(role: string, options: CallOptions = {}): Promise<{ readonly header: Header }> {
     return headerOnly(await this.#invoker.unary(authMethods.roleDelete, { role }, options));
   }
 
@@ -219,10 +222,10 @@ export class Roles {
    */
   async grantPermission(
     role: string,
-    type: PermissionType,
+    type: RolePermission["type"],
     keys: KeyOrRange,
     options: CallOptions = {},
-  ): Promise<AuthResponse> {
+  ): Promise<{ readonly header: Header }> {
     const perm = { permType: toWireType[type], ...toWireRange(keys, noNamespace) };
     return headerOnly(await this.#invoker.unary(authMethods.roleGrantPermission, { name: role, perm }, options));
   }
@@ -232,7 +235,11 @@ export class Roles {
    *
    * @throws {QuorateError} `NOT_FOUND` if the role does not exist; `FAILED_PRECONDITION` if it has no such permission.
    */
-  async revokePermission(role: string, keys: KeyOrRange, options: CallOptions = {}): Promise<AuthResponse> {
+  async revokePermission(
+    role: string,
+    keys: KeyOrRange,
+    options: CallOptions = {},
+  ): Promise<{ readonly header: Header }> {
     const request = { role, ...toWireRange(keys, noNamespace) };
     return headerOnly(await this.#invoker.unary(authMethods.roleRevokePermission, request, options));
   }

@@ -41,38 +41,11 @@ export interface MemberStatus {
   readonly downgrade: { readonly isEnabled: boolean; readonly targetVersion: string } | undefined;
 }
 
-/** `NOSPACE`: the storage quota is exceeded. `CORRUPT`: data corruption was detected. */
-export type AlarmName = "NOSPACE" | "CORRUPT";
-
 /** An alarm and the member that it concerns. */
 export interface Alarm {
   readonly memberId: bigint;
-  readonly alarm: AlarmName;
-}
-
-/** The alarms that a request listed, raised or deactivated. */
-export interface AlarmList {
-  readonly header: Header;
-  readonly alarms: readonly Alarm[];
-}
-
-/** A 32-bit hash of a member's data. */
-export interface HashResult {
-  readonly header: Header;
-  readonly hash: number;
-}
-
-/** A hash of the key history between `compactRevision` and `hashRevision`. */
-export interface HashKvResult extends HashResult {
-  readonly compactRevision: bigint;
-  /** The revision up to which keys were hashed; `0n` if the server does not report it (etcd before 3.6). */
-  readonly hashRevision: bigint;
-}
-
-/** A chunk of a snapshot, and the number of bytes that follow it. */
-export interface SnapshotChunk {
-  readonly blob: Uint8Array;
-  readonly remainingBytes: number;
+  /** `NOSPACE`: the storage quota is exceeded. `CORRUPT`: data corruption was detected. */
+  readonly alarm: "NOSPACE" | "CORRUPT";
 }
 
 const actions = {
@@ -126,25 +99,31 @@ export class Maintenance {
   }
 
   /** Lists the active alarms of the cluster. */
-  alarms(options: CallOptions = {}): Promise<AlarmList> {
+  alarms(options: CallOptions = {}): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
     return this.#alarm("get", { memberId: 0n, alarm: undefined }, options);
   }
 
   /** Activates an alarm. While `NOSPACE` is active, the cluster rejects writes that need space. */
-  raiseAlarm(alarm: Alarm, options: CallOptions = {}): Promise<AlarmList> {
+  raiseAlarm(
+    alarm: Alarm,
+    options: CallOptions = {},
+  ): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
     return this.#alarm("activate", alarm, options);
   }
 
   /** Deactivates an alarm. Remove its cause first, or it is raised again. */
-  disarm(alarm: Alarm, options: CallOptions = {}): Promise<AlarmList> {
+  disarmAlarm(
+    alarm: Alarm,
+    options: CallOptions = {},
+  ): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
     return this.#alarm("deactivate", alarm, options);
   }
 
   async #alarm(
     action: keyof typeof actions,
-    { memberId, alarm }: { readonly memberId: bigint; readonly alarm: AlarmName | undefined },
+    { memberId, alarm }: { readonly memberId: bigint; readonly alarm: Alarm["alarm"] | undefined },
     options: CallOptions,
-  ): Promise<AlarmList> {
+  ): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
     const method = action === "get" ? maintenanceMethods.alarmGet : maintenanceMethods.alarm;
     const request = { action: actions[action], memberID: memberId, alarm: AlarmType[alarm ?? "NONE"] };
     const { header, alarms } = await this.#invoker.unary(method, request, options);
@@ -160,8 +139,8 @@ export class Maintenance {
     await this.#invoker.unary(maintenanceMethods.defragment, {}, options);
   }
 
-  /** Returns a hash of the member's entire backend. Intended for tests. */
-  async hash(options: CallOptions = {}): Promise<HashResult> {
+  /** @internal Returns a hash of the member's entire backend. Intended for tests. */
+  async hash(options: CallOptions = {}): Promise<{ readonly header: Header; readonly hash: number }> {
     const { header, hash } = await this.#invoker.unary(maintenanceMethods.hash, {}, options);
     return { header: toHeader(header), hash };
   }
@@ -169,7 +148,14 @@ export class Maintenance {
   /**
    * Returns a hash of all keys up to `revision` (default: the current one). Consistent members return the same hash.
    */
-  async hashKv(options: { readonly revision?: bigint } & CallOptions = {}): Promise<HashKvResult> {
+  async hashKv(options: { readonly revision?: bigint } & CallOptions = {}): Promise<{
+    readonly header: Header;
+    /** A 32-bit hash. */
+    readonly hash: number;
+    readonly compactRevision: bigint;
+    /** The revision up to which keys were hashed; `0n` if the server does not report it (etcd before 3.6). */
+    readonly hashRevision: bigint;
+  }> {
     const request = { revision: options.revision ?? 0n };
     const { header, hash, compactRevision, hashRevision } = await this.#invoker.unary(
       maintenanceMethods.hashKv,
@@ -183,7 +169,14 @@ export class Maintenance {
    * Streams a snapshot of the member's store in chunks. The last 32 bytes are the SHA-256 of the preceding bytes. The
    * snapshot is as large as the store, so write the chunks to a file as they arrive. Never retried.
    */
-  async *snapshot(options: CallOptions = {}): AsyncGenerator<SnapshotChunk, void, undefined> {
+  async *snapshot(options: CallOptions = {}): AsyncGenerator<
+    {
+      readonly blob: Uint8Array;
+      readonly remainingBytes: number;
+    },
+    void,
+    undefined
+  > {
     const chunks = streamOf(this.#invoker, maintenanceMethods.snapshot, {}, this.#connectTimeoutMs, options);
     for await (const { blob, remainingBytes } of chunks) yield { blob, remainingBytes: Number(remainingBytes) };
   }
@@ -195,7 +188,7 @@ export class Maintenance {
 
   /** Validates, starts or cancels a downgrade of the cluster to `version`. Returns the current cluster version. */
   async downgrade(
-    action: keyof typeof downgradeActions,
+    action: "validate" | "enable" | "cancel",
     version: string,
     options: CallOptions = {},
   ): Promise<{ readonly header: Header; readonly version: string }> {

@@ -1,6 +1,8 @@
 // Time for the SDK and the recipes. They read it and set timers only through their client's clock, so that a test or the
 // simulator can replace it.
+
 import * as timers from "node:timers";
+import type { Clock } from "../clock.ts";
 
 /** A pending timer. */
 export interface Timer {
@@ -8,21 +10,7 @@ export interface Timer {
   cancel(): void;
 }
 
-/** A source of time. See {@link ClientOptions.clock}. */
-export interface Clock {
-  /** Returns monotonic time in milliseconds, like `performance.now()`. */
-  nowMs(): number;
-  /** Returns Unix time in milliseconds, like `Date.now()`. It may jump in either direction. */
-  wallMs(): number;
-  /**
-   * Calls `callback` once, after `delayMs`, which may be as long as `Infinity`.
-   *
-   * @param options `ref`: whether the timer keeps the process alive. Default `false`.
-   */
-  setTimer(delayMs: number, callback: () => void, options?: { readonly ref?: boolean }): Timer;
-  /** Calls `callback` after pending I/O has been handled, like `setImmediate`. */
-  nextTurn(callback: () => void): void;
-}
+export type { Clock };
 
 /** Longest delay that `setTimeout` accepts. A longer one would fire immediately. */
 export const maxTimerMs = 2 ** 31 - 1;

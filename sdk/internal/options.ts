@@ -6,7 +6,7 @@ import type { CallOptions } from "../options.ts";
 /** Names that users are likely to try (from etcd, the etcd3 package or gRPC), mapped to the names they may mean. */
 const synonyms = new Map<string, readonly string[]>(
   Object.entries({
-    attempts: ["maxAttempts"],
+    attempts: ["maxAttempts", "retry"],
     auth: ["credentials"],
     policy: ["loadBalancingPolicy"],
     certChain: ["cert"],
@@ -19,12 +19,14 @@ const synonyms = new Map<string, readonly string[]>(
     ignoreLease: ["keepLease"],
     interceptors: ["middleware"],
     lease: ["leaseId"],
+    maxAttempts: ["retry"],
     name: ["username"],
     password: ["credentials"],
     prevKv: ["previous"],
     privateKey: ["key"],
     progressNotify: ["progress"],
     requestTimeout: ["timeout"],
+    retryDelay: ["retry"],
     rev: ["revision", "startRevision"],
     revision: ["startRevision"],
     rootCertificate: ["ca"],

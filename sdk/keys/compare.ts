@@ -20,6 +20,8 @@ const results = {
 
 /** A txn condition, created by {@link compare}. On a range it must hold for every key. */
 export class Compare {
+  /** Keeps other objects from passing as conditions. */
+  declare protected readonly isCompare: true;
   /** @internal */
   readonly toWire: (context: OpContext) => WireCompare;
 
@@ -29,8 +31,13 @@ export class Compare {
   }
 }
 
-/** The comparison targets of a key or range. */
-export interface CompareBuilder {
+/**
+ * Starts a condition on a key or a range.
+ *
+ * @example
+ * client.txn().if(compare("jobs/7").missing()).then(op.put("jobs/7", "queued"));
+ */
+export function compare(keys: KeyOrRange): {
   /** Compares the value bytewise. False for a missing key, even with `!=`. */
   value(operator: CompareOperator, value: string): Compare;
   /** Compares the key's value with a value encoded by `codec`. */
@@ -47,15 +54,7 @@ export interface CompareBuilder {
   exists(): Compare;
   /** The key does not exist; for a range, no key in it does. */
   missing(): Compare;
-}
-
-/**
- * Starts a condition on a key or a range.
- *
- * @example
- * client.txn().if(compare("jobs/7").missing()).then(op.put("jobs/7", "queued"));
- */
-export function compare(keys: KeyOrRange): CompareBuilder {
+} {
   const own = copyOfKeys(keys);
   const make = (
     target: WireCompare["target"],
@@ -66,7 +65,7 @@ export function compare(keys: KeyOrRange): CompareBuilder {
       const { key, rangeEnd } = toWireRange(own, context.namespace);
       return { key, rangeEnd, result: results[operator], target, targetUnion };
     });
-  const createRevision: CompareBuilder["createRevision"] = (operator, value) =>
+  const createRevision = (operator: CompareOperator, value: bigint): Compare =>
     make(Compare_CompareTarget.CREATE, operator, { $case: "createRevision", value });
   return {
     createRevision,

@@ -6,9 +6,9 @@ export type Key = string | Uint8Array;
 
 /**
  * A range of keys. `{ prefix }` selects the keys with that prefix, or all keys if it is empty. `{ from, to }` selects
- * the half-open interval `[from, to)`, unbounded without `to`. `{ all: true }` selects all keys.
+ * the half-open interval `[from, to)`, unbounded without `to`.
  */
-export type KeyRange = { readonly prefix: Key } | { readonly from: Key; readonly to?: Key } | { readonly all: true };
+export type KeyRange = { readonly prefix: Key } | { readonly from: Key; readonly to?: Key };
 
 /** One key, or a range of them. */
 export type KeyOrRange = Key | KeyRange;
@@ -76,7 +76,7 @@ export function copyOfKeys(keys: KeyOrRange): KeyOrRange {
   const copy = (key: Key): Key => (typeof key === "string" ? checkKey(key) : Uint8Array.from(key));
   if (!isRange(keys)) return copy(keys);
   if ("prefix" in keys) return { prefix: copy(keys.prefix) };
-  if ("all" in keys) return { all: true };
+  checkInterval(keys);
   return { from: copy(keys.from), ...(keys.to === undefined ? {} : { to: copy(keys.to) }) };
 }
 
@@ -104,12 +104,17 @@ export function toWireRange(keys: KeyOrRange, namespace: Uint8Array): WireRange 
     const prefix = withPrefix(namespace, keyBytes(keys.prefix));
     return prefix.length === 0 ? { key: zero, rangeEnd: zero } : { key: prefix, rangeEnd: prefixEnd(prefix) };
   }
-  if ("all" in keys) return toWireRange({ prefix: "" }, namespace);
+  checkInterval(keys);
   const from = withPrefix(namespace, keyBytes(keys.from));
   const rangeEnd = keys.to === undefined ? openEnd(namespace) : withPrefix(namespace, keyBytes(keys.to));
   // On the wire an empty range end means a single key, not an empty range.
   if (rangeEnd.length === 0) throw new InvalidArgumentError("invalid range: `to` must not be empty");
   return { key: from.length === 0 ? zero : from, rangeEnd };
+}
+
+function checkInterval(keys: object): void {
+  if ("from" in keys) return;
+  throw new InvalidArgumentError('invalid range: expected { prefix } or { from, to }; { prefix: "" } selects all keys');
 }
 
 const openEnd = (namespace: Uint8Array): Uint8Array => (namespace.length === 0 ? zero : prefixEnd(namespace));

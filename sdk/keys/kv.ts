@@ -7,8 +7,8 @@ import { timeoutMsOf } from "../call/unary-invoker.ts";
 import { CompactedError, ContentionError, InvalidArgumentError, TimeoutError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
-import { checkCallOptions } from "../internal/options.ts";
-import type { CallOptions } from "../options.ts";
+import { checkCallOptions, checkOptions } from "../internal/options.ts";
+import type { CallOptions, RetryOptions } from "../options.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { compare } from "./compare.ts";
 import { type Header, type KeyInfo, type KeyValue, toHeader, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
@@ -23,7 +23,6 @@ import {
   type OpContext,
   op,
   opOptionNames,
-  type PutFlags,
   type PutOptions,
   type PutResult,
   putRequest,
@@ -31,7 +30,6 @@ import {
   rangeRequest,
   readContext,
   toPutResult,
-  type WithCodec,
 } from "./op.ts";
 import { pagesOf } from "./scan.ts";
 import { Txn } from "./txn.ts";
@@ -46,11 +44,6 @@ export interface ConsistencyOptions {
   readonly serializable?: boolean;
 }
 
-/** Options of {@link Kv.get}. */
-export type ReadOptions<T> = GetOptions<T> & ConsistencyOptions & CallOptions;
-/** Options of {@link Kv.list}. */
-export type RangeOptions<T> = ListOptions<T> & ConsistencyOptions & CallOptions;
-
 /** The result of {@link Kv.create}. If the key already exists, `existing` is its current version. */
 export type CreateResult<T> =
   | { readonly created: true; readonly header: Header; readonly revision: bigint }
@@ -58,8 +51,8 @@ export type CreateResult<T> =
 
 /** Options of {@link Kv.update}. `timeout` limits all attempts together. */
 export interface UpdateOptions extends CallOptions {
-  /** Number of attempts before the call fails with `ContentionError`. Default 16. */
-  readonly maxAttempts?: number;
+  /** `maxAttempts` is the number of conflicts after which the call fails with `ContentionError`. Default 16. */
+  readonly retry?: Pick<RetryOptions, "maxAttempts">;
   /** The lease to attach. Default: keep the current lease. */
   readonly leaseId?: bigint;
 }
@@ -74,12 +67,6 @@ export interface UpdateResult<In> {
   readonly value: In | undefined;
   /** How often `change` was called. */
   readonly attempts: number;
-}
-
-/** Options of {@link Kv.scan}. `timeout` applies to each page. */
-export interface ScanOptions<T> extends WithCodec<T>, CallOptions {
-  /** The revision to read at. Default: the current revision at the time of the first page. */
-  readonly revision?: bigint;
 }
 
 const getOptionNames = [...opOptionNames.get, "serializable"];
@@ -110,14 +97,20 @@ export class Kv {
   }
 
   /** Reads one key. Returns `undefined` if it does not exist. */
-  async get<T = string>(key: Key, options: ReadOptions<T> = {}): Promise<KeyValue<T> | undefined> {
+  async get<T = string>(
+    key: Key,
+    options: GetOptions<T> & ConsistencyOptions & CallOptions = {},
+  ): Promise<KeyValue<T> | undefined> {
     const response = await this.#range(key, options, getOptionNames, {});
     const first = response.kvs[0];
     return first === undefined ? undefined : toKeyValue(first, readContext(options.codec, this.#context));
   }
 
   /** Reads a range of keys in one response. For large ranges use {@link scan}. */
-  async list<T = string>(keys: KeyOrRange, options: RangeOptions<T> = {}): Promise<ListResult<T>> {
+  async list<T = string>(
+    keys: KeyOrRange,
+    options: ListOptions<T> & ConsistencyOptions & CallOptions = {},
+  ): Promise<ListResult<T>> {
     const { header, kvs, count, more } = await this.#range(keys, options, listOptionNames, {});
     const result = toHeader(header);
     const items = await toKeyValues(kvs, readContext(options.codec, this.#context));
@@ -126,25 +119,35 @@ export class Kv {
   }
 
   /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
-  async keys(keys: KeyOrRange, options: Omit<RangeOptions<never>, "codec"> = {}): Promise<readonly KeyInfo[]> {
+  async keys(
+    keys: KeyOrRange,
+    options: Omit<ListOptions<never>, "codec"> & ConsistencyOptions & CallOptions = {},
+  ): Promise<readonly KeyInfo[]> {
     const { kvs } = await this.#range(keys, options, listOptionNames, { keysOnly: true });
     return kvs.map((kv) => toKeyInfo(kv, this.#context.namespace.length));
   }
 
   /** Counts the keys of a range. */
-  async count(keys: KeyOrRange, options: Omit<ReadOptions<never>, "codec"> = {}): Promise<number> {
+  async count(
+    keys: KeyOrRange,
+    options: Omit<GetOptions<never>, "codec"> & ConsistencyOptions & CallOptions = {},
+  ): Promise<number> {
     const { count } = await this.#range(keys, options, getOptionNames, { countOnly: true });
     return Number(count);
   }
 
   /**
    * Iterates over a range of any size in key order. All pages are read at one revision, so the result is a
-   * consistent snapshot. Throws `CompactedError` if that revision is compacted before the last page.
+   * consistent snapshot. Throws `CompactedError` if that revision is compacted before the last page. `timeout` applies to
+   * each page.
    *
    * @example
    * for await (const { key, value } of client.kv.scan({ prefix: "users/" })) console.log(key, value);
    */
-  async *scan<T = string>(keys: KeyRange, options: ScanOptions<T> = {}): AsyncGenerator<KeyValue<T>, void, undefined> {
+  async *scan<T = string>(
+    keys: KeyRange,
+    options: GetOptions<T> & CallOptions = {},
+  ): AsyncGenerator<KeyValue<T>, void, undefined> {
     checkCallOptions(options, opOptionNames.get);
     const context = readContext(options.codec, this.#context);
     for await (const page of pagesOf(this.#invoker, keys, this.#context, options)) {
@@ -153,12 +156,16 @@ export class Kv {
   }
 
   /** Writes one key. Without `leaseId` or `keepLease`, the key is detached from its lease. */
-  put(key: Key, value: string, options?: PutFlags & CallOptions): Promise<PutResult<string>>;
-  put<Out, In>(key: Key, value: NoInfer<In>, options: PutOptions<Out, In> & CallOptions): Promise<PutResult<Out>>;
+  put(key: Key, value: string, options?: PutOptions & CallOptions): Promise<PutResult<string>>;
+  put<Out, In>(
+    key: Key,
+    value: NoInfer<In>,
+    options: PutOptions & { readonly codec: Codec<Out, In> } & CallOptions,
+  ): Promise<PutResult<Out>>;
   async put<Out, In>(
     key: Key,
     value: In,
-    options: Partial<PutOptions<Out, In>> & CallOptions = {},
+    options: Partial<PutOptions & { readonly codec: Codec<Out, In> }> & CallOptions = {},
   ): Promise<PutResult<Out>> {
     const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
     const encoded = encodeValue(codec, value, keyName(key));
@@ -232,7 +239,7 @@ export class Kv {
    * Updates a key with compare-and-swap. Reads the key, calls `change` with its current version (`undefined` if it
    * does not exist), and writes the result unless the key was modified meanwhile. Conflicts are retried with
    * backoff, so `change` may run several times. It can return `undefined` to write nothing. Throws `ContentionError`
-   * after `maxAttempts` conflicts, and `IndeterminateError`, without retrying, if the response to a write is lost.
+   * after `retry.maxAttempts` conflicts, and `IndeterminateError`, without retrying, if the response to a write is lost.
    *
    * @example
    * await client.kv.update("visits", (current) => String(Number(current?.value ?? 0) + 1));
@@ -252,12 +259,14 @@ export class Kv {
     change: (current: KeyValue<Out> | undefined) => In | undefined | Promise<In | undefined>,
     options: UpdateOptions & { readonly codec?: Codec<Out, In> } = {},
   ): Promise<UpdateResult<In>> {
-    checkCallOptions(options, ["codec", "leaseId", "maxAttempts"]);
+    checkCallOptions(options, ["codec", "leaseId", "retry"]);
+    checkOptions(options.retry, ["maxAttempts"], "retry");
     const own = copyOfKeys(key);
     const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
-    const { signal, maxAttempts = updateAttempts, leaseId } = options;
+    const { signal, leaseId } = options;
+    const maxAttempts = options.retry?.maxAttempts ?? updateAttempts;
     if (!(maxAttempts >= 1))
-      throw new InvalidArgumentError(`invalid maxAttempts: expected at least 1, got ${maxAttempts}`);
+      throw new InvalidArgumentError(`invalid retry.maxAttempts: expected at least 1, got ${maxAttempts}`);
     const { clock, random } = this.#invoker;
     const endMs = clock.nowMs() + timeoutMsOf(options.timeout, Number.POSITIVE_INFINITY);
     const callOptions = (): CallOptions => {
@@ -273,7 +282,7 @@ export class Kv {
       // The read must not be used for a write to a replaced store, where the same revision may mean other data.
       this.#invoker.guard.checkGeneration(generation, "notApplied");
       const keepLease = leaseId === undefined && current !== undefined;
-      const flags: PutFlags = leaseId === undefined ? { keepLease } : { leaseId };
+      const flags: PutOptions = leaseId === undefined ? { keepLease } : { leaseId };
       const result = await new Txn(this.#invoker, this.#context)
         .if(compare(own).modRevision("==", current?.modRevision ?? 0n))
         .then(op.put(own, value, { ...flags, codec }))
@@ -292,7 +301,7 @@ export class Kv {
   /** Yields the versions of a key, newest first, back to its creation or to the last compaction. */
   async *history<T = string>(
     key: Key,
-    options: WithCodec<T> & CallOptions = {},
+    options: Pick<GetOptions<T>, "codec"> & CallOptions = {},
   ): AsyncGenerator<KeyValue<T>, void, undefined> {
     let current = await this.get(key, options);
     while (current !== undefined) {
@@ -305,7 +314,7 @@ export class Kv {
   async #versionBefore<T>(
     key: Key,
     revision: bigint,
-    options: WithCodec<T> & CallOptions,
+    options: Pick<GetOptions<T>, "codec"> & CallOptions,
   ): Promise<KeyValue<T> | undefined> {
     try {
       return await this.get(key, { ...options, revision: revision - 1n });
@@ -330,7 +339,12 @@ export class Kv {
     return { header: toHeader(response.header) };
   }
 
-  async #range(keys: KeyOrRange, options: RangeOptions<unknown>, names: readonly string[], flags: RangeFlags) {
+  async #range(
+    keys: KeyOrRange,
+    options: ListOptions<unknown> & ConsistencyOptions & CallOptions,
+    names: readonly string[],
+    flags: RangeFlags,
+  ) {
     const call = checkCallOptions(options, names);
     const { serializable = false } = options;
     const request = rangeRequest(keys, options, serializable ? { ...flags, serializable } : flags, this.#context);

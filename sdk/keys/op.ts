@@ -16,22 +16,12 @@ import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName, toWireRange } from "./keys.ts";
 
-/** The codec option of reads. */
-export interface WithCodec<T> {
+/** Options for reading one key. */
+export interface GetOptions<T> {
   /** Decodes the values. Default: UTF-8 strings. */
   readonly codec?: Codec<T, never>;
-}
-
-/** Options for reading one key. */
-export interface GetOptions<T> extends WithCodec<T> {
   /** The revision to read at. Default: the current one. */
   readonly revision?: bigint;
-}
-
-/** The sort target and order of a range. The default order is ascending. */
-export interface Sort {
-  readonly by: "key" | "version" | "createRevision" | "modRevision" | "value";
-  readonly order?: "ascending" | "descending";
 }
 
 /** Options for reading a range. */
@@ -39,7 +29,10 @@ export interface ListOptions<T> extends GetOptions<T> {
   /** Maximum number of keys. Default: no limit. For large ranges use `kv.scan`. */
   readonly limit?: number;
   /** Default: by key, ascending. */
-  readonly sort?: Sort;
+  readonly sort?: {
+    readonly by: "key" | "version" | "createRevision" | "modRevision" | "value";
+    readonly order?: "ascending" | "descending";
+  };
   /** Returns only keys whose mod revision is within these inclusive bounds. */
   readonly modRevision?: { readonly min?: bigint; readonly max?: bigint };
   /** Returns only keys whose create revision is within these inclusive bounds. */
@@ -58,20 +51,14 @@ export interface ListResult<T> {
   readonly more: boolean;
 }
 
-/** The options of a put other than the codec. */
-export interface PutFlags {
+/** Options of a put. A value that is not a string also needs a `codec`. */
+export interface PutOptions {
   /** The lease to attach. Default: none, which detaches the key from its current lease. */
   readonly leaseId?: bigint;
   /** Keeps the current lease (etcd's `ignore_lease`). The key must exist. */
   readonly keepLease?: boolean;
   /** Returns the previous version (etcd's `prev_kv`). */
   readonly previous?: boolean;
-}
-
-/** The options of a put whose value is not a string. */
-export interface PutOptions<Out, In> extends PutFlags {
-  /** Encodes the value and decodes the previous one. */
-  readonly codec: Codec<Out, In>;
 }
 
 /** The result of a put. */
@@ -84,7 +71,9 @@ export interface PutResult<T> {
 }
 
 /** Options of a delete. */
-export interface DeleteOptions<T> extends WithCodec<T> {
+export interface DeleteOptions<T> {
+  /** Decodes the values. Default: UTF-8 strings. */
+  readonly codec?: Codec<T, never>;
   /** Returns the deleted versions (etcd's `prev_kv`). */
   readonly previous?: boolean;
 }
@@ -106,7 +95,9 @@ export interface OpContext {
 
 /** A txn operation, created by {@link op}. `Result` is the type of its response. It is immutable and can be reused. */
 export class Op<Result> {
-  /** True if the operation does not modify the store and is therefore safe to retry. */
+  /** Carries the result type. It has no value. */
+  declare protected readonly result: Result;
+  /** @internal True if the operation does not modify the store and is therefore safe to retry. */
   readonly isReadOnly: boolean;
   /** @internal */
   readonly toWire: (context: OpContext) => RequestOp;
@@ -197,7 +188,12 @@ export function rangeRequest(
 }
 
 /** Builds a put request. An undefined `value` keeps the stored value. */
-export function putRequest(key: Key, value: Uint8Array | undefined, options: PutFlags, context: OpContext): PutRequest {
+export function putRequest(
+  key: Key,
+  value: Uint8Array | undefined,
+  options: PutOptions,
+  context: OpContext,
+): PutRequest {
   return {
     key: toWireRange(key, context.namespace).key,
     value: value ?? noValue,
@@ -217,9 +213,17 @@ export function deleteRequest(
   return { key, rangeEnd, prevKv: options.previous ?? false };
 }
 
-function putOp(key: Key, value: string, options?: PutFlags): Op<PutResult<string>>;
-function putOp<Out, In>(key: Key, value: NoInfer<In>, options: PutOptions<Out, In>): Op<PutResult<Out>>;
-function putOp<Out, In>(key: Key, value: In, options: Partial<PutOptions<Out, In>> = {}): Op<PutResult<Out>> {
+function putOp(key: Key, value: string, options?: PutOptions): Op<PutResult<string>>;
+function putOp<Out, In>(
+  key: Key,
+  value: NoInfer<In>,
+  options: PutOptions & { readonly codec: Codec<Out, In> },
+): Op<PutResult<Out>>;
+function putOp<Out, In>(
+  key: Key,
+  value: In,
+  options: Partial<PutOptions & { readonly codec: Codec<Out, In> }> = {},
+): Op<PutResult<Out>> {
   checkOptions(options, opOptionNames.put);
   const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
   const own = copyOfKeys(key);

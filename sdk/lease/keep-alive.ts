@@ -218,7 +218,7 @@ export class KeepAlive {
     if (lateMs < stallMs) return;
     this.#expectedMs = now;
     if (this.#stalls.push({ endMs: now, ms: lateMs }) > maxRememberedStalls) this.#stalls.shift();
-    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "stall", leaseId: undefined, ms: lateMs });
+    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "stall", leaseId: undefined, durationMs: lateMs });
     this.#logger.warn({ ms: Math.round(lateMs) }, "event loop stalled; long stalls can cause leases to expire");
   }
 

@@ -2,6 +2,7 @@
 // margin, on the monotonic clock. The server counts from the later receive time, so a holder that stops at this
 // deadline stops before the lease expires.
 
+import { EventEmitter } from "node:events";
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type LeaseLostReason } from "../errors.ts";
 import type { Clock } from "../internal/clock.ts";
@@ -41,13 +42,20 @@ const minStallShare = 0.1;
  *
  * @example await using lease = await client.lease.open({ ttl: "10s" });
  */
-export class LeaseHandle implements AsyncDisposable {
+export class LeaseHandle
+  extends EventEmitter<{
+    /** The state has changed. */
+    state: [state: LeaseState, previous: LeaseState];
+    /** The lease has ended: with the error if it was lost, and with `undefined` after `close()` or `detach()`. Emitted once. */
+    close: [error: LeaseLostError | undefined];
+  }>
+  implements AsyncDisposable
+{
   /** The lease ID, for the `leaseId` option of a put. */
   readonly id: bigint;
   readonly #keeper: LeaseKeeper;
   readonly #held: DeadlineSignal;
   readonly #marginMinMs: number;
-  readonly #listeners = new Set<(state: LeaseState) => void>();
   #times: LeaseTimes;
   #isLate = false;
   #lost: LeaseLostError | undefined;
@@ -58,6 +66,7 @@ export class LeaseHandle implements AsyncDisposable {
 
   /** @internal */
   constructor(id: bigint, times: LeaseTimes, keeper: LeaseKeeper, marginMinMs: number) {
+    super();
     this.id = id;
     this.#times = times;
     this.#keeper = keeper;
@@ -71,17 +80,17 @@ export class LeaseHandle implements AsyncDisposable {
     return this.#times.ttlMs;
   }
 
-  /** How long before its earliest server-side expiry the lease is considered lost. At least a quarter of the TTL. */
+  /** @internal How long before its earliest server-side expiry the lease is considered lost. At least a quarter of the TTL. */
   get marginMs(): number {
     return Math.max(this.#times.ttlMs * marginShare, this.#marginMinMs);
   }
 
-  /** When the lease is considered lost unless it is renewed, on the client's monotonic clock (by default `performance.now()`). */
+  /** @internal When the lease is considered lost unless it is renewed, on the client's monotonic clock (by default `performance.now()`). */
   get deadlineMs(): number {
     return this.#times.sentMs + this.#times.ttlMs - this.marginMs;
   }
 
-  /** The current state. Reading it checks the deadline first. */
+  /** The current state. Reading it checks the clock first. */
   get state(): LeaseState {
     this.check();
     if (this.#lost !== undefined) return "lost";
@@ -89,14 +98,14 @@ export class LeaseHandle implements AsyncDisposable {
   }
 
   /**
-   * Aborts with a {@link LeaseLostError} when the lease is lost: at the latest at `deadlineMs`, before the server can
+   * Aborts with a {@link LeaseLostError} when the lease is lost: at the latest one `margin` before the server can
    * expire it. Reading `aborted` checks the clock first.
    */
   get signal(): AbortSignal {
     return this.#held.signal;
   }
 
-  /** The reason for the loss, or `undefined` while the lease is valid. */
+  /** @internal The reason for the loss, or `undefined` while the lease is valid. */
   get lost(): LeaseLostError | undefined {
     this.check();
     return this.#lost;
@@ -108,23 +117,17 @@ export class LeaseHandle implements AsyncDisposable {
     return this.#lost === undefined ? Math.max(0, this.deadlineMs - this.#keeper.clock.nowMs()) : 0;
   }
 
-  /** Throws the {@link LeaseLostError} if the lease is lost. Call it before anything that relies on the lease. */
+  /** @internal Throws the {@link LeaseLostError} if the lease is lost. Call it before anything that relies on the lease. */
   throwIfLost(): void {
     this.check();
     if (this.#lost !== undefined) throw this.#lost;
-  }
-
-  /** Calls `listener` on each state change. Returns a function that removes it. */
-  onStateChange(listener: (state: LeaseState) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
   }
 
   /**
    * Revokes the lease, which deletes its keys. The handle is considered lost from the start of the call. It is not an
    * error if the lease has already expired or been revoked.
    */
-  revoke(options: CallOptions = {}): Promise<void> {
+  close(options: CallOptions = {}): Promise<void> {
     const mayExist = this.#lost === undefined || this.#lost.reason === "deadline";
     this.markLost("released", "it was revoked by its holder");
     if (mayExist) this.#revoking ??= this.#keeper.revoke(this.id, options);
@@ -138,9 +141,9 @@ export class LeaseHandle implements AsyncDisposable {
     this.markLost("released", "it was detached by its holder");
   }
 
-  /** Calls `revoke()` at the end of an `await using` block. */
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.revoke();
+    await this.close();
   }
 
   /** @internal Marks the lease as lost if its deadline has passed. */
@@ -167,7 +170,11 @@ export class LeaseHandle implements AsyncDisposable {
     this.#isLate = false;
     this.#wallOffsetMs = this.#keeper.clock.wallMs() - this.#keeper.clock.nowMs();
     if (leaseChannel.hasSubscribers) {
-      leaseChannel.publish({ event: "renew", leaseId: this.id, ms: this.deadlineMs - this.#keeper.clock.nowMs() });
+      leaseChannel.publish({
+        event: "renew",
+        leaseId: this.id,
+        durationMs: this.deadlineMs - this.#keeper.clock.nowMs(),
+      });
     }
     this.#report();
   }
@@ -176,7 +183,7 @@ export class LeaseHandle implements AsyncDisposable {
   markLate(): void {
     if (this.#lost !== undefined || this.#isLate) return;
     this.#isLate = true;
-    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "late", leaseId: this.id, ms: 0 });
+    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "late", leaseId: this.id, durationMs: 0 });
     this.#report();
   }
 
@@ -187,7 +194,7 @@ export class LeaseHandle implements AsyncDisposable {
     this.#lost = new LeaseLostError(this.id, reason, text, { cause, stalledMs });
     this.#held.abort(this.#lost);
     this.#keeper.remove(this);
-    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "lost", leaseId: this.id, ms: 0, reason });
+    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "lost", leaseId: this.id, durationMs: 0, reason });
     this.#report();
   }
 
@@ -204,9 +211,11 @@ export class LeaseHandle implements AsyncDisposable {
 
   #report(): void {
     const state = this.#lost !== undefined ? "lost" : this.#isLate ? "suspended" : "held";
-    if (state === this.#reported) return;
+    const previous = this.#reported;
+    if (state === previous) return;
     this.#reported = state;
-    for (const listener of this.#listeners) listener(state);
+    this.emit("state", state, previous);
+    if (state === "lost") this.emit("close", this.#lost?.reason === "released" ? undefined : this.#lost);
   }
 }
 

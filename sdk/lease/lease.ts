@@ -48,31 +48,7 @@ export interface OpenLeaseOptions extends GrantOptions {
    * notice only later. On etcd and through most HTTP/2 proxies, only the TTL applies, and the client warns of that.
    * Default: false.
    */
-  readonly revokeOnDisconnect?: RevokeOnDisconnect | undefined;
-}
-
-/** See {@link OpenLeaseOptions.revokeOnDisconnect}. */
-export type RevokeOnDisconnect = boolean | { readonly grace?: Duration | undefined };
-
-/** The result of {@link Leases.grant}. */
-export interface LeaseGrant {
-  readonly header: Header;
-  readonly id: bigint;
-  /** The granted TTL in milliseconds. */
-  readonly ttlMs: number;
-}
-
-/** The result of {@link Leases.timeToLive}. */
-export interface LeaseInfo {
-  readonly header: Header;
-  readonly id: bigint;
-  /** The remaining TTL in milliseconds, which the server reports in whole seconds. */
-  readonly remainingMs: number;
-  readonly grantedTtlMs: number;
-  /** The attached keys in the client's namespace, without its prefix. Empty unless the `keys` option was set. */
-  readonly keys: readonly string[];
-  /** The number of attached keys outside the client's namespace. 0 unless the `keys` option was set. */
-  readonly outsideKeyCount: number;
+  readonly revokeOnDisconnect?: boolean | { readonly grace?: Duration | undefined } | undefined;
 }
 
 /** If a grant takes less than this fraction of the TTL, the lease is timed from the start of the grant. */
@@ -125,13 +101,13 @@ export class Leases {
     this.#bindingOptions = { invoker, warn, closing: this.#closing.signal, renewSoon: this.#keeper.renewSoon };
   }
 
-  /** The leases that this client keeps alive, oldest first. */
+  /** @internal The leases that this client keeps alive, oldest first. */
   get handles(): readonly LeaseHandle[] {
     return this.#keepAlive.leases;
   }
 
   /**
-   * Grants a lease and keeps it alive until it is revoked, detached or lost.
+   * Grants a lease and keeps it alive until it is closed, detached or lost.
    *
    * @throws {InvalidArgumentError} If the TTL is below four election timeouts, because the lease could then expire
    *   during a normal election.
@@ -191,7 +167,7 @@ export class Leases {
     this.#throwIfClosing();
     const lease = new LeaseHandle(id, times, this.#keeper, marginMs);
     this.#keepAlive.add(lease, times.sentMs);
-    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "grant", leaseId: id, ms: times.ttlMs });
+    if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "grant", leaseId: id, durationMs: times.ttlMs });
     return lease;
   }
 
@@ -201,7 +177,12 @@ export class Leases {
    *
    * @throws {QuorateError} `LEASE_EXISTS` if the given `id` is taken.
    */
-  async grant(options: GrantOptions): Promise<LeaseGrant> {
+  async grant(options: GrantOptions): Promise<{
+    readonly header: Header;
+    readonly id: bigint;
+    /** The granted TTL in milliseconds. */
+    readonly ttlMs: number;
+  }> {
     checkCallOptions(options, ["ttl", "id"]);
     const request = { TTL: BigInt(ttlSeconds(options.ttl)), ID: options.id ?? randomLeaseId(this.#invoker.random) };
     const endMs = this.#invoker.clock.nowMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
@@ -228,7 +209,15 @@ export class Leases {
   }
 
   /** Reconstructs the result of a grant whose response was lost. */
-  async #granted(id: bigint, options: CallOptions): Promise<LeaseGrant> {
+  async #granted(
+    id: bigint,
+    options: CallOptions,
+  ): Promise<{
+    readonly header: Header;
+    readonly id: bigint;
+    /** The granted TTL in milliseconds. */
+    readonly ttlMs: number;
+  }> {
     const info = await this.timeToLive(id, options);
     if (info === undefined)
       throw new QuorateError("LEASE_NOT_FOUND", `lease ${id.toString(16)} expired before its grant was confirmed`);
@@ -275,7 +264,20 @@ export class Leases {
   async timeToLive(
     id: bigint,
     options: { readonly keys?: boolean } & CallOptions = {},
-  ): Promise<LeaseInfo | undefined> {
+  ): Promise<
+    | {
+        readonly header: Header;
+        readonly id: bigint;
+        /** The remaining TTL in milliseconds, which the server reports in whole seconds. */
+        readonly remainingMs: number;
+        readonly grantedTtlMs: number;
+        /** The attached keys in the client's namespace, without its prefix. Empty unless the `keys` option was set. */
+        readonly keys: readonly string[];
+        /** The number of attached keys outside the client's namespace. 0 unless the `keys` option was set. */
+        readonly outsideKeyCount: number;
+      }
+    | undefined
+  > {
     const request = { ID: id, keys: options.keys ?? false };
     const response = await this.#invoker.unary(leaseMethods.timeToLive, request, checkCallOptions(options, ["keys"]));
     const { header, TTL, grantedTTL, keys } = this.#namespace?.stripLease(response) ?? response;
@@ -320,7 +322,7 @@ function marginOf(options: { readonly margin?: Duration }, ttlMs: number): numbe
 }
 
 /** Returns the grace period of the option `revokeOnDisconnect`, or undefined if the option is off. */
-export function graceMsOf(option: RevokeOnDisconnect | undefined, ttlMs: number): number | undefined {
+export function graceMsOf(option: OpenLeaseOptions["revokeOnDisconnect"], ttlMs: number): number | undefined {
   if (option === undefined || option === false) return undefined;
   if (typeof option !== "object" ? option !== true : option === null) {
     throw new InvalidArgumentError(
@@ -342,3 +344,5 @@ function randomLeaseId(random: Random): bigint {
   // Always 16 hexadecimal digits, so that the recipes can recognize a lock key by its name.
   return (random.bytes(8).readBigUInt64BE() >> 1n) | (1n << 62n);
 }
+
+export type LeaseInfo = NonNullable<Awaited<ReturnType<Leases["timeToLive"]>>>;

@@ -7,41 +7,39 @@ import type { KeyValue } from "../keys/key-value.ts";
 import type { Watch } from "./watch.ts";
 import type { WatchBatch } from "./watch-event.ts";
 
-/** A changed key with its old and new version. `undefined` means that the key does not exist. */
-export interface CollectionDifference<T> {
-  readonly key: string;
-  readonly before: KeyValue<T> | undefined;
-  readonly after: KeyValue<T> | undefined;
-}
-
-/** The changes of one batch. They are applied together before the event is emitted. */
-export interface CollectionChange<T> {
-  readonly kind: "snapshot" | "delta" | "resync";
-  readonly revision: bigint;
-  readonly differences: readonly CollectionDifference<T>[];
-}
-
-/** The events of a {@link Collection}. */
-export interface CollectionEvents<T> {
-  /** The collection has changed. */
-  change: [change: CollectionChange<T>];
-  /** The codec rejected a value. The last valid value is kept. */
-  invalid: [key: string, error: CodecError];
-  /** The collection has stopped updating because it was closed (`undefined`) or failed. */
-  end: [error: QuorateError | undefined];
-}
-
 /**
  * A read-only map of a key range, kept up to date by a watch. Reads are synchronous; await `ready` for the initial
  * state. While disconnected it keeps its entries, and {@link staleForMs} reports for how long.
  *
+ * @experimental
  * @example
- * await using users = client.collection({ prefix: "users/" }, { codec: jsonCodec(userSchema) });
+ * await using users = client.watchCollection({ prefix: "users/" }, { codec: jsonCodec(userSchema) });
  * await users.ready;
  * users.on("change", ({ differences }) => console.log(differences.length, "users changed"));
  * console.log(users.get("users/7")?.value.name);
  */
-export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> implements AsyncDisposable {
+export class Collection<T = string>
+  extends EventEmitter<{
+    /** The changes of one batch have been applied. */
+    change: [
+      change: {
+        readonly kind: "snapshot" | "delta" | "resync";
+        readonly revision: bigint;
+        /** The changed keys with their old and new versions. `undefined` means that the key does not exist. */
+        readonly differences: readonly {
+          readonly key: string;
+          readonly before: KeyValue<T> | undefined;
+          readonly after: KeyValue<T> | undefined;
+        }[];
+      },
+    ];
+    /** The codec rejected a value. The last valid value is kept. */
+    invalid: [key: string, error: CodecError];
+    /** The collection has stopped updating because it was closed (`undefined`) or failed. Emitted once. */
+    close: [error: QuorateError | undefined];
+  }>
+  implements AsyncDisposable
+{
   readonly #ready: Promise<void>;
   readonly #watch: Watch<T>;
   readonly #items = new Map<string, KeyValue<T>>();
@@ -77,7 +75,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
     return this.#items.size;
   }
 
-  /** The error that ended the collection, if any. */
+  /** @internal The error that ended the collection, if any. */
   get failure(): QuorateError | undefined {
     return this.#failure;
   }
@@ -141,7 +139,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
     } catch (error) {
       this.#failure = error as QuorateError;
     }
-    this.emit("end", this.#failure);
+    this.emit("close", this.#failure);
   }
 
   #apply(batch: WatchBatch<T>): void {

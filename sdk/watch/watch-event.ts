@@ -4,7 +4,7 @@ import { CodecError } from "../errors.ts";
 import { bytesCodec, type Codec } from "../keys/codec.ts";
 import { type Header, type KeyValue, toKeyValue } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
-import type { BatchKind, RawBatch } from "./watch-buffer.ts";
+import type { RawBatch } from "./watch-buffer.ts";
 
 /**
  * Events of complete revisions in ascending order. The changes of one txn are never split across batches.
@@ -18,7 +18,7 @@ import type { BatchKind, RawBatch } from "./watch-buffer.ts";
  * restore, a put can have a lower `modRevision` than the version that it replaces.
  */
 export interface WatchBatch<T> {
-  readonly kind: BatchKind;
+  readonly kind: "snapshot" | "delta" | "resync" | "progress";
   /**
    * All events up to and including this revision are in this or an earlier batch. It decreases only after a store
    * replacement that the client follows (`onStoreReplaced`), which starts with a full resync.
@@ -34,38 +34,34 @@ export interface WatchBatch<T> {
   readonly header: Header | undefined;
 }
 
-interface EventBase {
+/** A change of one key. */
+export type WatchEvent<T> = {
   readonly key: string;
   readonly keyBytes: Uint8Array;
   /** Revision of the change. */
   readonly modRevision: bigint;
-}
-
-/** The key was written. */
-export interface PutEvent<T> extends EventBase {
-  readonly type: "put";
-  readonly kv: KeyValue<T>;
-  /** True when this put created the key. */
-  readonly isCreate: boolean;
-  /** The previous version, if the `previous` option is set and the server still has it. */
-  readonly previous: KeyValue<T> | undefined;
-}
-
-/** The key was deleted, or its lease expired or was revoked. */
-export interface DeleteEvent<T> extends EventBase {
-  readonly type: "delete";
-  readonly previous: KeyValue<T> | undefined;
-}
-
-/** The key was written with a value that the codec rejects. The watch continues. */
-export interface InvalidEvent extends EventBase {
-  readonly type: "invalid";
-  readonly kv: KeyValue<Uint8Array>;
-  readonly error: CodecError;
-}
-
-/** A change of one key. */
-export type WatchEvent<T> = PutEvent<T> | DeleteEvent<T> | InvalidEvent;
+} & (
+  | {
+      /** The key was written. */
+      readonly type: "put";
+      readonly kv: KeyValue<T>;
+      /** True when this put created the key. */
+      readonly isCreate: boolean;
+      /** The previous version, if the `previous` option is set and the server still has it. */
+      readonly previous: KeyValue<T> | undefined;
+    }
+  | {
+      /** The key was deleted, or its lease expired or was revoked. */
+      readonly type: "delete";
+      readonly previous: KeyValue<T> | undefined;
+    }
+  | {
+      /** The key was written with a value that the codec rejects. The watch continues. */
+      readonly type: "invalid";
+      readonly kv: KeyValue<Uint8Array>;
+      readonly error: CodecError;
+    }
+);
 
 export async function toWatchBatch<T>(
   raw: RawBatch,
@@ -105,3 +101,5 @@ async function decoded<T>(
     throw error;
   }
 }
+
+export type InvalidEvent = Extract<WatchEvent<unknown>, { type: "invalid" }>;

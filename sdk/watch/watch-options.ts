@@ -38,7 +38,7 @@ export interface WatchOptions<T> {
   readonly select?: (value: Uint8Array) => boolean;
   /** Aborts the watch. Reading then rejects with `AbortError`. */
   readonly signal?: AbortSignal | undefined;
-  /** Whether waiting for the next batch keeps the process alive. Default `true`. */
+  /** @internal Whether waiting for the next batch keeps the process alive. Default `true`. */
   readonly ref?: boolean;
 }
 

@@ -144,7 +144,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     return this.#staleness.sinceOutageMs;
   }
 
-  /** True once the watch has ended. After a failure, buffered batches can still be read. */
+  /** @internal True once the watch has ended. After a failure, buffered batches can still be read. */
   get isEnded(): boolean {
     return this.#phase.kind === "ended";
   }
@@ -194,7 +194,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#end(undefined);
   }
 
-  /** Returns the position and buffer state, for `client.inspect()`. */
+  /** @internal Returns the position and buffer state, for `client.inspect()`. */
   inspect() {
     return {
       keys: this.#name,
@@ -482,7 +482,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#host.mux.detach(this.#watcher);
     this.#host.onEnd(this as Watch<unknown>);
     this.#ready.reject(failure ?? closed);
-    this.#publish("end");
+    this.#publish("close");
     this.#arrival?.resolve();
     this.#arrival = undefined;
   }
@@ -492,7 +492,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#end(failure);
   }
 
-  #publish(event: "start" | "resume" | "pause" | "resync" | "end"): void {
+  #publish(event: "start" | "resume" | "pause" | "resync" | "close"): void {
     if (watchChannel.hasSubscribers) {
       watchChannel.publish({ event, key: this.#name, revision: this.#next === 0n ? 0n : this.#next - 1n });
     }

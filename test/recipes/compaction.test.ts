@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { Mutex, OwnershipLostError } from "../../recipes/index.ts";
-import type { CallDiagnostics, WatchDiagnostics } from "../../sdk/index.ts";
+import type { CallDiagnostics, WatchDiagnostics } from "../../sdk/internal.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
@@ -45,7 +45,7 @@ simulate("a holder detects the deletion of its key even if reads fail after a co
   let failures = 0;
   const onWatch = (message: unknown): void => {
     const { event, key } = message as WatchDiagnostics;
-    if (event !== "end" || key !== lock.key || isSilent) return;
+    if (event !== "close" || key !== lock.key || isSilent) return;
     isSilent = true;
     cut.proxy.blackhole();
   };

@@ -314,7 +314,7 @@ test("bindings leave half of a connection's streams to other calls", async () =>
   for (let i = 0; i < 10; i++) leases.push(await client.lease.open(options));
   await waitFor("the warnings", () => warnings.filter((text) => text.includes("already has 4 bindings")).length === 6);
   await client.lease.keepAliveOnce(leases[0]!.id);
-  await leases[0]!.revoke();
+  await leases[0]!.close();
   await reach(5);
 });
 

@@ -184,7 +184,7 @@ eachTarget((world) => {
       }
       assert.deepEqual(await first.inspect(), emptyCounts);
     } finally {
-      await client.maintenance.disarm(alarm);
+      await client.maintenance.disarmAlarm(alarm);
     }
   });
 });
@@ -208,7 +208,7 @@ eachTarget((world) => {
       assert.deepEqual([await operator.cancel(third!), await operator.cancel(third!)], ["canceled", "notFound"]);
       assert.deepEqual(await operator.inspect(), emptyCounts);
     } finally {
-      await client.maintenance.disarm(alarm);
+      await client.maintenance.disarmAlarm(alarm);
     }
   });
 });

@@ -22,7 +22,7 @@ eachTarget((world) => {
       await registration.drain();
       assert.equal(await client.kv.get(registration.key), undefined);
     } finally {
-      await client.maintenance.disarm({ memberId, alarm: "NOSPACE" });
+      await client.maintenance.disarmAlarm({ memberId, alarm: "NOSPACE" });
     }
     await registration.close();
   });

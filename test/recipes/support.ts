@@ -1,8 +1,10 @@
 // Helpers for the recipe tests: target servers, proxied clients, event loop stalls and call counting.
+
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { connect as connectTcp } from "node:net";
 import { describe } from "node:test";
-import type { CallDiagnostics, Client, ClientOptions } from "../../sdk/index.ts";
+import type { Client, ClientOptions } from "../../sdk/index.ts";
+import type { CallDiagnostics } from "../../sdk/internal.ts";
 import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 

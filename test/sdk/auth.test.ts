@@ -74,7 +74,7 @@ eachTarget(
       await world.server.restart();
       await app.kv.put("app/c", "4", { timeout: "20s" });
       assert.equal((await watch.next()).value?.events[0]?.key, "app/c");
-      await lease.revoke();
+      await lease.close();
       await admin.auth.disable();
       await waitFor("no user is needed", async () => (await anonymous.kv.get("app/a"))?.value === "2");
     });

@@ -1,4 +1,5 @@
 // Store identity checks: members of another cluster, or with data older than the client has seen.
+
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { rmSync } from "node:fs";
@@ -10,7 +11,8 @@ import {
   RangeResponse,
   TxnResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type Client, type ConnectionDiagnostics, connect, StoreMismatchError } from "../../sdk/index.ts";
+import { type Client, connect, StoreMismatchError } from "../../sdk/index.ts";
+import type { ConnectionDiagnostics } from "../../sdk/internal.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection, type World } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
@@ -27,7 +29,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     for (let index = 0; index < 10; index++) await client.kv.put(`${prefix}k`, String(index));
     const lease = await client.lease.open({ ttl: "60s" });
-    await using collection = client.collection({ prefix });
+    await using collection = client.watchCollection({ prefix });
     await collection.ready;
     const seen: string[] = [];
     client.on("state", (status) => seen.push(status));
@@ -53,7 +55,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     for (const name of ["a", "b", "c", "d", "e"]) await client.kv.put(prefix + name, "old");
     const lease = await client.lease.open({ ttl: "60s" });
-    await using collection = client.collection({ prefix });
+    await using collection = client.watchCollection({ prefix });
     await collection.ready;
     await using strict = client.watch({ prefix }, { resync: "error" });
     await using watch = client.watch({ prefix });

@@ -214,7 +214,7 @@ eachTarget((world) => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}counter`;
     const increment = (): Promise<unknown> =>
-      kv.update(key, (current) => String(Number(current?.value ?? 0) + 1), { maxAttempts: 100 });
+      kv.update(key, (current) => String(Number(current?.value ?? 0) + 1), { retry: { maxAttempts: 100 } });
     await Promise.all(Array.from({ length: 20 }, increment));
     assert.equal((await kv.get(key))?.value, "20");
     const beaten = await rejection(
@@ -224,7 +224,7 @@ eachTarget((world) => {
           await kv.put(key, "beaten");
           return `${current?.value}!`;
         },
-        { maxAttempts: 3 },
+        { retry: { maxAttempts: 3 } },
       ),
     );
     assert(beaten instanceof ContentionError);
@@ -362,7 +362,7 @@ eachTarget((world) => {
     await inside.kv.put("a", "1");
     await inside.kv.put("b", "2");
     assert.equal((await client.kv.get(`${prefix}deep/a`))?.value, "1");
-    const listed = await inside.kv.list({ all: true });
+    const listed = await inside.kv.list({ prefix: "" });
     assert.deepEqual(
       listed.items.map((item) => [item.key, item.value]),
       [
@@ -375,7 +375,7 @@ eachTarget((world) => {
     assert(result.succeeded);
     assert.equal(result.responses[0]?.key, "a");
     assert.equal(inside.prefix, `${prefix}deep/`);
-    assert.equal((await inside.kv.delete({ all: true })).deleted, 1);
+    assert.equal((await inside.kv.delete({ prefix: "" })).deleted, 1);
     assert.equal((await client.kv.get(`${prefix}deepx`))?.value, "outside");
     const named = await world.connect({ namespace: prefix });
     assert.equal((await named.kv.get("deepx"))?.value, "outside");

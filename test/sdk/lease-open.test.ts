@@ -13,7 +13,7 @@ eachTarget((world) => {
     await assert.rejects(client.lease.open({ ttl: "10s", margin: "10s" }), InvalidArgumentError);
     const lease = await client.lease.open({ ttl: "4s", margin: "3s" });
     assert.equal(lease.marginMs, 3000);
-    await lease.revoke();
+    await lease.close();
   });
 
   test("a lease is not opened once the client has begun to close, even if its grant was in flight", async (t) => {

@@ -106,7 +106,7 @@ simulate(
     const client = await world.connect();
     const lease = await client.lease.open({ ttl: "9s" });
     const states: string[] = [];
-    lease.onStateChange((state) => states.push(state));
+    lease.on("state", (state) => states.push(state));
     const aborted = new Promise((resolve) =>
       lease.signal.addEventListener("abort", () => resolve(lease.signal.reason)),
     );
@@ -122,7 +122,7 @@ simulate(
       () => lease.signal.throwIfAborted(),
       (error) => error === reason,
     );
-    await lease.revoke();
+    await lease.close();
     await sleep(500);
     assert.deepEqual([states.filter((state) => state === "lost"), client.lease.handles], [["lost"], []]);
   },
@@ -136,7 +136,7 @@ simulate("a partitioned holder loses its lease before the server expires it", as
   await client.kv.put(key, "x", { leaseId: lease.id });
   await untilRenewed(lease);
   const states: string[] = [];
-  lease.onStateChange((state) => states.push(state));
+  lease.on("state", (state) => states.push(state));
   proxy.blackhole();
   await new Promise((resolve) => lease.signal.addEventListener("abort", resolve));
   // The key must still exist after the loss was reported.
@@ -259,7 +259,7 @@ simulate("single keepalives are retried while a member is unavailable", async (w
 simulate("keepalives come at a third of the TTL at the latest, one at a time", async (world) => {
   const { client, keepAlives, streams } = await scripted(world, renewAfter(50, 12));
   const lease = await client.lease.open({ ttl: "12s" });
-  lease.onStateChange((state) => assert.fail(state));
+  lease.on("state", (state) => assert.fail(state));
   await waitFor("several keepalives have arrived", () => keepAlives.length === 6);
   const gaps = keepAlives.slice(1).map(({ atMs }, index) => atMs - keepAlives[index]!.atMs);
   // The latency of a message varies by 10 ms.

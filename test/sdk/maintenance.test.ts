@@ -50,7 +50,7 @@ eachTarget((world) => {
         client.kv.put("a", "3"),
         (error) => error instanceof QuorateError && error.code === "NO_SPACE",
       );
-      await client.maintenance.disarm({ memberId, alarm: "NOSPACE" });
+      await client.maintenance.disarmAlarm({ memberId, alarm: "NOSPACE" });
       await client.kv.put("a", "3");
     });
     await offered(t, "Defragment", () => client.maintenance.defragment());

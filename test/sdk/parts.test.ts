@@ -94,11 +94,12 @@ test("ranges on the wire", () => {
   assert.deepEqual(wire("a", none), ["a", ""]);
   assert.deepEqual(wire({ prefix: "a" }, none), ["a", "b"]);
   assert.deepEqual(wire({ prefix: "" }, none), ["\0", "\0"]);
-  assert.deepEqual(wire({ all: true }, none), ["\0", "\0"]);
+  assert.throws(() => wire({ all: true } as never, none), /invalid range/);
+  assert.deepEqual(wire({ prefix: "" }, none), ["\0", "\0"]);
   assert.deepEqual(wire({ from: "a" }, none), ["a", "\0"]);
   assert.deepEqual(wire({ from: "" }, none), ["\0", "\0"]);
   assert.deepEqual(wire({ from: "a", to: "c" }, none), ["a", "c"]);
-  assert.deepEqual(wire({ all: true }, namespace), ["n/", "n0"]);
+  assert.deepEqual(wire({ prefix: "" }, namespace), ["n/", "n0"]);
   assert.deepEqual(wire({ from: "a" }, namespace), ["n/a", "n0"]);
   assert.deepEqual(wire({ from: "", to: "b" }, namespace), ["n/", "n/b"]);
   assert.deepEqual(wire({ prefix: Uint8Array.of(0x61, 0xff) }, none), ["a\u00ff", "b"]);

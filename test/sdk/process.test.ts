@@ -5,8 +5,13 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "../../sdk/index.ts";
-import { formatLeaseId } from "../../sdk/internal.ts";
+import {
+  type CallDiagnostics,
+  type ConnectionDiagnostics,
+  formatLeaseId,
+  type LeaseDiagnostics,
+  type WatchDiagnostics,
+} from "../../sdk/internal.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
@@ -58,7 +63,7 @@ eachTarget((world) => {
     const idle = run(
       `const client = await connect({ endpoints: endpoint, electionTimeout: 100 });
        const lease = await client.lease.open({ ttl: "60s" });
-       const view = client.collection({ prefix: "x/" });
+       const view = client.watchCollection({ prefix: "x/" });
        await view.ready;
        const watch = client.watch("x").unref();
        await watch.ready;
@@ -160,7 +165,7 @@ eachTarget((world) => {
     assert.equal((seen["connection"] as ConnectionDiagnostics[])[0]?.event, "open");
     assert.deepEqual(
       (seen["watch"] as WatchDiagnostics[]).map(({ event }) => event),
-      ["start", "end"],
+      ["start", "close"],
     );
     const leases = (seen["lease"] as LeaseDiagnostics[]).map(({ event }) => event);
     assert.deepEqual([leases[0], leases.at(-1)], ["grant", "lost"]);

@@ -21,5 +21,5 @@ test("raw calls stay inside the namespace, even for a range without an end", asy
     prevKvs.map(({ key }) => Buffer.from(key).toString()),
     ["a"],
   );
-  assert.equal(await root.kv.count({ all: true }), 1);
+  assert.equal(await root.kv.count({ prefix: "" }), 1);
 });

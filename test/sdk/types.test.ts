@@ -75,7 +75,7 @@ export async function inferred(client: Client): Promise<void> {
       else event.type satisfies "delete";
     }
   }
-  const view = client.collection({ prefix: "k" }, { codec: user });
+  const view = client.watchCollection({ prefix: "k" }, { codec: user });
   same<typeof view, Collection<User>>(true);
   view.on("change", ({ differences }) => same<(typeof differences)[number]["after"], KeyValue<User> | undefined>(true));
   client.on("state", (status) => {
@@ -95,7 +95,7 @@ export async function inferred(client: Client): Promise<void> {
   // @ts-expect-error a txn is not a promise
   await client.txn();
   // @ts-expect-error a collection is of a range
-  client.collection("k");
+  client.watchCollection("k");
   return void wrong;
 }
 

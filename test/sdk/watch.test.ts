@@ -407,7 +407,7 @@ eachTarget((world) => {
   test("a namespace's watch shows its own keys, without the prefix", async () => {
     const client = await world.connect();
     const space = client.namespace(world.prefix());
-    await using watch = space.watch({ all: true }, { snapshot: true });
+    await using watch = space.watch({ prefix: "" }, { snapshot: true });
     await take(watch);
     await watch.ready;
     await space.kv.put("a", "1");
@@ -419,7 +419,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const port = jsonCodec(z.number());
     await client.kv.put(`${prefix}a`, 1, { codec: port });
-    await using view = client.collection({ prefix }, { codec: port });
+    await using view = client.watchCollection({ prefix }, { codec: port });
     await view.ready;
     assert.deepEqual([view.size, view.get(`${prefix}a`)?.value], [1, 1]);
     const changes: string[] = [];
@@ -443,7 +443,7 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}b`, 3, { codec: port });
     await waitFor("the good value is there", () => view.get(`${prefix}b`)?.value === 3);
     assert.deepEqual([view.invalid.size, view.staleForMs()], [0, 0]);
-    const ended = new Promise((resolve) => view.once("end", resolve));
+    const ended = new Promise((resolve) => view.once("close", resolve));
     await view.close();
     assert.equal(await ended, undefined);
     assert.equal(view.size, 1);

@@ -1,16 +1,9 @@
 // Reads and transactions of a publisher. Every step of a rollout is one transaction that compares the revision of
 // `current`, so a publisher that is killed leaves a consistent state, and concurrent publishers cannot overwrite each
 // other.
-import {
-  type Client,
-  type Compare,
-  compare,
-  type KeyValue,
-  type Op,
-  type OpResults,
-  op,
-  QuorateError,
-} from "../../../sdk/index.ts";
+
+import { type Client, type Compare, compare, type KeyValue, type Op, op, QuorateError } from "../../../sdk/index.ts";
+import type { OpResults } from "../../../sdk/internal.ts";
 import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import { ConfigError } from "../config-error.ts";
 import { noSecrets, remember, trim } from "./known-secrets.ts";

@@ -1,5 +1,7 @@
 // A one-time read of a service's stored instances and their leases.
-import { bytesCodec, type CallOptions, type Client, type LeaseInfo } from "../../../sdk/index.ts";
+
+import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
+import type { LeaseInfo } from "../../../sdk/internal.ts";
 import { readFromCluster } from "../../internal/waiting.ts";
 import { checkedService, placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
 import { type RegistryEntry, toEntry } from "../records/registry-entry.ts";

@@ -1,14 +1,8 @@
 // Mirrors the stored instances of a service with a list and watch. Filtering and staleness policy belong to the
 // resolver.
-import type {
-  Client,
-  Codec,
-  InvalidEvent,
-  KeyValue,
-  QuorateError,
-  WatchBatch,
-  WatchEvent,
-} from "../../../sdk/index.ts";
+
+import type { Client, Codec, KeyValue, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
+import type { InvalidEvent } from "../../../sdk/internal.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import {
   type EndpointRecord,

@@ -3,7 +3,8 @@
 import { readFileSync, statSync } from "node:fs";
 import { checkNamespace, readContext } from "../../../sdk/context.ts";
 import type { Logger } from "../../../sdk/index.ts";
-import { type Client, type ClientOptions, type Credentials, connect, type TlsOptions } from "../../../sdk/index.ts";
+import { type Client, type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
+import type { Credentials } from "../../../sdk/internal.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";

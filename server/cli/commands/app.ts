@@ -4,7 +4,7 @@ import { randomBytes, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { type ContextFile, endpointsIn, readContext } from "../../../sdk/context.ts";
-import type { Client, PermissionType } from "../../../sdk/index.ts";
+import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { readTls as loadTls, prefixEnd, rpcMethods } from "../../../sdk/internal.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
@@ -22,12 +22,12 @@ import { pkiDirOf } from "../credentials/local-credentials.ts";
 import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 
 interface Grant {
-  readonly type: PermissionType;
+  readonly type: RolePermission["type"];
   readonly key: string;
   readonly isPrefix: boolean;
 }
 
-const prefix = (type: PermissionType, name: string): Grant => ({ type, key: `${name}/`, isPrefix: true });
+const prefix = (type: RolePermission["type"], name: string): Grant => ({ type, key: `${name}/`, isPrefix: true });
 
 /** What each flag grants for a name. The source is docs/guide/permissions.md. */
 const needs: { readonly [flag: string]: (name: string) => readonly Grant[] } = {
@@ -218,8 +218,8 @@ const remove: Command = {
     if ((await roles.get(role).catch(ignoreCodes("NOT_FOUND"))) === undefined) {
       throw new CommandError(`failed to delete ${user}: it is not an application; see quorate user list`);
     }
-    await users.remove(user).catch(ignoreCodes("NOT_FOUND"));
-    await roles.remove(role);
+    await users.delete(user).catch(ignoreCodes("NOT_FOUND"));
+    await roles.delete(role);
     await print(context, { user, role, isDeleted: true }, () =>
       lines([`Deleted the user ${user} and the role ${role}`]),
     );

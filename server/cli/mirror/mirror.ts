@@ -56,12 +56,15 @@ export class Mirror {
   /** Runs until the signal aborts. Rejects on a non-retryable error. */
   async run(): Promise<void> {
     const { source, prefix, startRevision, signal, log } = this.#options;
-    await using watch = source.watch(prefix.length === 0 ? { all: true } : { prefix }, {
-      codec: bytesCodec,
-      progress: true,
-      signal,
-      ...(startRevision > 0n ? { startRevision } : {}),
-    });
+    await using watch = source.watch(
+      { prefix },
+      {
+        codec: bytesCodec,
+        progress: true,
+        signal,
+        ...(startRevision > 0n ? { startRevision } : {}),
+      },
+    );
     await watch.ready;
     if (startRevision === 0n) {
       await this.#copy();

@@ -1,7 +1,9 @@
 // Authenticates console users. If auth is disabled, all requests share one anonymous client. If it is enabled, each
 // session has its own client with the user's credentials.
+
 import { setMaxListeners } from "node:events";
-import { type Client, type ClientOptions, type Credentials, QuorateError } from "../../../sdk/index.ts";
+import { type Client, type ClientOptions, QuorateError } from "../../../sdk/index.ts";
+import type { Credentials } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { ignoreCodes } from "../diagnostics/client-errors.ts";

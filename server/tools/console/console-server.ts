@@ -1,11 +1,13 @@
 // The web console's HTTP server: the UI and its JSON API. It reads the cluster as a client, with each user's credentials.
+
 import { once } from "node:events";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { getRequestListener, type HttpBindings } from "@hono/node-server";
 import { Hono } from "hono";
 import { secureHeaders } from "hono/secure-headers";
-import type { Client, TlsSource } from "../../../sdk/index.ts";
+import type { Client } from "../../../sdk/index.ts";
+import type { TlsSource } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/system/system-https.ts";

@@ -2,15 +2,8 @@
 // transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
 
 import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
-import {
-  bytesCodec,
-  type Client,
-  compare,
-  type KeyInfo,
-  type KeyOrRange,
-  type LeaseInfo,
-  QuorateError,
-} from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, QuorateError } from "../../../sdk/index.ts";
+import type { LeaseInfo } from "../../../sdk/internal.ts";
 import { isDenied } from "./client-errors.ts";
 
 const maxKeysPerRead = 64;

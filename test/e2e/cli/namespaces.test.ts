@@ -149,8 +149,8 @@ test("with RBAC, a user of prod/ can neither read nor disturb production/", asyn
 
   await using intruder = own.clone({ namespace: "production/" });
   await assert.rejects(intruder.kv.get(lock.key), denied);
-  await assert.rejects(intruder.kv.delete({ all: true }), denied);
-  await assert.rejects(intruder.watch({ all: true }).next(), denied);
+  await assert.rejects(intruder.kv.delete({ prefix: "" }), denied);
+  await assert.rejects(intruder.watch({ prefix: "" }).next(), denied);
   await assert.rejects(new Mutex(intruder, "job").acquire(), denied);
   await assert.rejects(new Registry(intruder).register({ service: "web", address: "10.0.0.2:80" }), denied);
   await assert.rejects(own.lease.revoke(session.id), denied);

@@ -60,7 +60,7 @@ export async function measureStability(
   const after = await cluster.statusOf(await cluster.untilLeader(), 5000);
   const held = await client.kv.count({ prefix: "steady/lease-" });
   const leasesLost = Math.max(leaseCount - held, leases.filter(({ lost }) => lost !== undefined).length);
-  await Promise.all(leases.map((lease) => lease.revoke()));
+  await Promise.all(leases.map((lease) => lease.close()));
   return {
     what,
     seconds,

@@ -40,7 +40,7 @@ export async function startServices(client: Client): Promise<Services> {
   const resolver = await registry.resolve("api");
   await new Group(client, "workers").join({ id: "a", data: {} });
   const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "config/" })], timeout: "1m" });
-  const collection = client.collection({ prefix: "config/" });
+  const collection = client.watchCollection({ prefix: "config/" });
   let shared: string | undefined;
   inBackground(async () => {
     for await (const { value } of new SharedValue(client, "config/color").changes()) shared = value;

@@ -229,7 +229,7 @@ test("a failed backup is counted and retried, and the last good one is never pru
   await client.maintenance.raiseAlarm(alarm);
   await retry();
   assert.match(lastError(), /CORRUPT/);
-  await client.maintenance.disarm(alarm);
+  await client.maintenance.disarmAlarm(alarm);
   await retry();
   assert(!existsSync(join(dir, good)));
   assert.deepEqual(

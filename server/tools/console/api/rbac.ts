@@ -52,7 +52,7 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
     case "add-user":
       return users.add(request.user, request.password, { signal });
     case "delete-user":
-      return users.remove(request.user, { signal });
+      return users.delete(request.user, { signal });
     case "change-password":
       return users.changePassword(request.user, request.password, { signal });
     case "grant-role":
@@ -62,14 +62,14 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
     case "add-role":
       return roles.add(request.role, { signal });
     case "delete-role":
-      return roles.remove(request.role, { signal });
+      return roles.delete(request.role, { signal });
     case "grant": {
       const { role, access, scope, path } = request;
       if (!(scope === "all" ? "" : path).startsWith(client.prefix)) {
         const cause = `permissions name absolute keys, and this console manages the namespace ${client.prefix}`;
         throw new ApiError("INVALID", `failed to grant the permission: ${cause}; start the key with that prefix`);
       }
-      const keys = scope === "all" ? ({ all: true } as const) : scope === "prefix" ? { prefix: path } : path;
+      const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;
       return roles.grantPermission(role, access, keys, { signal });
     }
     case "revoke": {

@@ -1,7 +1,8 @@
 // Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
 // with the first request and continues for a while after the last one, so a reopened page has recent history.
 
-import type { Client, TlsSource } from "../../../../sdk/index.ts";
+import type { Client } from "../../../../sdk/index.ts";
+import type { TlsSource } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";

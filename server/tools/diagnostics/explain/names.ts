@@ -98,7 +98,7 @@ export const near = ({ kind, name }: Known): Finding =>
 /** Returns the ranges to search, from the narrowest prefix to the whole keyspace. */
 function rangesNear(name: string): readonly KeyRange[] {
   const prefixes = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
-  return [{ prefix: name }, { prefix: `__${name}` }, ...prefixes.map((prefix) => ({ prefix })), { all: true }];
+  return [{ prefix: name }, { prefix: `__${name}` }, ...prefixes.map((prefix) => ({ prefix })), { prefix: "" }];
 }
 
 /** Returns 0 for equal names, and `undefined` for names that are too different to be confused. */

@@ -97,7 +97,7 @@ export class SkyDnsZone implements Zone {
 
   #watch(): void {
     const { prefix, clock, logger } = this.#options;
-    const collection = this.#client.collection({ prefix: `${prefix}/` }, { codec: bytesCodec });
+    const collection = this.#client.watchCollection({ prefix: `${prefix}/` }, { codec: bytesCodec });
     this.#collection = collection;
     collection.on("change", ({ kind, differences }) => {
       this.#isReady = true;
@@ -105,7 +105,7 @@ export class SkyDnsZone implements Zone {
       for (const { key, after } of differences) this.#learn(key, after);
       this.#changes += 1;
     });
-    collection.on("end", (error) => {
+    collection.on("close", (error) => {
       if (this.#isClosed || error === undefined) return;
       if (error instanceof AuthError) {
         this.#isReady = false;

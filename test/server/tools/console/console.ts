@@ -1,6 +1,8 @@
 // Starts an in-process console for a test.
+
 import { join } from "node:path";
-import { connect, type TlsSource } from "../../../../sdk/index.ts";
+import { connect } from "../../../../sdk/index.ts";
+import type { TlsSource } from "../../../../sdk/internal.ts";
 import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { ConsoleServer } from "../../../../server/tools/console/console-server.ts";
 import { repositoryRoot } from "../../../support/paths.ts";

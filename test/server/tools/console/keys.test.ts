@@ -168,7 +168,7 @@ test("deleting a prefix keeps keys modified after the count and keys outside the
   const { body } = await callApi(server, "/keys/delete-batch", { body: { prefix: "f/", revision } });
   assert.deepEqual(body, { deleted: 1_199, kept: 2 });
   assert.deepEqual(
-    (await client.kv.keys({ all: true })).map(({ key }) => key),
+    (await client.kv.keys({ prefix: "" })).map(({ key }) => key),
     ["f", "f/7", "f/new", "f0"],
   );
 });

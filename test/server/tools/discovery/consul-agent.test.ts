@@ -11,7 +11,7 @@ const register = "/v1/agent/service/register";
 
 /** Ends all TTLs at once. */
 async function expireLeases({ client }: ConsulWorld): Promise<void> {
-  const keys = await client.kv.list({ all: true });
+  const keys = await client.kv.list({ prefix: "" });
   for (const id of new Set(keys.items.map(({ leaseId }) => leaseId))) if (id !== 0n) await client.lease.revoke(id);
 }
 
@@ -68,7 +68,7 @@ testEachStore("the npm Consul client registers, sends heartbeats and deregisters
   await consul.agent.service.deregister(id);
   assert.deepEqual(await health("web"), []);
   await assert.rejects(consul.agent.check.pass(checkId), { statusCode: 404 });
-  assert.equal(await client.kv.count({ all: true }), 0);
+  assert.equal(await client.kv.count({ prefix: "" }), 0);
 });
 
 testEachStore("service IDs are scoped by the caller's address, which is also the default address", async (store) => {
@@ -174,7 +174,7 @@ testEachStore("invalid, unsupported and excess requests are rejected with a reas
   assert.equal((await world.discovery.get(register)).status, 405);
   await assert.rejects(world.consul.session.create(), /sessions and locks are not supported/);
   await assert.rejects(world.consul.kv.set("config/a", "b"), /KV writes are not supported/);
-  assert.equal(await world.client.kv.count({ all: true }), 0);
+  assert.equal(await world.client.kv.count({ prefix: "" }), 0);
 
   const replies = await Promise.all(["a", "b", "c", "d"].map((ID) => world.put(register, { ID, Name: "web" })));
   assert.deepEqual(replies.map(({ status }) => status).sort(), [200, 200, 429, 429]);

@@ -45,7 +45,7 @@ testEachStore("a check is registered after its service, as Vault does, and dereg
   await put(register, { ...service, Tags: ["standby"] });
   assert.deepEqual((await blocked).json.Tags, ["standby"]);
   await put(`/v1/agent/service/deregister/${ServiceID}`);
-  assert.equal(await client.kv.count({ all: true }), 0);
+  assert.equal(await client.kv.count({ prefix: "" }), 0);
 });
 
 testEachStore("TaggedAddresses and Weights reach clients and DNS", async (store) => {

@@ -216,7 +216,7 @@ test("deletes a prefix after showing its key count", async () => {
   await page.getByRole("dialog").getByRole("button", { name: "Delete prefix" }).click();
   await page.getByText("Deleted 100 keys.").waitFor();
   assert.deepEqual(
-    (await client.kv.keys({ all: true })).map(({ key }) => key),
+    (await client.kv.keys({ prefix: "" })).map(({ key }) => key),
     ["/older"],
   );
 });
