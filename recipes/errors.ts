@@ -1,8 +1,9 @@
 // The members of the error family (sdk/errors.ts) that only recipes throw.
 
 import { inspect } from "node:util";
-import type { ErrorDetails } from "../sdk/errors.ts";
-import { type LeaseLostReason, QuorateError, TimeoutError } from "../sdk/errors.ts";
+import { type LeaseLostReason, QuorateError, TimeoutError } from "../sdk/index.ts";
+import { brand } from "../sdk/internal/copies.ts";
+import type { ErrorDetails } from "../sdk/internal.ts";
 
 /** Returns the message of any thrown value, including values that are not errors. */
 export function reasonOf(error: unknown): string {
@@ -15,6 +16,10 @@ export function reasonOf(error: unknown): string {
  * The session has expired, may have expired, or was closed. Everything held under it is lost. Sessions never recover.
  */
 export class SessionLostError extends QuorateError {
+  static {
+    brand(SessionLostError, "SessionLostError");
+  }
+
   override readonly name = "SessionLostError";
   /** ID of the lease. */
   readonly leaseId: bigint;
@@ -42,6 +47,10 @@ export type OwnershipKind = "lock" | "read lock" | "write lock" | "permit" | "ba
 
 /** A lock or leadership is no longer held. Also used as the abort reason of its `signal`. */
 export class OwnershipLostError extends QuorateError {
+  static {
+    brand(OwnershipLostError, "OwnershipLostError");
+  }
+
   override readonly name = "OwnershipLostError";
   /** Name of the lock or election. */
   readonly subject: string;

@@ -24,6 +24,7 @@ import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
 import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSignal } from "./internal/clock.ts";
+import { brand } from "./internal/copies.ts";
 import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
@@ -81,6 +82,10 @@ export class Client
   }>
   implements AsyncDisposable
 {
+  static {
+    brand(Client, "Client");
+  }
+
   /** Key-value operations. */
   readonly kv: Kv;
   /** Lease operations. */

@@ -1,6 +1,8 @@
 // The error classes of the SDK. Each error has a `code`, the `outcome` of the requested change, and a `retryable` flag.
 // call/server-errors.ts maps gRPC statuses to them.
 
+import { brand } from "./internal/copies.ts";
+
 /**
  * The effect of a failed call on the store. `applied`: the write was applied, and the failure came afterwards.
  * `notApplied`: the call did not and will not change the store. `unknown`: the write may have been applied, or may
@@ -68,6 +70,8 @@ export type ErrorCode =
   | "UNAVAILABLE"
   /** The server does not support the method. */
   | "UNIMPLEMENTED"
+  /** The object was created by another version of this package in the same process. */
+  | "VERSION_MISMATCH"
   /** The buffer of a watch with `overflow: "error"` is full. */
   | "WATCH_OVERFLOW"
   /** The configuration is malformed or does not satisfy its schema. */
@@ -115,6 +119,10 @@ export interface ErrorDetails {
  * }
  */
 export class QuorateError extends Error {
+  static {
+    brand(QuorateError, "QuorateError");
+  }
+
   override readonly name: string = "QuorateError";
   /** The kind of error. */
   readonly code: ErrorCode;
@@ -139,6 +147,10 @@ export class QuorateError extends Error {
 
 /** No member is reachable, or the member cannot serve requests at the moment. The store was not changed. */
 export class UnavailableError extends QuorateError {
+  static {
+    brand(UnavailableError, "UnavailableError");
+  }
+
   override readonly name = "UnavailableError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("UNAVAILABLE", message, { retryable: true, ...details });
@@ -150,6 +162,10 @@ export class UnavailableError extends QuorateError {
  * find out, read back data that only this write could have produced.
  */
 export class IndeterminateError extends QuorateError {
+  static {
+    brand(IndeterminateError, "IndeterminateError");
+  }
+
   override readonly name = "IndeterminateError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("INDETERMINATE", message, { ...details, outcome: "unknown", retryable: false });
@@ -158,6 +174,10 @@ export class IndeterminateError extends QuorateError {
 
 /** The call timed out. If a write had already been sent, `outcome` is `unknown`; otherwise the call is retryable. */
 export class TimeoutError extends QuorateError {
+  static {
+    brand(TimeoutError, "TimeoutError");
+  }
+
   override readonly name = "TimeoutError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("TIMEOUT", message, { retryable: details.outcome !== "unknown", ...details });
@@ -169,6 +189,10 @@ export class TimeoutError extends QuorateError {
  * `unknown`.
  */
 export class AbortError extends QuorateError {
+  static {
+    brand(AbortError, "AbortError");
+  }
+
   override readonly name = "AbortError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("ABORTED", message, details);
@@ -177,6 +201,10 @@ export class AbortError extends QuorateError {
 
 /** The client, watch or collection is closed. */
 export class ClosedError extends QuorateError {
+  static {
+    brand(ClosedError, "ClosedError");
+  }
+
   override readonly name = "ClosedError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("CLOSED", message, details);
@@ -185,6 +213,10 @@ export class ClosedError extends QuorateError {
 
 /** The request or an option is invalid. Retrying does not help. */
 export class InvalidArgumentError extends QuorateError {
+  static {
+    brand(InvalidArgumentError, "InvalidArgumentError");
+  }
+
   override readonly name = "InvalidArgumentError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("INVALID_ARGUMENT", message, details);
@@ -193,6 +225,10 @@ export class InvalidArgumentError extends QuorateError {
 
 /** The requested revision has been compacted. */
 export class CompactedError extends QuorateError {
+  static {
+    brand(CompactedError, "CompactedError");
+  }
+
   override readonly name = "CompactedError";
   /** The oldest available revision, if the server reported it. */
   readonly compactRevision: bigint | undefined;
@@ -207,6 +243,10 @@ export class CompactedError extends QuorateError {
  * or a watch was denied, the message lists the key ranges and permissions that it needs.
  */
 export class AuthError extends QuorateError {
+  static {
+    brand(AuthError, "AuthError");
+  }
+
   override readonly name = "AuthError";
   /** What a denied key-value request or watch needs, such as `write permission on key "a"`. For display only. */
   readonly requiredPermissions: string | undefined;
@@ -225,6 +265,10 @@ export class AuthError extends QuorateError {
  * under the prefix are deleted or the quota is raised (`quorate quota set`).
  */
 export class QuotaExceededError extends QuorateError {
+  static {
+    brand(QuotaExceededError, "QuotaExceededError");
+  }
+
   override readonly name = "QuotaExceededError";
   constructor(message: string, details: ErrorDetails = {}) {
     super("QUOTA_EXCEEDED", message, details);
@@ -236,6 +280,10 @@ export class QuotaExceededError extends QuorateError {
  * The SDK has already done so, as far as `retry.maxAttempts` and the call's timeout allowed.
  */
 export class RateLimitError extends QuorateError {
+  static {
+    brand(RateLimitError, "RateLimitError");
+  }
+
   override readonly name = "RateLimitError";
   /** Milliseconds until the member can accept another request from this user. */
   readonly retryAfterMs: number;
@@ -251,6 +299,10 @@ export class RateLimitError extends QuorateError {
  * such a member.
  */
 export class StoreMismatchError extends QuorateError {
+  static {
+    brand(StoreMismatchError, "StoreMismatchError");
+  }
+
   override readonly name = "StoreMismatchError";
   /** The store that the member has. */
   readonly found: StoreIdentity;
@@ -278,6 +330,10 @@ export interface StoreIdentity {
 
 /** A compare-and-swap conflicted with other writers on every attempt. */
 export class ContentionError extends QuorateError {
+  static {
+    brand(ContentionError, "ContentionError");
+  }
+
   override readonly name = "ContentionError";
   readonly attempts: number;
   constructor(message: string, attempts: number) {
@@ -288,6 +344,10 @@ export class ContentionError extends QuorateError {
 
 /** A value could not be encoded or decoded. */
 export class CodecError extends QuorateError {
+  static {
+    brand(CodecError, "CodecError");
+  }
+
   override readonly name = "CodecError";
   /** The key of the value, if known. */
   readonly key: string | undefined;
@@ -310,6 +370,10 @@ export type LeaseLostReason =
 
 /** The lease has expired, or must be assumed to have. This is the abort reason of `lease.signal`. */
 export class LeaseLostError extends QuorateError {
+  static {
+    brand(LeaseLostError, "LeaseLostError");
+  }
+
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
   readonly reason: LeaseLostReason;
@@ -330,6 +394,10 @@ export class LeaseLostError extends QuorateError {
 
 /** The buffer of a watch with `overflow: "error"` is full. */
 export class WatchOverflowError extends QuorateError {
+  static {
+    brand(WatchOverflowError, "WatchOverflowError");
+  }
+
   override readonly name = "WatchOverflowError";
   constructor(message: string) {
     super("WATCH_OVERFLOW", message);

@@ -19,7 +19,6 @@ export {
   CompactedError,
   ContentionError,
   type ErrorCode,
-  type ErrorDetails,
   IndeterminateError,
   InvalidArgumentError,
   LeaseLostError,

@@ -576,6 +576,76 @@ test("the SDK and the recipes take time and randomness from their client", () =>
   assert.deepEqual([...new Set(owners)].sort(), prefixes.sort());
 });
 
+/** Returns `FILE NAME` for each match of `pattern`, whose first group is the name, in the SDK and the recipes. */
+const clientMatches = (pattern: RegExp): string[] =>
+  clientFilesWith(/./).flatMap((file) =>
+    [...withoutComments(textOf.get(file) ?? "").matchAll(pattern)].map(([, name]) => `${file} ${name}`),
+  );
+
+/** Module variables of which each copy of the package may have its own, with the reason. */
+const statePerCopy: { readonly [variable: string]: string } = {
+  "sdk/call/unary-invoker.ts lastMetadata": "a cache",
+  "sdk/call/unary-invoker.ts spareWriter": "a cache",
+  "sdk/connection/http2-session.ts hasWarned": "limits a warning",
+  "sdk/internal/abort.ts unlimited": "a cache",
+  "sdk/internal/random.ts pool": "a cache",
+  "recipes/config/releases/release-schema.ts exported": "a cache",
+  "recipes/config/releases/schema-threads.ts busy": "limits the threads that this copy starts",
+  "recipes/config/releases/schema-threads.ts idle": "a thread that this copy started",
+  "recipes/ownership/queue-entry.ts warned": "limits a warning",
+  "recipes/registry/catalog/endpoint.ts known": "a cache",
+  "recipes/registry/catalog/service-instance.ts addressSets": "a cache",
+  "recipes/registry/persistent/probes.ts lookups": "merges concurrent DNS queries",
+  "recipes/session/session.ts lastStallWarningsMs": "limits a warning",
+};
+
+test("the SDK and the recipes keep no state that another copy of the package would miss", () => {
+  const container = /new (?:WeakMap|WeakSet|AsyncLocalStorage)\b|new (?:Map|Set)(?:<.*>)?\(\)|Symbol\(|\[\];/;
+  const variables = [
+    ...clientMatches(/^(?:export )?let (\w+)/gm),
+    ...clientMatches(
+      new RegExp(
+        `^(?:(?:export )?const|  static(?: readonly)?) (#?\\w+)(?::(?! Readonly| readonly)[^=]+)? =\\s+(?:${container.source})`,
+        "gm",
+      ),
+    ),
+  ];
+  // The NestJS module is bound to one copy anyway, because its classes are injection tokens.
+  const found = variables.filter((variable) => !variable.startsWith("recipes/nestjs/"));
+  assert.deepEqual(found.sort(), Object.keys(statePerCopy).sort(), "use sharedState of sdk/internal/copies.ts");
+  const names = clientMatches(/\bsharedState(?:<.*>)?\(\s*[\w.#]+,\s*"([^"]+)"/g).map((match) => match.split(" ")[1]);
+  assert.deepEqual(names, [...new Set(names)], "each name of a shared state is used in one place");
+});
+
+/** Classes whose instances are created and tested by the same copy of the package. */
+const classesPerCopy = [
+  "BodyFailure",
+  "CallFailure",
+  "CallbackStream",
+  "LivenessFailure",
+  "LocalFailure",
+  "StreamedBody",
+];
+
+test("the SDK and the recipes recognize the objects of another copy of the package", () => {
+  const namesOf = (pattern: RegExp) => new Set(clientMatches(pattern).map((match) => match.split(" ")[1]!));
+  const declared = namesOf(/\bclass (\w+)/g);
+  const branded = namesOf(/\bbrand\((\w+), "\1"\)/g);
+  const errors = [...namesOf(/\bclass (\w+Error)\b/g)];
+  const tested = [...namesOf(/\binstanceof (\w+)/g)].filter((name) => declared.has(name));
+  const unbranded = [...new Set([...errors, ...tested])].filter((name) => !branded.has(name));
+  assert.deepEqual(unbranded.sort(), classesPerCopy, "use brand of sdk/internal/copies.ts");
+  // The private members of an object from another copy are not accessible. These objects come from the same copy.
+  const ownObjects = [
+    "sdk/call/store-guard.ts other",
+    "sdk/client.ts clone",
+    "sdk/connection/connection.ts connection",
+  ];
+  const others = new Set(clientMatches(/\b(?!this\b|[A-Z])(\w+)[!?]?\.#/g));
+  assert.deepEqual([...others].sort(), ownObjects, "use an @internal member");
+  assert.deepEqual(clientMatches(/(#\w+) in /g), [], "use brand of sdk/internal/copies.ts");
+});
+
 test("product code contains no mutant switches", () => {
   const found = sources.filter((file) => !file.startsWith("test/") && /mutant/i.test(textOf.get(file) ?? ""));
   assert.deepEqual(found, []);

@@ -1,7 +1,8 @@
 // Configuration errors. They never contain secret values, so they are safe to log.
 
-import type { ErrorDetails } from "../../sdk/errors.ts";
 import { QuorateError } from "../../sdk/index.ts";
+import { brand } from "../../sdk/internal/copies.ts";
+import type { ErrorDetails } from "../../sdk/internal.ts";
 
 /** One validation problem in a configuration. */
 export interface ConfigIssue {
@@ -14,6 +15,10 @@ export interface ConfigIssue {
 
 /** The configuration failed validation (`CONFIG_INVALID`) or could not be read (`CONFIG_UNAVAILABLE`). */
 export class ConfigError extends QuorateError {
+  static {
+    brand(ConfigError, "ConfigError");
+  }
+
   override readonly name = "ConfigError";
   /** The individual problems; empty if the error is not about specific values. */
   readonly issues: readonly ConfigIssue[];

@@ -3,6 +3,7 @@
 import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { waitTimeoutError } from "../errors.ts";
 import { cleanupTimeoutMs, connectionError, unconfirmedError, WaitDeadline, withDefaultTimeout } from "./waiting.ts";
@@ -167,13 +168,18 @@ export class Batcher<Item, Result> {
  * otherwise fail each other's compare-and-swap, and some would never succeed.
  */
 export class SharedWriters<Writer> {
-  readonly #active = new WeakMap<object, Map<string, { readonly writer: Writer; calls: number }>>();
+  readonly #kind: string;
+
+  /** `kind` is unique to the type of writer. */
+  constructor(kind: string) {
+    this.#kind = kind;
+  }
 
   /** Calls `work` with the writer that is in use for `name` in `scope`, or with `own` if there is none. */
   async use<T>(scope: object, name: string, own: Writer, work: (writer: Writer) => Promise<T>): Promise<T> {
-    const byName = this.#active.get(scope) ?? new Map();
+    const byName = sharedState(scope, this.#kind, () => new Map<string, { readonly writer: Writer; calls: number }>());
     const entry = byName.get(name) ?? { writer: own, calls: 0 };
-    this.#active.set(scope, byName.set(name, entry));
+    byName.set(name, entry);
     entry.calls += 1;
     try {
       return await work(entry.writer);

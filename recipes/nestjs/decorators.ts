@@ -2,8 +2,8 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Inject } from "@nestjs/common";
-import type { CallOptions } from "../../sdk/index.ts";
 import {
+  type CallOptions,
   type HeldLock,
   InvalidArgumentError,
   Mutex,

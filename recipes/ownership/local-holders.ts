@@ -1,8 +1,10 @@
 // The locks that each client holds, so that a caller that waits for one of them is told why.
+
 import type { Client } from "../../sdk/index.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import type { OwnershipKind } from "../errors.ts";
 
-const holders = new WeakMap<Client, Map<string, Set<object>>>();
+const holdersOf = (client: Client) => sharedState(client, "local-holders", () => new Map<string, Set<object>>());
 
 /** The kinds for which waiting on one's own process is probably a deadlock. It is normal for elections and barriers. */
 const lockKinds: readonly OwnershipKind[] = ["lock", "read lock", "write lock", "permit"];
@@ -10,10 +12,10 @@ const lockKinds: readonly OwnershipKind[] = ["lock", "read lock", "write lock", 
 /** Records a holder until the returned function is called. */
 export function addLocalHolder(client: Client, kind: OwnershipKind, name: string): () => void {
   if (!lockKinds.includes(kind)) return () => undefined;
-  const byName = holders.get(client) ?? new Map<string, Set<object>>();
+  const byName = holdersOf(client);
   const set = byName.get(name) ?? new Set<object>();
   const holder = {};
-  holders.set(client, byName.set(name, set.add(holder)));
+  byName.set(name, set.add(holder));
   return () => {
     set.delete(holder);
     if (set.size === 0) byName.delete(name);
@@ -25,7 +27,7 @@ export function addLocalHolder(client: Client, kind: OwnershipKind, name: string
  * Node.js cannot tell cheaply whether the caller is one of them. If they release it, tasks merely took turns.
  */
 export function explainSelfWait(client: Client, name: string, capacity: number): () => Error | undefined {
-  const set = holders.get(client)?.get(name);
+  const set = holdersOf(client).get(name);
   const earlier = [...(set ?? [])];
   return () =>
     earlier.filter((holder) => set!.has(holder)).length < capacity

@@ -1,6 +1,7 @@
 // In-process FIFO locks on keys. A session has one key per lock name, so concurrent acquisitions under one session
 // would be the same contender on the server; they queue here first. For semaphores, a session has at most `permits`
 // keys on the server and further acquisitions also wait here, because each key is read by every waiter behind it.
+import { sharedState } from "../../sdk/internal/copies.ts";
 import type { Session } from "../session/session.ts";
 import { OrphanKeyCleaner } from "./orphan-key-cleaner.ts";
 
@@ -16,14 +17,10 @@ interface Line {
   cleaner: OrphanKeyCleaner | undefined;
 }
 
-const lines = new WeakMap<Session, Map<string, Line>>();
+const linesOf = (session: Session) => sharedState(session, "local-queues", () => new Map<string, Line>());
 
 function lineOf(session: Session, key: string): Line {
-  let ofSession = lines.get(session);
-  if (ofSession === undefined) {
-    ofSession = new Map();
-    lines.set(session, ofSession);
-  }
+  const ofSession = linesOf(session);
   let line = ofSession.get(key);
   if (line === undefined) {
     line = { waiting: [], taken: 0, hasUnknownWrite: false, agreed: undefined, cleaner: undefined };
@@ -82,7 +79,7 @@ export class LocalLock {
     if (line.taken > 0 || this.#session.lost !== undefined) return;
     const { client, signal, id } = this.#session;
     if (line.hasUnknownWrite) line.cleaner = new OrphanKeyCleaner(client, this.#key, signal, (kv) => kv.leaseId === id);
-    else lines.get(this.#session)?.delete(this.#key);
+    else linesOf(this.#session).delete(this.#key);
   }
 }
 
@@ -93,9 +90,9 @@ export interface LocalLimit {
 }
 
 /** See {@link LocalLock.permits}. Returns `undefined` if there is no local holder. */
-export const agreedIn = (session: Session, line: string): number | undefined => lines.get(session)?.get(line)?.agreed;
+export const agreedIn = (session: Session, line: string): number | undefined => linesOf(session).get(line)?.agreed;
 
-const takenOf = (session: Session, line: string): number => lines.get(session)?.get(line)?.taken ?? 0;
+const takenOf = (session: Session, line: string): number => linesOf(session).get(line)?.taken ?? 0;
 
 /** Returns whether {@link acquireLocalLock} would have to wait. */
 export const isLocalLockTaken = (session: Session, key: string, localLimit: LocalLimit | undefined): boolean =>

@@ -3,7 +3,9 @@
 // An expired claim does not show which of a consumer's items caused the crash, so it never dead-letters an item by
 // itself. Instead, items that keep losing their consumer become suspects. A client holds one suspect at a time, across
 // all queues, and a consumer processes no other item beside it. Only a suspect is dead-lettered after a crash.
+
 import { bytesCodec, type Client, compare, op } from "../../sdk/index.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately } from "./layout.ts";
 
@@ -13,17 +15,13 @@ import { dueImmediately } from "./layout.ts";
  */
 const suspectAfterFailures = 2;
 
-const slots = new WeakMap<Client, SuspectSlot>();
-
 /** The right to hold a suspect. */
 export class SuspectSlot {
   readonly #listeners = new Set<() => void>();
   #isTaken = false;
 
   static of(client: Client): SuspectSlot {
-    const slot = slots.get(client) ?? new SuspectSlot();
-    slots.set(client, slot);
-    return slot;
+    return sharedState(client, "suspect-slot", () => new SuspectSlot());
   }
 
   /** Returns whether the slot is free. If not, calls `onFree` once it is. */

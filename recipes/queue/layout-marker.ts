@@ -1,13 +1,12 @@
 // Rejects a `keyLayout` that differs from the queue's. Such a process would share the ready items with the others, but
 // would not see their delayed items, claims, dead letters and IDs.
+
 import { type Client, compare, op, QuorateError } from "../../sdk/index.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
 const maxCachedMarkers = 1000;
-
-/** The markers that are known to exist. Shared by the `Queue` objects of a client, which may be created per request. */
-const knownMarkers = new WeakMap<Client, Set<string>>();
 
 /** `hidden`: the role may not read the marker. */
 type MarkerState = "present" | "absent" | "hidden";
@@ -36,6 +35,7 @@ export class LayoutMarker {
   readonly #name: string;
   readonly #own: QueueLayout;
   readonly #other: QueueLayout;
+  /** The markers that are known to exist. Shared by the `Queue` objects of a client, which may be created per request. */
   readonly #known: Set<string>;
 
   constructor(client: Client, name: string, layout: QueueLayout) {
@@ -44,8 +44,7 @@ export class LayoutMarker {
     this.#name = name;
     this.#own = layout;
     this.#other = new QueueLayout(name, otherKind, client.clock);
-    this.#known = knownMarkers.get(client) ?? new Set();
-    knownMarkers.set(client, this.#known);
+    this.#known = sharedState(client, "queue-markers", () => new Set<string>());
   }
 
   /** @throws {QuorateError} `CONFLICT` if the queue has the other layout. */

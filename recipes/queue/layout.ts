@@ -12,9 +12,11 @@
 //   <state>writers/...                       idempotency keys, see values/idempotent-writer.ts
 // A tag is `-<generated ID>` or `=<custom ID>`, and a record is `<priority>-<failures>[s]<tag>`, where `s` marks a
 // suspect. The double slash separates the state from the keys of nested queue names.
+
 import { createHash } from "node:crypto";
 import { bytesCodec, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { type Random, randomUuid } from "../../sdk/internal/random.ts";
 
 /**
@@ -52,7 +54,7 @@ const recordForm = /^(\d{5})-(\d+)(s?)([-=])(.+)$/;
 
 const digits = (value: number | bigint, length: number): string => String(value).padStart(length, "0");
 
-const lastOrders = new WeakMap<Clock, number>();
+const lastOrders = sharedState(globalThis, "queue-orders", () => new WeakMap<Clock, number>());
 
 /** Returns a string that sorts after all that this process got before. It keeps items with one due time in FIFO order. */
 function nextOrder(clock: Clock): string {

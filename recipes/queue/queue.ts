@@ -31,7 +31,7 @@ import { LayoutMarker } from "./layout-marker.ts";
 import { removeItem } from "./lookup.ts";
 import { type AddResult, Producer } from "./producer.ts";
 
-const producers = new SharedWriters<Producer>();
+const producers = new SharedWriters<Producer>("queue-producers");
 
 /** Options of {@link Queue}. */
 export interface QueueOptions<T> {

@@ -6,6 +6,7 @@ import type { Http2Session } from "node:http2";
 import { Server as NetServer, type Socket } from "node:net";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { repeat, systemClock } from "../../sdk/internal/clock.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { reasonOf } from "../errors.ts";
 
 /**
@@ -34,7 +35,7 @@ const firstRequestWaitMs = 500;
 const methodNames = [Symbol.asyncDispose, "tryShutdown", "close", "shutdown", Symbol.dispose] as const;
 
 /** The steps in progress. Shared by the process, because a step can run inside a framework that another step closes. */
-const pending = new Set<{ readonly label: string }>();
+const pending = sharedState(globalThis, "shutdown-steps", () => new Set<{ readonly label: string }>());
 
 export const pendingSteps = (): readonly string[] => [...pending].map(({ label }) => label);
 

@@ -4,7 +4,9 @@
 import { inspect } from "node:util";
 import { type CallOptions, type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
+import { brand, sharedState } from "../../sdk/internal/copies.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { graceMsOf, toMs } from "../../sdk/internal.ts";
 import { backoff, isRetryable, waitForCluster } from "../internal/waiting.ts";
@@ -35,6 +37,10 @@ export type SessionInit = Session | SessionOptions | SessionSource;
 
 /** Opens a session on first use and a new one after each loss. Any number of recipes can share it. */
 export class SessionSource implements Sessions {
+  static {
+    brand(SessionSource, "SessionSource");
+  }
+
   readonly client: Client;
   readonly #options: SessionOptions;
   /** Error callbacks of the pending `get` calls. Opening is not retried once all of them have given up. */
@@ -91,7 +97,7 @@ export class SessionSource implements Sessions {
  * Shared sources per client, by their options. Programs may create a recipe per request, so a session per recipe would
  * leak leases until the client closes.
  */
-const sharedSources = new WeakMap<Client, Map<string, SessionSource>>();
+const sourcesOf = (client: Client) => sharedState(client, "sessions", () => new Map<string, SessionSource>());
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
   checkOptions(options, ["ttl", "margin", "revokeOnDisconnect"], "session");
@@ -100,8 +106,7 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
   const wanted = [ttlMs, margin === undefined ? "" : toMs(margin, "margin"), graceMsOf(revokeOnDisconnect, ttlMs)].join(
     "/",
   );
-  const sources = sharedSources.get(client) ?? new Map<string, SessionSource>();
-  sharedSources.set(client, sources);
+  const sources = sourcesOf(client);
   const source = sources.get(wanted) ?? new SessionSource(client, options);
   sources.set(wanted, source);
   return source;
@@ -127,6 +132,8 @@ export function sessionsOf(client: Client, choice: SessionInit | undefined): Ses
       `invalid client: expected a Client from \`connect\`, got ${inspect(client, { depth: 0 })}`,
     );
   }
+  checkSameVersion(client, "client");
+  checkSameVersion(choice, "session");
   if (choice === undefined) return sharedSource(client);
   if (choice instanceof SessionSource) return choice;
   if (!(choice instanceof Session)) return sharedSource(client, choice);

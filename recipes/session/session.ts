@@ -13,6 +13,7 @@ import type {
   OpenLeaseOptions,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
+import { brand } from "../../sdk/internal/copies.ts";
 import { createDeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
 import { SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -81,6 +82,10 @@ function warnOfStall(clock: Clock, { message }: SessionLostError): void {
  * await work({ signal: session.signal });
  */
 export class Session extends EventEmitter<SessionEvents> implements AsyncDisposable {
+  static {
+    brand(Session, "Session");
+  }
+
   /** The client that sends the requests. */
   readonly client: Client;
   readonly #lease: LeaseHandle;

@@ -3,6 +3,7 @@
 
 import type { Client, Duration } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
@@ -11,8 +12,6 @@ interface Opened {
   /** Monotonic time until which new messages may use this lease. */
   readonly untilMs: number;
 }
-
-const opened = new WeakMap<Client, Map<number, RetentionLeases>>();
 
 const minRetentionMs = 10_000;
 
@@ -35,8 +34,7 @@ export class RetentionLeases {
 
   /** Returns the instance shared by all topics of a client with the same retention. */
   static of(client: Client, retentionMs: number): RetentionLeases {
-    const ofClient = opened.get(client) ?? new Map<number, RetentionLeases>();
-    opened.set(client, ofClient);
+    const ofClient = sharedState(client, "retention-leases", () => new Map<number, RetentionLeases>());
     const leases = ofClient.get(retentionMs) ?? new RetentionLeases(client, retentionMs);
     ofClient.set(retentionMs, leases);
     return leases;

@@ -12,7 +12,7 @@ export interface ValueOptions {
   readonly session?: SessionInit | undefined;
 }
 
-const batchers = new SharedWriters<Batcher<bigint, bigint>>();
+const batchers = new SharedWriters<Batcher<bigint, bigint>>("counter-batchers");
 const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 

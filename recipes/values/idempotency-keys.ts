@@ -3,6 +3,7 @@
 // creating many `Counter` or `Queue` objects leaks nothing.
 
 import type { Timer } from "../../sdk/internal/clock.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { uniquePart } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 
@@ -28,13 +29,13 @@ interface Idle {
 /** How long an unused key is kept for the next writer. */
 const idleMs = 5000;
 
-const idle = new WeakMap<Session, Map<string, Idle[]>>();
+const idleOf = (session: Session) => sharedState(session, "idempotency-keys", () => new Map<string, Idle[]>());
 
 /** Returns a key under `prefix` for exclusive use until it is released. */
 export function acquireIdempotencyKey(session: Session, place: string): IdempotencyKey {
-  const there = idle.get(session)?.get(place);
+  const there = idleOf(session).get(place);
   const found = there?.pop();
-  if (there?.length === 0) idle.get(session)?.delete(place);
+  if (there?.length === 0) idleOf(session).delete(place);
   found?.timer?.cancel();
   return (
     found?.idempotencyKey ?? {
@@ -50,8 +51,7 @@ export function acquireIdempotencyKey(session: Session, place: string): Idempote
 export function releaseIdempotencyKey(idempotencyKey: IdempotencyKey): void {
   const { session, place, revision, unanswered } = idempotencyKey;
   if (revision === 0n || unanswered === "unknown") return;
-  const ofSession = idle.get(session) ?? new Map<string, Idle[]>();
-  idle.set(session, ofSession);
+  const ofSession = idleOf(session);
   const there = ofSession.get(place) ?? [];
   ofSession.set(place, there);
   const timer = unanswered === "none" ? session.client.clock.setTimer(idleMs, () => remove(idempotencyKey)) : undefined;
@@ -59,10 +59,10 @@ export function releaseIdempotencyKey(idempotencyKey: IdempotencyKey): void {
 }
 
 function remove({ session, place, key }: IdempotencyKey): void {
-  const ofSession = idle.get(session);
-  const others = (ofSession?.get(place) ?? []).filter(({ idempotencyKey }) => idempotencyKey.key !== key);
-  if (others.length === 0) ofSession?.delete(place);
-  else ofSession?.set(place, others);
+  const ofSession = idleOf(session);
+  const others = (ofSession.get(place) ?? []).filter(({ idempotencyKey }) => idempotencyKey.key !== key);
+  if (others.length === 0) ofSession.delete(place);
+  else ofSession.set(place, others);
   // If the delete fails, the key expires with its session.
   if (session.lost === undefined) session.client.kv.delete(key, { signal: session.signal }).catch(() => undefined);
 }

@@ -5,6 +5,7 @@ import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import { InvalidArgumentError } from "../errors.ts";
+import { sharedState } from "../internal/copies.ts";
 import { checkOptions } from "../internal/options.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 
@@ -27,8 +28,12 @@ export interface Renewal {
 }
 
 /** These belong to the `tls` option and not to a client, so that its clones share them. */
-const renewals = new WeakMap<TlsSource, Renewal>();
-const contexts = new WeakMap<TlsSource, { readonly path: string; reread(): TlsOptions | undefined }>();
+const renewals = sharedState(globalThis, "tls-renewals", () => new WeakMap<TlsSource, Renewal>());
+const contexts = sharedState(
+  globalThis,
+  "tls-contexts",
+  () => new WeakMap<TlsSource, { readonly path: string; reread(): TlsOptions | undefined }>(),
+);
 
 export const rememberRenewal = (source: TlsSource, renewal: Renewal): void => void renewals.set(source, renewal);
 

@@ -1,5 +1,7 @@
 // Codecs convert between stored bytes and application values.
+
 import { CodecError } from "../errors.ts";
+import { brand } from "../internal/copies.ts";
 import { encodeText, isWellFormed } from "./keys.ts";
 
 /**
@@ -71,6 +73,10 @@ export type SchemaOutput<S> = S extends StandardSchema<infer _Input, infer Outpu
 
 /** A value failed schema validation. `issues` lists the paths and messages. */
 export class SchemaError extends CodecError {
+  static {
+    brand(SchemaError, "SchemaError");
+  }
+
   readonly issues: readonly StandardIssue[];
   constructor(issues: readonly StandardIssue[]) {
     super(`schema validation failed: ${issues.map(describeIssue).join("; ")}`);

@@ -1,9 +1,11 @@
 // Conditions of a txn.
+
 import {
   Compare_CompareResult,
   Compare_CompareTarget,
   type Compare as WireCompare,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { brand } from "../internal/copies.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyName, toWireRange } from "./keys.ts";
 import type { OpContext } from "./op.ts";
@@ -20,6 +22,10 @@ const results = {
 
 /** A txn condition, created by {@link compare}. On a range it must hold for every key. */
 export class Compare {
+  static {
+    brand(Compare, "Compare");
+  }
+
   /** Keeps other objects from passing as conditions. */
   declare protected readonly isCompare: true;
   /** @internal */

@@ -11,6 +11,7 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { InvalidArgumentError, QuorateError } from "../errors.ts";
+import { brand } from "../internal/copies.ts";
 import { checkOptions } from "../internal/options.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
@@ -95,6 +96,10 @@ export interface OpContext {
 
 /** A txn operation, created by {@link op}. `Result` is the type of its response. It is immutable and can be reused. */
 export class Op<Result> {
+  static {
+    brand(Op, "Op");
+  }
+
   /** Carries the result type. It has no value. */
   declare protected readonly result: Result;
   /** @internal True if the operation does not modify the store and is therefore safe to retry. */

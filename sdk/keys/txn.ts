@@ -1,4 +1,5 @@
 // The transaction builder. Responses are tuples whose types follow from the operations.
+
 import type {
   RequestOp,
   ResponseOp,
@@ -9,6 +10,7 @@ import type {
 import { kvMethods } from "../call/methods.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { InvalidArgumentError, QuorateError } from "../errors.ts";
+import { checkSameVersion } from "../internal/same-version.ts";
 import type { CallOptions } from "../options.ts";
 import type { Compare } from "./compare.ts";
 import { type Header, toHeader } from "./key-value.ts";
@@ -70,6 +72,7 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
 
   /** Adds conditions. The txn succeeds if all of them hold, or if there are none. */
   if(...compares: readonly Compare[]): Txn<Then, Else> {
+    for (const compare of compares) checkSameVersion(compare, "condition");
     const { success, failure } = this.#parts;
     return new Txn(this.#invoker, this.#context, {
       compares: [...this.#parts.compares, ...compares],
@@ -86,12 +89,14 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
       reject(new InvalidArgumentError("a txn cannot be awaited; call commit() on it"));
       return undefined as never;
     }
+    for (const operation of ops) checkSameVersion(operation, "operation");
     const { compares, success, failure } = this.#parts;
     return new Txn(this.#invoker, this.#context, { compares, success: [...success, ...ops], failure });
   }
 
   /** Adds operations to run if any condition fails. */
   else<const Added extends Ops>(...ops: Added): Txn<Then, [...Else, ...Added]> {
+    for (const operation of ops) checkSameVersion(operation, "operation");
     const { compares, success, failure } = this.#parts;
     return new Txn(this.#invoker, this.#context, { compares, success, failure: [...failure, ...ops] });
   }

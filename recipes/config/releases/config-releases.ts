@@ -1,10 +1,13 @@
 // The publisher's API for configuration releases.
+
 import { hostname, userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
 import { type CallOptions, type Client, InvalidArgumentError, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
+import { brand } from "../../../sdk/internal/copies.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
+import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { waitForCluster } from "../../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "../config-error.ts";
@@ -81,6 +84,10 @@ type Drafter = (context: DraftContext) => Promise<Draft>;
  * if (result.outcome === "rolledBack") console.error(result.reason);
  */
 export class ConfigReleases {
+  static {
+    brand(ConfigReleases, "ConfigReleases");
+  }
+
   /** Name of the configuration. Its keys are under `<name>/`. */
   readonly name: string;
   readonly #client: Client;
@@ -286,11 +293,17 @@ export class ConfigReleases {
   static async #readSource(source: ConfigReleases, options: CopyOptions & CallOptions): Promise<SourceRelease> {
     if (!(source instanceof ConfigReleases))
       throw new InvalidArgumentError("invalid source: expected a ConfigReleases");
+    checkSameVersion(source, "source");
+    return source.readAsSource(options);
+  }
+
+  /** @internal Not private, because the caller may belong to another copy of the package. */
+  async readAsSource(options: CopyOptions & CallOptions): Promise<SourceRelease> {
     checkInteger(options.sourceVersion, "sourceVersion", 1);
-    return source.#run(options, async (store) => {
+    return this.#run(options, async (store) => {
       const snapshot = await store.read({ forDraft: true });
       const version = options.sourceVersion ?? snapshot.current.stable?.version;
-      const keyring = source.#keyring;
+      const keyring = this.#keyring;
       if (version === undefined) {
         throw new QuorateError(
           "CONFLICT",

@@ -1,4 +1,5 @@
 import type { Outcome } from "../../../sdk/index.ts";
+import { brand } from "../../../sdk/internal/copies.ts";
 
 /**
  * Why a request of a {@link ServiceFetch} failed. Unlike messages, codes are stable across releases.
@@ -21,6 +22,10 @@ export type ServiceFetchErrorCode =
 
 /** A request of a {@link ServiceFetch} got no response. It is a `TypeError`, like the network errors of `fetch`. */
 export class ServiceFetchError extends TypeError {
+  static {
+    brand(ServiceFetchError, "ServiceFetchError");
+  }
+
   override readonly name = "ServiceFetchError";
   /** Stable error code. */
   readonly code: ServiceFetchErrorCode;

@@ -5,6 +5,7 @@
 // and is now a function that takes a result or an error. Both forms are supported.
 
 import type { Timer } from "../../../sdk/internal/clock.ts";
+import { sharedState } from "../../../sdk/internal/copies.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf } from "../calls/destination.ts";
@@ -89,7 +90,11 @@ interface Binding {
 }
 
 /** Registries by grpc-js copy, scheme and authority. */
-const bindings = new WeakMap<GrpcResolverModule["experimental"], Map<string, Map<string, Binding>>>();
+const bindings = sharedState(
+  globalThis,
+  "grpc-resolvers",
+  () => new WeakMap<GrpcResolverModule["experimental"], Map<string, Map<string, Binding>>>(),
+);
 
 /**
  * Registers `quorate:///SERVICE` as a grpc-js target. Channels track the service's instances and keep the last list

@@ -1,9 +1,11 @@
 // Endpoints that expired during an outage of the registry and stay in use, because their processes are probably alive
 // and about to register again. If a process has died instead, another service can take its address, so the other
 // services are watched meanwhile.
+
 import type { Client } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
+import { sharedState } from "../../../sdk/internal/copies.ts";
 import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 
@@ -81,18 +83,17 @@ interface SharedCatalog {
   readonly loading: Promise<Catalog | undefined>;
 }
 
-const catalogs = new WeakMap<Client, SharedCatalog>();
-
 /** Returns the catalog that the resolvers of a client share. It is closed once the signals of all users have aborted. */
 function acquireCatalog(client: Client, signal: AbortSignal): SharedCatalog {
   const ending = new AbortController();
-  const shared = catalogs.get(client) ?? { users: 0, ending, loading: loadCatalog(client, ending) };
-  catalogs.set(client, shared);
+  const slot = sharedState<{ catalog?: SharedCatalog }>(client, "catalog", () => ({}));
+  const shared = slot.catalog ?? { users: 0, ending, loading: loadCatalog(client, ending) };
+  slot.catalog = shared;
   shared.users += 1;
   signal.addEventListener("abort", () => {
     shared.users -= 1;
     if (shared.users > 0) return;
-    catalogs.delete(client);
+    delete slot.catalog;
     shared.ending.abort();
   });
   return shared;
