@@ -27,6 +27,7 @@ import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSign
 import { brand } from "./internal/copies.ts";
 import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
+import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
@@ -102,6 +103,8 @@ export class Client
   readonly clock: Clock;
   /** @internal The source of jitter and IDs for this client and its recipes. */
   readonly random: Random;
+  /** @internal The key prefix that the `servicePrefix` option selects; empty for none. */
+  readonly servicePrefix: string;
   readonly #options: ClientOptions;
   readonly #root: Keyspace;
   readonly #pool: EndpointPool;
@@ -124,6 +127,7 @@ export class Client
     super();
     this.#options = options;
     const settings = readSettings(options);
+    this.servicePrefix = parseServicePrefix(options.servicePrefix);
     this.clock = settings.connection.clock;
     this.random = settings.connection.random;
     this.#connectTimeoutMs = settings.connectTimeoutMs;
@@ -494,7 +498,15 @@ const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
   ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
-  ...{ pipeline: true, logger: true, clock: true, random: true, dial: true, followMembership: true },
+  ...{
+    pipeline: true,
+    logger: true,
+    clock: true,
+    random: true,
+    dial: true,
+    followMembership: true,
+    servicePrefix: true,
+  },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {

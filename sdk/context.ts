@@ -1,4 +1,4 @@
-// Contexts: files that hold the endpoints of one cluster, the credentials for it and a namespace.
+// Contexts: files that hold the endpoints of one cluster, the credentials for it, a namespace and a service prefix.
 
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
@@ -7,6 +7,7 @@ import { parseAddress } from "./connection/address.ts";
 import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { checkOptions } from "./internal/options.ts";
+import { parseServicePrefix } from "./internal/service-prefix.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };
 
@@ -15,6 +16,7 @@ export interface ContextFile {
   readonly version: 1;
   readonly endpoints: readonly string[];
   readonly namespace?: string;
+  readonly servicePrefix?: string;
   /** As in `TlsOptions`. A relative path starts at the directory of the context file. */
   readonly tls?: { readonly [Name in (typeof tlsFields)[number]]?: string };
   readonly username?: string;
@@ -122,7 +124,8 @@ export function parseContext(text: string, dir: string): ContextFile {
   if (file?.version !== 1) {
     throw new InvalidArgumentError('expected "version": 1; a later version needs a later release of Quorate');
   }
-  checkOptions(file, ["version", "endpoints", "namespace", "tls", "username", "password", "token"], "context");
+  const fields = ["version", "endpoints", "namespace", "servicePrefix", "tls", "username", "password", "token"];
+  checkOptions(file, fields, "context");
   const { version: _, endpoints, tls, ...texts } = file;
   if (typeof tls === "string") throw new InvalidArgumentError("invalid tls: expected an object");
   checkOptions(tls, tlsFields, "tls");
@@ -138,6 +141,7 @@ export function parseContext(text: string, dir: string): ContextFile {
     throw new InvalidArgumentError("invalid login: expected a username with an optional password, or a token");
   }
   checkNamespace(file.namespace ?? "");
+  parseServicePrefix(file.servicePrefix);
   const urls = endpoints.map((endpoint) => urlOf(endpoint, tls !== undefined));
   if (tls !== undefined && !urls.every((url) => parseAddress(url).isTls)) {
     throw new InvalidArgumentError("invalid endpoints: the context has TLS settings, so they must use https://");

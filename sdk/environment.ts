@@ -19,10 +19,11 @@ type Read = (name: string) => string | undefined;
  * | `INSECURE_TRANSPORT` | `false` uses TLS for endpoints without a scheme, as any other TLS setting does. |
  * | `INSECURE_SKIP_TLS_VERIFY` | `true` accepts any server certificate: for tests only. |
  * | `NAMESPACE` | A prefix for all keys, which must end with a slash. It has only the prefix `QUORATECTL_`. |
+ * | `SERVICE_PREFIX` | See {@link ClientOptions.servicePrefix}. It has only the prefix `QUORATECTL_`. |
  * | `CONTEXT` | The name of a context, or the path of its file. It has only the prefix `QUORATECTL_`. |
  *
- * A context supplies the endpoints, TLS settings, login and namespace. Other settings may replace its login and
- * namespace, and select some of its endpoints. The current context of the command line is never used.
+ * A context supplies the endpoints, TLS settings, login, namespace and service prefix. Other settings may replace the
+ * last three, and select some of its endpoints. The current context of the command line is never used.
  *
  * @param overrides Options that take precedence. `credentials` or `token` replaces all three auth variables, and `tls`
  *   all TLS files.
@@ -41,12 +42,14 @@ export function clientOptionsFromEnv(
   const read: Read = (name) => env[`QUORATECTL_${name}`] || env[`ETCDCTL_${name}`] || undefined;
   const context = env["QUORATECTL_CONTEXT"] ? readContext(env["QUORATECTL_CONTEXT"], env) : undefined;
   const namespace = overrides.namespace ?? checkNamespace(env["QUORATECTL_NAMESPACE"] || context?.namespace || "");
+  const servicePrefix = overrides.servicePrefix ?? (env["QUORATECTL_SERVICE_PREFIX"] || context?.servicePrefix);
   const hasAuth = (overrides.credentials ?? overrides.token) !== undefined;
   return {
     ...overrides,
     ...(context === undefined ? readCluster(overrides, read) : clusterOf(context, overrides, read)),
     ...(hasAuth ? {} : readAuth(read, context)),
     ...(namespace === "" ? {} : { namespace }),
+    ...(servicePrefix === undefined ? {} : { servicePrefix }),
   };
 }
 

@@ -64,6 +64,11 @@ export interface ClientOptions {
    */
   readonly namespace?: string | Uint8Array;
   /**
+   * The key prefix of the service registry, within the namespace. It must end with a slash. `"none"` stores the instances
+   * of `billing` directly under `billing/`, as existing Go and go-zero services may. Default: `"services/"`.
+   */
+  readonly servicePrefix?: string;
+  /**
    * How calls are distributed. `sticky` (default) uses one random member until it fails, which spreads clients evenly
    * over few connections. `pickFirst` uses the first reachable endpoint in the list. `roundRobin` sends each call to the
    * next member.

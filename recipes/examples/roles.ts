@@ -7,7 +7,7 @@ interface Role {
   readonly readwrite: readonly KeyOrRange[];
 }
 
-const service = (name: string): KeyOrRange => ({ prefix: `${name}/` });
+const service = (name: string): KeyOrRange => ({ prefix: `services/${name}/` });
 /** A recipe uses the key with its name and the keys below it. */
 const recipe = (name: string): readonly KeyOrRange[] => [name, { prefix: `${name}/` }];
 

@@ -12,7 +12,7 @@ import { type InstanceInspection, inspectInstances } from "./catalog/inspection.
 import { ServiceList } from "./catalog/service-list.ts";
 import { HealthChecker, type HealthCheckerOptions } from "./persistent/health-checker.ts";
 import { PersistentInstances } from "./persistent/persistent-instances.ts";
-import { checkedWeight } from "./records/endpoint-record.ts";
+import { checkedWeight, instancePrefix } from "./records/endpoint-record.ts";
 import { type RegisterOptions, Registration } from "./registration/registration.ts";
 import { loadBalancingOptionNames, type ResolveOptions } from "./resolver/resolve-options.ts";
 import { Resolver } from "./resolver/resolver.ts";
@@ -33,7 +33,8 @@ export interface RegistryOptions {
 }
 
 /**
- * A service registry: registers instances and resolves services to endpoints.
+ * A service registry: registers instances and resolves services to endpoints. Its keys are under `services/`, unless
+ * the client's `servicePrefix` option selects another prefix.
  *
  * @example Server
  * const registry = new Registry(client);
@@ -86,7 +87,7 @@ export class Registry {
       if (!(error instanceof AuthError) || error.requiredPermissions === undefined) throw error;
       // The error names only the permission of the first request, a read. Name the one that the whole registration
       // needs.
-      const prefix = JSON.stringify(`${registration.service}/`);
+      const prefix = JSON.stringify(instancePrefix(this.client, registration.service));
       const scope = error.requiredPermissions.includes(prefix.slice(0, -1)) ? "" : " in the client's namespace";
       const requiredPermissions = `readwrite permission on prefix ${prefix}${scope}`;
       const message = error.message.replace(error.requiredPermissions, () => requiredPermissions);
@@ -111,7 +112,7 @@ export class Registry {
    *
    * A request is retried on another instance if it was not sent, or if it is idempotent and its attempt timed out, lost
    * its connection or got the status 502, 503 or 504. A POST or PATCH that may have been sent is never retried. Failing
-   * instances are ejected. Requires read permission on `<service>/`.
+   * instances are ejected. Requires read permission on `services/<service>/`.
    *
    * @throws {InvalidArgumentError} An option is invalid.
    *
@@ -130,7 +131,7 @@ export class Registry {
    * A call is retried on another instance if it was not sent, or if its method is idempotent and its attempt timed out
    * or ended with UNAVAILABLE. Streams have no attempt timeout, and are not retried once the response has begun. A
    * call's deadline replaces `attemptTimeout`, unless that option is set and the method is idempotent. Failing
-   * instances are ejected. Requires read permission on `<service>/`.
+   * instances are ejected. Requires read permission on `services/<service>/`.
    *
    * @param grpc The `@grpc/grpc-js` module.
    * @throws {InvalidArgumentError} The service name or an option is invalid.
@@ -189,7 +190,7 @@ export class Registry {
 
   /**
    * Starts a checker for the probes of persistent instances, and returns it once it has loaded them. Run several for
-   * availability. Requires read and write permission on `prefix`.
+   * availability. Requires read and write permission on `services/<prefix>`.
    *
    * @throws {InvalidArgumentError} An option, such as a rule of `allow`, is invalid.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
@@ -205,7 +206,7 @@ export class Registry {
 
   /**
    * Returns a live list of the services that have instances once it has loaded, even if it is empty. Requires read
-   * permission on `prefix`.
+   * permission on `services/<prefix>`.
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
@@ -215,7 +216,7 @@ export class Registry {
   }
   /**
    * Returns a live view of the instances of all services once it has loaded. Uses one watch regardless of the number of
-   * services. Requires read permission on `prefix`.
+   * services. Requires read permission on `services/<prefix>`.
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */

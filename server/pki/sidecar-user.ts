@@ -9,7 +9,7 @@ import { propose } from "./token-store.ts";
 export interface SidecarUser {
   /** The name of the user and of its role, in ASCII. Sidecars that need different permissions have different names. */
   readonly name: string;
-  readonly permission: Permission;
+  readonly permissions: readonly Permission[];
 }
 
 /**
@@ -18,12 +18,12 @@ export interface SidecarUser {
  *
  * @throws ReplicaError, StateError
  */
-export async function createSidecarUser(replica: Replica, { name, permission }: SidecarUser): Promise<void> {
+export async function createSidecarUser(replica: Replica, { name, permissions }: SidecarUser): Promise<void> {
   const user = replica.machine.auth.user(name);
   if (user !== undefined && (user.roles.length > 0 || !user.hasNoPassword)) return;
   await proposeAuthCommands(replica, [
     { kind: "role-add", name },
-    { kind: "role-grant-permission", name, permission },
+    ...permissions.map((permission) => ({ kind: "role-grant-permission", name, permission }) as const),
     { kind: "user-add", name, passwordHash: "", hasNoPassword: true },
     { kind: "user-grant-role", name, role: name },
   ]);

@@ -26,20 +26,20 @@ eachTarget((world) => {
       register("user", "unix:/run/user.sock"),
       register("user/admin", "10.0.0.2:80", "one"),
     ]);
-    await client.kv.put(`${prefix}go/http://10.0.0.3/x`, goValue("http://10.0.0.3/x"));
-    await client.kv.put(`${prefix}go/deep/two`, goValue("10.0.0.4:80"));
+    await client.kv.put(`services/${prefix}go/http://10.0.0.3/x`, goValue("http://10.0.0.3/x"));
+    await client.kv.put(`services/${prefix}go/deep/two`, goValue("10.0.0.4:80"));
     // None of these is an instance of anything.
     for (const [key, value] of [
       ["folder/", ""],
       ["text/a", "hello"],
       ["json/a", '{"port":80}'],
     ]) {
-      await client.kv.put(prefix + key, value!);
+      await client.kv.put(`services/${prefix}${key}`, value!);
     }
     await using list = await registry.services({ prefix });
     await waitFor(
       "both workers have their keys again",
-      async () => (await client.kv.count({ prefix: `${prefix}user/` })) === 4,
+      async () => (await client.kv.count({ prefix: `services/${prefix}user/` })) === 4,
     );
     await waitFor("it has all", () => shown(list) === "go:1 go/deep:1 user:2 user/admin:1");
     for (const { name, instances } of list.services) {
@@ -69,10 +69,10 @@ eachTarget((world) => {
     await one.update({ weight: 2 });
     await waitFor("it changed", () => seen.length === 2);
     assert(list.services[0]!.revision > revision);
-    await client.kv.put(`${prefix}a/x`, goValue("b:1"));
+    await client.kv.put(`services/${prefix}a/x`, goValue("b:1"));
     // A watch may deliver several revisions in one batch, which is one change.
     await waitFor("an instance is added", () => seen.length === 3);
-    await client.kv.put(`${prefix}a/x`, "no endpoint any more");
+    await client.kv.put(`services/${prefix}a/x`, "no endpoint any more");
     await waitFor("it is removed", () => seen.length === 4);
     await one.close();
     await waitFor("it went", () => list.services.length === 0);
@@ -112,7 +112,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
-    for (const name of ["user", "user/admin", "users"]) await client.kv.put(`${prefix}${name}/x`, goValue("a:1"));
+    for (const name of ["user", "user/admin", "users"]) await client.kv.put(`services/${prefix}${name}/x`, goValue("a:1"));
     await using below = await registry.openCatalog({ prefix: `${prefix}user/` });
     await using both = await registry.openCatalog({ prefix: `${prefix}user/`, includeParent: true });
     assert.deepEqual(
@@ -126,9 +126,9 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const registry = new Registry(client, { session: { ttl: "20s" } });
     const one = await registry.register({ service, address: "a:1", zone: "eu-1", weight: 3, id: "one" });
-    await client.kv.put(`${service}/x`, goValue("b:1"));
-    await client.kv.put(`${service}/admin/y`, goValue("c:1"));
-    await client.kv.put(`${service}/z`, "no endpoint");
+    await client.kv.put(`services/${service}/x`, goValue("b:1"));
+    await client.kv.put(`services/${service}/admin/y`, goValue("c:1"));
+    await client.kv.put(`services/${service}/z`, "no endpoint");
     const [ours, others, ...more] = await registry.inspect(service);
     assert(ours !== undefined && others !== undefined && more.length === 0);
     const { since, remainingMs, revision, ...rest } = ours;
@@ -142,7 +142,7 @@ eachTarget((world) => {
         isCheckerMissing: false,
         annotations: {},
       },
-      key: `${service}/one`,
+      key: `services/${service}/one`,
       instanceId: one.instanceId,
       address: "a:1",
       zone: "eu-1",

@@ -62,7 +62,7 @@ eachTarget((world) => {
     const registry = new Registry(client);
     // A record as a paused process would leave it.
     const silent = { id: "0123456789abcdef", epoch: 1, version: 4, weight: 1, place: "x" };
-    await client.kv.put(`${service}/x`, JSON.stringify({ Op: 0, Addr: "a:1", Metadata: { v: 1 }, Instance: silent }));
+    await client.kv.put(`services/${service}/x`, JSON.stringify({ Op: 0, Addr: "a:1", Metadata: { v: 1 }, Instance: silent }));
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
     assert.equal(await onceSent((options) => registry.drain(instance!, options)), "unconfirmed");
@@ -72,9 +72,9 @@ eachTarget((world) => {
     assert.equal(await registry.resume(instance!), "done");
     await waitFor("resolvers have it again", () => resolver.endpoints[0]?.address === "a:1");
 
-    await client.kv.delete(`${service}/x`);
+    await client.kv.delete(`services/${service}/x`);
     assert.equal(await onceSent((options) => registry.resume(instance!, options)), "unconfirmed");
-    assert.deepEqual(await keysBelow(client, service), [], "the request is withdrawn");
+    assert.deepEqual(await keysBelow(client, `services/${service}`), [], "the request is withdrawn");
   });
 
   test("a process adopts a weight that an operator sets, whether it is listed, drained or unhealthy", async () => {
@@ -123,7 +123,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);
-    await client.kv.put(`${service}/a`, goValue("a:1"));
+    await client.kv.put(`services/${service}/a`, goValue("a:1"));
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
     assert.equal(await registry.setWeight(instance!, 2), "unsupported");

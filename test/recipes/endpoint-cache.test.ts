@@ -39,7 +39,7 @@ eachTarget((world) => {
     const cacheDir = folderFor();
     const service = `${world.prefix()}shop/billing`;
     const { direct, registrations, cut } = await savedAndCut(service, cacheDir);
-    const file = join(cacheDir, `${encodeURIComponent(service)}.json`);
+    const file = join(cacheDir, `${encodeURIComponent(`services/${service}`)}.json`);
     assert.deepEqual(readdirSync(cacheDir), [file.slice(cacheDir.length + 1)]);
     assert.equal(statSync(file).mode & 0o777, 0o600);
     const savedAt = new Date(Date.now() - 3_600_000);
@@ -78,7 +78,7 @@ eachTarget((world) => {
     await using doubting = await registry.resolve(service, { timeout: 100, keepLast: 0 });
     assert.deepEqual([addresses(believing), addresses(doubting)], ["a:1 b:1", "a:1 b:1"]);
     await Promise.all(registrations.map((registration) => registration.close()));
-    assert.equal(await direct.kv.count({ prefix: service }), 0);
+    assert.equal(await direct.kv.count({ prefix: `services/${service}` }), 0);
     await cut.proxy.accept();
     await waitFor("the cluster is heard", () => doubting.endpoints.length === 0);
     await waitFor("both have heard it", () => believing.savedAt === undefined);
@@ -92,7 +92,7 @@ eachTarget((world) => {
     const { registrations, cut } = await savedAndCut(service, cacheDir);
     const registry = new Registry(cut.client, { cacheDir });
     assert((await rejection(registry.resolve("unknown", { timeout: 100 }))) instanceof TimeoutError);
-    const file = join(cacheDir, `${encodeURIComponent(service)}.json`);
+    const file = join(cacheDir, `${encodeURIComponent(`services/${service}`)}.json`);
     writeFileSync(file, readFileSync(file, "utf8").slice(0, -10));
     assert((await rejection(registry.resolve(service, { timeout: 100 }))) instanceof TimeoutError);
     await waitFor("it is told", () =>

@@ -53,7 +53,7 @@ testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
 
       app.signal("SIGTERM");
       await app.waitForOutput("worker stopping");
-      assert.equal(await client.kv.count({ prefix: `${name}/` }), 0);
+      assert.equal(await client.kv.count({ prefix: `services/${name}/` }), 0);
       const late = await fetch(`http://${address}/`);
       assert.deepEqual([late.status, await late.text(), late.headers.get("connection")], [200, "ok", "close"]);
       app.child.send("worker");

@@ -81,7 +81,7 @@ eachTarget((world) => {
             (error: Error) => error.name !== "TimeoutError",
           );
         });
-        if (!isAway) assert.equal(await direct.kv.count({ prefix: service }), 0);
+        if (!isAway) assert.equal(await direct.kv.count({ prefix: `services/${service}` }), 0);
         child.send("answer");
         assert.equal(await request, "answered");
         assert.deepEqual(await instance.closed, [0, null], instance.stderr);

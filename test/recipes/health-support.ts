@@ -55,7 +55,7 @@ export async function untilInstance(
  * `{Op uint8, Addr string}`, even without an address.
  */
 export async function goAddresses(client: Client, service: string): Promise<string[]> {
-  const { items } = await client.kv.list({ prefix: `${service}/` });
+  const { items } = await client.kv.list({ prefix: `services/${service}/` });
   const objects = items
     .map(({ value }) => JSON.parse(value) as { Op?: unknown; Addr?: string } | null)
     .flatMap((value) => (Array.isArray(value) ? [] : [value ?? {}]));

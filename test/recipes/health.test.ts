@@ -62,9 +62,9 @@ eachTarget((world) => {
     const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
     await using _lock = await new Mutex(client, `${prefix}lock`).acquire();
     await using _leader = await new Election(client, `${prefix}leader`).campaign("10.0.0.1:80");
-    await client.kv.put(`${prefix}election/etcd3/${leaseId}`, "10.0.0.2:80", { leaseId });
-    await client.kv.put(`${prefix}unleased/${leaseId}`, "10.0.0.3:80");
-    await client.kv.put(`${prefix}sessions/42`, "10.0.0.4:80", { leaseId });
+    await client.kv.put(`services/${prefix}election/etcd3/${leaseId}`, "10.0.0.2:80", { leaseId });
+    await client.kv.put(`services/${prefix}unleased/${leaseId}`, "10.0.0.3:80");
+    await client.kv.put(`services/${prefix}sessions/42`, "10.0.0.4:80", { leaseId });
     for (const [index, value] of [
       "",
       "host",
@@ -74,9 +74,9 @@ eachTarget((world) => {
       "http://host:80",
       "a b:80",
     ].entries()) {
-      await client.kv.put(`${prefix}value-${index}/${leaseId}`, value, { leaseId });
+      await client.kv.put(`services/${prefix}value-${index}/${leaseId}`, value, { leaseId });
     }
-    await client.kv.put(`${service}/${leaseId}`, "10.0.0.7:8080", { leaseId });
+    await client.kv.put(`services/${service}/${leaseId}`, "10.0.0.7:8080", { leaseId });
     await waitFor("it is in the catalog", () => catalog.services.includes(service));
     assert.deepEqual(catalog.services, [service]);
     assert.deepEqual([catalog.endpoints(service)[0]?.port, catalog.instances(service)[0]?.kind], [8080, "go-zero"]);
@@ -98,7 +98,7 @@ test("a role on <service>/ suffices to register, drain, add and check instances"
     await roles.add(name);
     await users.grantRole(name, name);
   }
-  await roles.grantPermission("db", "readwrite", { prefix: "db/" });
+  await roles.grantPermission("db", "readwrite", { prefix: "services/db/" });
   await root.auth.enable();
   await using client = await connect({
     endpoints: server.endpoint,
@@ -151,13 +151,13 @@ simulate(
     assert.deepEqual([catalog.services, list.services[0]?.instances], [[service], 0]);
 
     state.failure = undefined;
-    await waitFor("only the endpoint key is left", async () => (await keysBelow(client, prefix)).join() === key);
+    await waitFor("only the endpoint key is left", async () => (await keysBelow(client, `services/${prefix}`)).join() === key);
     assert.deepEqual(await goAddresses(client, service), ["a:1"]);
     assert.deepEqual(problems, []);
 
     state.failure = "x".repeat(100_000);
     assert.equal((await untilInstance(registry, service, { state: "unhealthy" })).reason?.length, 501);
     await registration.close({ timeout: "1m" });
-    assert.deepEqual(await keysBelow(client, prefix), []);
+    assert.deepEqual(await keysBelow(client, `services/${prefix}`), []);
   },
 );

@@ -13,7 +13,7 @@ const loopback = { allow: ["127.0.0.1:*"], minInterval: 10 } as const;
 
 /** Simulates the expiry of a TTL check. */
 async function expire(client: Client, service: string, check = "ttl"): Promise<void> {
-  const heartbeat = await client.kv.get(`${service}/.registry/heartbeats/a:1/${check}`);
+  const heartbeat = await client.kv.get(`services/${service}/.registry/heartbeats/a:1/${check}`);
   await client.lease.revoke(heartbeat!.leaseId);
 }
 
@@ -40,7 +40,7 @@ test("invalid instances, checks and checker options are rejected, and calls time
   await assert.rejects(registry.startHealthChecker({} as never), /invalid allow list/);
 
   const ref = { service: "s", id: "a:1" };
-  const instance = { service: "s", key: "s/a:1", address: "a:1", instanceId: "x" };
+  const instance = { service: "s", key: "services/s/a:1", address: "a:1", instanceId: "x" };
   for (const [wait, code] of [
     [{ timeout: 20 }, "TIMEOUT"],
     [{ signal: AbortSignal.abort() }, "ABORTED"],
@@ -81,13 +81,13 @@ eachTarget((world) => {
     await waitFor("it is back", () => resolver.endpoints[0]?.address === "b:1" && resolver.endpoints[0].weight === 4);
 
     assert.deepEqual([await registry.persistent.remove(ref), await registry.persistent.remove(ref)], [true, false]);
-    assert.deepEqual([await keysBelow(client, service), await registry.drain(drained)], [[], "notFound"]);
+    assert.deepEqual([await keysBelow(client, `services/${service}`), await registry.drain(drained)], [[], "notFound"]);
     await waitFor("the resolver drops it", () => resolver.endpoints.length === 0);
 
     await using process = await registry.register({ service, address: "c:1", id: "main" });
     await assert.rejects(registry.persistent.add({ service, address: "a:1", id: "main" }), { code: "CONFLICT" });
     await registry.persistent.remove(ref);
-    assert.deepEqual(await keysBelow(client, service), [process.key]);
+    assert.deepEqual(await keysBelow(client, `services/${service}`), [process.key]);
   });
 
   test("a late heartbeat revives an expired instance without a checker, but not a removed one", async () => {
@@ -115,7 +115,7 @@ eachTarget((world) => {
     await untilInstance(registry, service, { state: "unhealthy", reason: "ttl: disk full" });
     assert.equal(await persistent.heartbeat(ref, { check: "other" }), false);
     await persistent.remove(ref);
-    assert.deepEqual([await persistent.heartbeat(ref), await keysBelow(client, service)], [false, []]);
+    assert.deepEqual([await persistent.heartbeat(ref), await keysBelow(client, `services/${service}`)], [false, []]);
   });
 
   test("a heartbeat that read the instance before its removal does not revive it", async () => {
@@ -131,7 +131,7 @@ eachTarget((world) => {
       return grant(options);
     };
     assert.equal(await new Registry(late).persistent.heartbeat(ref), false);
-    assert.deepEqual(await keysBelow(client, service), []);
+    assert.deepEqual(await keysBelow(client, `services/${service}`), []);
   });
 
   test("with several TTL checks, the endpoint expires with the first, and a changed TTL takes effect", async () => {
@@ -242,7 +242,7 @@ eachTarget((world) => {
     await registry.persistent.add({ service, address: "a:1", id: "main" });
     // The process has written its tombstone, but not yet deleted it.
     const Instance = { id: "process", epoch: 1, place: "main", state: "leaving" };
-    await registry.client.kv.put(`${service}/main`, JSON.stringify({ Op: 0, Addr: "b:1", Instance }));
+    await registry.client.kv.put(`services/${service}/main`, JSON.stringify({ Op: 0, Addr: "b:1", Instance }));
     await registry.persistent.add({
       service,
       address: "c:1",
@@ -251,7 +251,7 @@ eachTarget((world) => {
     });
     await using _ = await registry.startHealthChecker({ prefix: service, allow: [] });
     await waitFor("the checker is at work", async () => (await registry.inspect(service)).length === 1);
-    await registry.client.kv.delete(`${service}/main`);
+    await registry.client.kv.delete(`services/${service}/main`);
     assert.equal((await untilInstance(registry, service, { state: "listed" })).address, "a:1");
   });
 
@@ -259,7 +259,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const ref = await new Registry(client).persistent.add({ service, address: "a:1" });
-    const leadership = await new Election(client, `${service}/.registry/checkers`).campaign("[]");
+    const leadership = await new Election(client, `services/${service}/.registry/checkers`).campaign("[]");
     // As in a paused process, the leadership does not learn of its loss.
     leadership.throwIfLost = () => undefined;
     await client.kv.delete(leadership.key);
@@ -292,7 +292,7 @@ eachTarget((world) => {
     await untilInstance(registry, `${prefix}denied`, { state: "unhealthy", reason });
     await add("gone/probe", { http: failing.url, ...fast });
     await add("gone/ttl", { ttl: "1h" });
-    await waitFor("both are removed", async () => (await keysBelow(client, `${prefix}gone/`)).length === 0);
+    await waitFor("both are removed", async () => (await keysBelow(client, `services/${prefix}gone/`)).length === 0);
     await using catalog = await registry.openCatalog({ prefix });
     assert.deepEqual([catalog.services, denied.connections], [[`${prefix}denied`, `${prefix}passing`], 0]);
   });
@@ -312,15 +312,15 @@ eachTarget((world) => {
     for (const id of "abcdef") {
       await registry.persistent.add({ service, address: "localhost:1", id, checks: [{ http: target.url, ...fast }] });
     }
-    const { value } = (await client.kv.get(`${service}/.registry/instances/a`))!;
+    const { value } = (await client.kv.get(`services/${service}/.registry/instances/a`))!;
     await client.kv.put(
-      `${service}/.registry/instances/x`,
+      `services/${service}/.registry/instances/x`,
       value.replace('"interval"', '"method":"DELETE","interval"'),
     );
     const [marker, record] = JSON.parse(value) as [string, { checks: unknown[] }];
     const tooMany = { ...record, checks: Array(17).fill(record.checks[0]) };
-    await client.kv.put(`${service}/.registry/instances/z`, JSON.stringify([marker, tooMany]));
-    await client.kv.put(`${service}/.registry/instances/y`, '["quorate.registry/1",null]');
+    await client.kv.put(`services/${service}/.registry/instances/z`, JSON.stringify([marker, tooMany]));
+    await client.kv.put(`services/${service}/.registry/instances/y`, '["quorate.registry/1",null]');
     await using _ = await registry.startHealthChecker({
       prefix,
       allow: [target.address],

@@ -14,15 +14,15 @@ eachTarget((world) => {
     const registry = new Registry(client);
     await using registration = await registry.register({ service: `${prefix}ours`, address: "a:1" });
     const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
-    await client.kv.put(`${prefix}go/e1`, goValue("a:2"));
-    await client.kv.put(`${prefix}go-leased/${leaseId}`, goValue("a:3"), { leaseId });
-    await client.kv.put(`${prefix}by-hand/a:4`, '{"Addr":"a:4","Version":"v1"}');
+    await client.kv.put(`services/${prefix}go/e1`, goValue("a:2"));
+    await client.kv.put(`services/${prefix}go-leased/${leaseId}`, goValue("a:3"), { leaseId });
+    await client.kv.put(`services/${prefix}by-hand/a:4`, '{"Addr":"a:4","Version":"v1"}');
 
     const copy = (await client.kv.get(registration.key))!.value;
     const settings = ['{"Addr":"db:1"}', '{"Op":0,"Addr":"db:1"}', '{"Op":0,"Addr":"db:1","Metadata":1,"DB":0}', copy];
-    for (const [index, value] of settings.entries()) await client.kv.put(`${prefix}config${index}/db`, value);
-    await client.kv.put(`${prefix}visitors/42`, '{"Addr":"10.0.0.9"}', { leaseId });
-    await client.kv.put(`${prefix}ours/.registry/x`, goValue("db:1"));
+    for (const [index, value] of settings.entries()) await client.kv.put(`services/${prefix}config${index}/db`, value);
+    await client.kv.put(`services/${prefix}visitors/42`, '{"Addr":"10.0.0.9"}', { leaseId });
+    await client.kv.put(`services/${prefix}ours/.registry/x`, goValue("db:1"));
     await new Topic(client, `${prefix}topic`).publish(goValue("db:1"));
     await using queue = new Queue(client, `${prefix}queue`);
     await queue.addAll([goValue("db:1"), goValue("db:2")]);
@@ -50,7 +50,7 @@ eachTarget((world) => {
   test("a role on a nested service cannot add an instance to its parent", async () => {
     const setUp = await world.connect();
     await setUp.auth.roles.add("admin");
-    await setUp.auth.roles.grantPermission("admin", "readwrite", { prefix: "prod/user/admin/" });
+    await setUp.auth.roles.grantPermission("admin", "readwrite", { prefix: "services/prod/services/user/admin/" });
     for (const user of ["root", "admin"]) {
       await setUp.auth.users.add(user, "secret");
       await setUp.auth.users.grantRole(user, user);
@@ -62,8 +62,8 @@ eachTarget((world) => {
     const registry = new Registry(root);
     await using _own = await registry.register({ service: "user", address: "10.0.0.1:80" });
     const Instance = { id: "x", epoch: 1, place: "admin/one" };
-    await admin.kv.put("user/admin/one", JSON.stringify({ Op: 0, Addr: "10.0.0.2:80", Instance }));
-    await admin.kv.put("user/admin/two:80", goValue("admin/two:80"));
+    await admin.kv.put("services/user/admin/one", JSON.stringify({ Op: 0, Addr: "10.0.0.2:80", Instance }));
+    await admin.kv.put("services/user/admin/two:80", goValue("admin/two:80"));
 
     await using resolver = await registry.resolve("user");
     await using catalog = await registry.openCatalog();

@@ -41,7 +41,7 @@ eachTarget((world) => {
     assert(error instanceof AuthError && error.code === "PERMISSION_DENIED", String(error));
     await assert.rejects(new Registry(guest).register({ service: "s", address: "127.0.0.1:1" }), {
       code: "PERMISSION_DENIED",
-      message: /needs readwrite permission on prefix "s\/"$/,
+      message: /needs readwrite permission on prefix "services\/s\/"$/,
     });
     const schema = z.object({ port: z.number() });
     const sources = [clusterSource(guest, { prefix: "config/" })];
@@ -70,7 +70,7 @@ simulate("deregistering during an outage is reported as unconfirmed and complete
   assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);
   cut.proxy.heal();
   await updating;
-  await waitFor("both are gone", async () => (await direct.kv.count({ prefix: service })) === 0);
+  await waitFor("both are gone", async () => (await direct.kv.count({ prefix: `services/${service}` })) === 0);
   assert.equal(session.state, "held");
   await drained!.close();
 });

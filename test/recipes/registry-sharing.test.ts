@@ -32,9 +32,9 @@ eachTarget((world) => {
     }
     await waitFor("all are counted", () => shown(resolver) === "10.0.0.7:80 x3");
     assert.deepEqual(states, [], "nobody had to hear of it");
-    assert.equal((await keysBelow(client, `${service}/`)).length, 3);
+    assert.equal((await keysBelow(client, `services/${service}/`)).length, 3);
     const [endpoint] = resolver.endpoints;
-    assert.deepEqual([endpoint?.key, endpoint?.id], [`${service}/10.0.0.7:80`, "10.0.0.7:80"]);
+    assert.deepEqual([endpoint?.key, endpoint?.id], [`services/${service}/10.0.0.7:80`, "10.0.0.7:80"]);
     assert(!seen.includes(""), "the address was there all the time");
     // The newest process stays, so only the total weight changes.
     await workers[2]!.update({ metadata: "newest" });
@@ -57,7 +57,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const workers = await Promise.all(Array.from({ length: 12 }, () => start(service)));
-    const count = async (): Promise<number> => (await keysBelow(client, `${service}/`)).length;
+    const count = async (): Promise<number> => (await keysBelow(client, `services/${service}/`)).length;
     await waitFor("all are listed", async () => (await count()) === 12);
     await Promise.all(workers.map(({ registration }) => registration.close()));
     assert.equal(await count(), 0);
@@ -74,7 +74,7 @@ eachTarget((world) => {
     await crashing.client.close({ release: false });
     const next = await start(service, "new");
     await waitFor("the dead one is not counted", async () => {
-      const keys = await keysBelow(client, `${service}/`);
+      const keys = await keysBelow(client, `services/${service}/`);
       return keys.length === 2 && !keys.includes(crashing.registration.key);
     });
     // The list from before the crash has the same weight.

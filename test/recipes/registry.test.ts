@@ -100,7 +100,7 @@ eachTarget((world) => {
       metadata: { zone: "a" },
       weight: 3,
     });
-    assert.equal(registration.key, `${service}/10.0.0.7:8443#${registration.instanceId.slice(0, 8)}`);
+    assert.equal(registration.key, `services/${service}/10.0.0.7:8443#${registration.instanceId.slice(0, 8)}`);
     const kv = await client.kv.get(registration.key);
     assert.equal(kv?.leaseId, session.id);
     const { Instance, ...go } = JSON.parse(kv.value) as Stored;
@@ -120,7 +120,7 @@ eachTarget((world) => {
     assert.equal(registration.state, "closed");
     await registration.close();
     const six = await registry.register({ service, address: "::1", port: 80, id: "six" });
-    assert.deepEqual([six.key, six.address], [`${service}/six`, "[::1]:80"]);
+    assert.deepEqual([six.key, six.address], [`services/${service}/six`, "[::1]:80"]);
     assert.equal((await stored(client, six.key))?.Metadata, null);
     await six.close();
   });
@@ -286,7 +286,7 @@ eachTarget((world) => {
     result = () => false;
     const sick = new Registry(client).register({ service, address: "b:1", check, timeout: 100 });
     assert((await rejection(sick)) instanceof TimeoutError);
-    assert.deepEqual(await keysBelow(client, `${service}/`), []);
+    assert.deepEqual(await keysBelow(client, `services/${service}/`), []);
   });
 
   test("a lost response causes no duplicate key and undoes no newer write", async () => {
@@ -399,5 +399,5 @@ simulate("a canceled registration leaves no key", async (world) => {
   assert((await rejection(registering)) instanceof AbortError);
   cut.proxy.heal();
   await sleep(300);
-  await waitFor("nothing is left", async () => (await keysBelow(direct, `${service}/`)).length === 0);
+  await waitFor("nothing is left", async () => (await keysBelow(direct, `services/${service}/`)).length === 0);
 });

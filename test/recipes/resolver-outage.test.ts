@@ -17,7 +17,7 @@ const addresses = ({ endpoints }: Resolver): string => endpoints.map(({ address 
 /** Registers instances of `billing`, and returns a function that expires them. */
 async function registerMortals(client: Client, ...all: readonly string[]): Promise<() => Promise<unknown>> {
   const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
-  for (const Addr of all) await client.kv.put(`billing/${Addr}`, JSON.stringify({ Op: 0, Addr }), { leaseId });
+  for (const Addr of all) await client.kv.put(`services/billing/${Addr}`, JSON.stringify({ Op: 0, Addr }), { leaseId });
   return () => client.lease.revoke(leaseId);
 }
 
@@ -38,7 +38,7 @@ eachTarget((world) => {
     await waitFor("the expiry is known", () => resolver.revision > revision);
     assert.equal(addresses(resolver), "");
     await resolver.close();
-    assert.deepEqual(JSON.parse(readFileSync(join(cacheDir, "billing.json"), "utf8")).instances, []);
+    assert.deepEqual(JSON.parse(readFileSync(join(cacheDir, "services%2Fbilling.json"), "utf8")).instances, []);
   });
 
   test("a kept instance is dropped when another service registers its address, or it is unreachable", async () => {
@@ -60,7 +60,7 @@ eachTarget((world) => {
       await using context = await setUp("a:1", "b:1");
       const { direct, proxy, expire } = context;
       const fill = async (): Promise<void> => {
-        for (const key of "12345") await context.writer.kv.put(`blobs/${key}`, "x".repeat(1_000_000));
+        for (const key of "12345") await context.writer.kv.put(`services/blobs/${key}`, "x".repeat(1_000_000));
       };
       if (when === "before") await fill();
       await using resolver = await new Registry(context.client).resolve("billing", { keepLast });
@@ -80,7 +80,7 @@ eachTarget((world) => {
     const registry = new Registry(context.client, { cacheDir });
     await (await registry.resolve("billing")).close();
     const savedAt = new Date(Date.now() - 7_200_000);
-    utimesSync(join(cacheDir, "billing.json"), savedAt, savedAt);
+    utimesSync(join(cacheDir, "services%2Fbilling.json"), savedAt, savedAt);
     await context.expire();
     await context.direct.register({ service: "mailer", address: "a:1" });
     await (await registry.resolve("mailer")).close();
@@ -98,7 +98,7 @@ eachTarget((world) => {
   test("a resolver that may not read the other services keeps expired instances only briefly", async () => {
     const setUp = await world.connect();
     await setUp.auth.roles.add("caller");
-    await setUp.auth.roles.grantPermission("caller", "read", { prefix: "billing/" });
+    await setUp.auth.roles.grantPermission("caller", "read", { prefix: "services/billing/" });
     for (const user of ["root", "caller"]) {
       await setUp.auth.users.add(user, "secret");
       await setUp.auth.users.grantRole(user, user);

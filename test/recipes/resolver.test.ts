@@ -32,8 +32,8 @@ eachTarget((world) => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const [one] = await register(client, service, "10.0.0.1:80");
-    await client.kv.put(`${service}/go-two`, goValue("10.0.0.2:80", { zone: "b" }));
-    await client.kv.put(`${service}x/three`, goValue("10.0.0.3:80"));
+    await client.kv.put(`services/${service}/go-two`, goValue("10.0.0.2:80", { zone: "b" }));
+    await client.kv.put(`services/${service}x/three`, goValue("10.0.0.3:80"));
     await using resolver = await new Registry(client).resolve(service);
     assert.equal(addresses(resolver.endpoints), "10.0.0.1:80 10.0.0.2:80");
     const [first, second] = resolver.endpoints;
@@ -50,7 +50,7 @@ eachTarget((world) => {
     const [four] = await register(client, service, "10.0.0.4:80");
     // A watch may deliver several revisions in one batch, which is one change.
     await waitFor("the addition", () => changes.length === 2);
-    await client.kv.delete(`${service}/go-two`);
+    await client.kv.delete(`services/${service}/go-two`);
     await waitFor("the removal", () => changes.length === 3);
     await one!.close();
     await waitFor("all changes", () => addresses(resolver.endpoints) === "10.0.0.4:80");
@@ -67,19 +67,19 @@ eachTarget((world) => {
       await registry.register({ service: user, address: "unix:/run/user.sock" }),
       await registry.register({ service: `${user}/admin`, address: "10.0.0.2:80", id: "first" }),
     ];
-    await client.kv.put(`${user}/admin/10.0.0.3:80`, goValue("10.0.0.3:80"));
-    await client.kv.put(`${user}/http://10.0.0.4/x`, goValue("http://10.0.0.4/x"));
-    await client.kv.put(`${user}/admin/broken`, "not JSON");
-    await client.kv.put(`${user}/`, "");
+    await client.kv.put(`services/${user}/admin/10.0.0.3:80`, goValue("10.0.0.3:80"));
+    await client.kv.put(`services/${user}/http://10.0.0.4/x`, goValue("http://10.0.0.4/x"));
+    await client.kv.put(`services/${user}/admin/broken`, "not JSON");
+    await client.kv.put(`services/${user}/`, "");
     const metadata = z.undefined();
     const invalid: string[] = [];
     const shown = async (service: string, nested?: boolean): Promise<string> => {
       await using resolver = await registry.resolve(service, { metadataSchema: metadata, nested });
       resolver.on("invalid", (key) => invalid.push(key));
-      await client.kv.put(`${user}/admin/broken`, "still not JSON");
-      await client.kv.put(`${user}/admin/odd`, goValue("10.0.0.9:80", "unwanted"));
-      await client.kv.put(`${user}/`, "");
-      const { revision } = await client.kv.put(`${user}/admin/last/`, "");
+      await client.kv.put(`services/${user}/admin/broken`, "still not JSON");
+      await client.kv.put(`services/${user}/admin/odd`, goValue("10.0.0.9:80", "unwanted"));
+      await client.kv.put(`services/${user}/`, "");
+      const { revision } = await client.kv.put(`services/${user}/admin/last/`, "");
       await waitFor("it has seen all", () => resolver.revision >= revision);
       return addresses(resolver.endpoints);
     };
@@ -115,8 +115,8 @@ eachTarget((world) => {
   test("an invalid record emits invalid, and the instance keeps its last valid version", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
-    await client.kv.put(`${service}/good`, goValue("a:1", { zone: "x" }));
-    await client.kv.put(`${service}/bad`, "not JSON");
+    await client.kv.put(`services/${service}/good`, goValue("a:1", { zone: "x" }));
+    await client.kv.put(`services/${service}/bad`, "not JSON");
     const metadata = z.object({ zone: z.string() });
     await using resolver = await new Registry(client).resolve(service, { metadataSchema: metadata });
     assert.equal(addresses(resolver.endpoints), "a:1");
@@ -124,11 +124,11 @@ eachTarget((world) => {
     assert.equal(zone, "x");
     const invalid: string[] = [];
     resolver.on("invalid", (key) => invalid.push(key));
-    await client.kv.put(`${service}/good`, goValue("a:1", { zone: 7 }));
-    await client.kv.put(`${service}/worse`, JSON.stringify({ Addr: "" }));
-    await client.kv.put(`${service}/good2`, goValue("b:1", { zone: "y" }));
+    await client.kv.put(`services/${service}/good`, goValue("a:1", { zone: 7 }));
+    await client.kv.put(`services/${service}/worse`, JSON.stringify({ Addr: "" }));
+    await client.kv.put(`services/${service}/good2`, goValue("b:1", { zone: "y" }));
     await waitFor("the last", () => addresses(resolver.endpoints) === "a:1 b:1");
-    assert.deepEqual(invalid, [`${service}/good`, `${service}/worse`]);
+    assert.deepEqual(invalid, [`services/${service}/good`, `services/${service}/worse`]);
     assert.equal(resolver.endpoints[0]?.metadata.zone, "x");
   });
 
@@ -287,16 +287,16 @@ eachTarget(
       await using cut = await connectThroughProxy(world);
       const direct = await world.connect();
       const service = `${world.prefix()}s`;
-      await direct.kv.put(`${service}/a`, goValue("a:1"));
-      await direct.kv.put(`${service}/b`, goValue("b:1"));
+      await direct.kv.put(`services/${service}/a`, goValue("a:1"));
+      await direct.kv.put(`services/${service}/b`, goValue("b:1"));
       await using resolver = await new Registry(cut.client).resolve(service);
       const seen = record(resolver);
       await cut.proxy.refuse();
       await direct
         .txn()
-        .then(op.delete(`${service}/a`), op.put(`${service}/c`, goValue("c:1")))
+        .then(op.delete(`services/${service}/a`), op.put(`services/${service}/c`, goValue("c:1")))
         .commit();
-      const { revision } = await direct.kv.put(`${service}/b`, goValue("b:2"));
+      const { revision } = await direct.kv.put(`services/${service}/b`, goValue("b:2"));
       await direct.kv.compact(revision);
       await cut.proxy.accept();
       await waitFor("it is true again", () => addresses(resolver.endpoints) === "b:2 c:1");

@@ -172,7 +172,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await registration.update({ metadata: { state: "current" } });
         await restore(bump);
         const reader = await open();
-        await waitFor("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
+        await waitFor("the record is current", async () => /current/.test((await reader.kv.get("services/web/a"))?.value ?? ""));
       });
     }
 
@@ -190,15 +190,15 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await stalled;
       await restore(bump);
       const reader = await open();
-      await waitFor("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
+      await waitFor("the record is current", async () => /current/.test((await reader.kv.get("services/web/a"))?.value ?? ""));
     });
 
     test("discovery serves the restored address, and the revision of the service rises", async (t) => {
       const { open, save, restore } = await setUp(t, target);
       const client = await open();
-      await client.kv.put("web/a", goValue("10.0.0.1:80"));
+      await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
       await save();
-      await client.kv.put("web/a", goValue("10.0.0.2:80"));
+      await client.kv.put("services/web/a", goValue("10.0.0.2:80"));
       await using services = await new Registry(client).services();
       await using discovery = await startDiscovery(client);
       const { revision } = services.services[0]!;

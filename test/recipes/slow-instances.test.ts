@@ -174,8 +174,8 @@ eachTarget((world) => {
       const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
       const record = (http: Backend, { port }: Backend) =>
         JSON.stringify({ Op: 0, Addr: http.address, Metadata: { ports: { grpc: port } } });
-      await client.kv.put(`${service}/0`, record(frozen, frozenGrpc), { leaseId });
-      await client.kv.put(`${service}/1`, record(other, otherGrpc));
+      await client.kv.put(`services/${service}/0`, record(frozen, frozenGrpc), { leaseId });
+      await client.kv.put(`services/${service}/1`, record(other, otherGrpc));
       const registry = new Registry(client);
       const options = { strategy: inOrder, connectionAttemptDelay: "1m" } as const;
       await using fetch = registry.createFetch({ serviceHosts: { billing: service }, ...options });

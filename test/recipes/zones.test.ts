@@ -72,7 +72,7 @@ eachTarget((world) => {
     const one = await registry.register({ service, address: "a:1", zone: "eu-1", metadata: { version: 1 } });
     await one.update({ metadata: { version: 2 } });
     const two = await registry.register({ service, address: "b:1", zone: "eu-2" });
-    await client.kv.put(`${service}/go`, JSON.stringify({ Op: 0, Addr: "c:1", Metadata: { zone: "eu-3" } }));
+    await client.kv.put(`services/${service}/go`, JSON.stringify({ Op: 0, Addr: "c:1", Metadata: { zone: "eu-3" } }));
     const stored = JSON.parse((await client.kv.get(one.key))!.value) as { readonly Metadata: unknown };
     assert.deepEqual(stored.Metadata, { version: 2, zone: "eu-1" });
     const metadata = z.object({ version: z.number().default(0) });
@@ -111,7 +111,7 @@ eachTarget((world) => {
     await waitFor("none passes", () => resolver.endpoints.length === 0);
     assert.throws(
       () => resolver.pick(),
-      (error) => error instanceof QuorateError && /no instances that match `filter` \(2 excluded\)/.test(error.message),
+      (error) => error instanceof QuorateError && /no instances under "services\/.+" that match `filter` \(2 excluded\)/.test(error.message),
     );
     await Promise.all([old.close(), young.close()]);
   });

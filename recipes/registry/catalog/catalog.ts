@@ -18,7 +18,7 @@ import {
 export interface ServicesOptions {
   /**
    * Include only services whose names start with this prefix, such as `shop/`. Default: `""`, which reads and watches
-   * the entire store. Set a prefix if the store holds much other data.
+   * all keys under the client's `servicePrefix`.
    */
   readonly prefix?: string;
 }
@@ -64,6 +64,7 @@ export interface CatalogEvents {
 export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
   /** The service name prefix; empty for all services. */
   readonly prefix: string;
+  readonly #client: Client;
   readonly #range: ListWatch<Uint8Array>;
   readonly #instances: InstancesByService;
   /** Cache of endpoints by service, filled on demand. */
@@ -80,11 +81,13 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   ) {
     super();
     this.prefix = prefix;
+    this.#client = client;
     this.#instances = new InstancesByService(
+      client,
       (service) => service.startsWith(prefix) || (includeParent && `${service}/` === prefix),
     );
     this.#range = new ListWatch(client, {
-      range: { prefix },
+      range: { prefix: client.servicePrefix + prefix },
       codec: bytesCodec,
       select: (value) => {
         onRead?.(value.length);
@@ -106,7 +109,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     const known = this.#endpoints.get(service);
     if (known !== undefined) return known;
     const stored = this.#instances.endpointsOf(service);
-    const endpoints = toEndpoints(service, stored);
+    const endpoints = toEndpoints(this.#client, service, stored);
     if (stored.length > 0) this.#endpoints.set(service, endpoints);
     return endpoints;
   }
@@ -115,7 +118,8 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   instances(service: string): readonly ServiceInstance[] {
     const known = this.#serviceInstances.get(service);
     if (known !== undefined) return known;
-    const instances = toServiceInstances(service, membersOf(service, this.#instances.entriesOf(service)));
+    const members = membersOf(this.#client, service, this.#instances.entriesOf(service));
+    const instances = toServiceInstances(this.#client, service, members);
     if (instances.length > 0) this.#serviceInstances.set(service, instances);
     return instances;
   }

@@ -10,8 +10,8 @@ import {
   checkedService,
   type EndpointRecord,
   encodeEndpoint,
+  instancePrefix,
   readEndpoint,
-  servicePrefix,
 } from "../records/endpoint-record.ts";
 import { readGoZero } from "../records/go-zero.ts";
 import { changeState, type PersistentState } from "../records/persistent-store.ts";
@@ -97,8 +97,8 @@ class Exchange {
   async run(): Promise<DrainResult> {
     const { service, key, instanceId } = this.#instance;
     const signal = this.#signal;
-    const id = key.slice(servicePrefix(service).length);
-    const keys = [key, statusKey(service, instanceId ?? ""), persistentKey(service, id)];
+    const id = key.slice(instancePrefix(this.#client, service).length);
+    const keys = [key, statusKey(this.#client, service, instanceId ?? ""), persistentKey(this.#client, service, id)];
     for (;;) {
       const read = this.#client.txn().then(...keys.map((one) => op.get(one, { codec: bytesCodec })));
       const { revision, responses } = await read.commit({ signal });
@@ -111,7 +111,10 @@ class Exchange {
       this.isWaiting = true;
       this.#onWaiting();
       const options = { codec: bytesCodec, startRevision: revision + 1n, signal };
-      for await (const { kind, events } of this.#client.watch({ prefix: servicePrefix(service) }, options)) {
+      for await (const { kind, events } of this.#client.watch(
+        { prefix: instancePrefix(this.#client, service) },
+        options,
+      )) {
         if (kind === "resync" || events.some((event) => keys.includes(event.key))) break;
       }
     }

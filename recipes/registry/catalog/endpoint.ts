@@ -1,11 +1,11 @@
 // The client's view of a service's instances. Processes that share an address are merged into one endpoint.
 import { splitAddress } from "../records/address.ts";
-import { placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
+import { instancePrefix, placeKeyOf, type RegistryScope } from "../records/endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
 /** One instance of a service, or several processes that share its address. */
 export interface Endpoint<M = unknown> {
-  /** `<service>/<id>`. The stored keys of processes that share an address have an additional `#` suffix. */
+  /** `services/<service>/<id>` by default. The stored keys of processes that share an address have an additional `#` suffix. */
   readonly key: string;
   /** The registered ID, or the address if no ID was given. */
   readonly id: string;
@@ -36,7 +36,11 @@ export const addressesOf = ({ host, port, ports }: Pick<Endpoint, "host" | "port
   [port, ...ports.values()].map((each) => `${host.toLowerCase()} ${each}`);
 
 /** Groups instances into endpoints, sorted by key. */
-export function toEndpoints<M>(service: string, instances: readonly StoredInstance<M>[]): readonly Endpoint<M>[] {
+export function toEndpoints<M>(
+  scope: RegistryScope,
+  service: string,
+  instances: readonly StoredInstance<M>[],
+): readonly Endpoint<M>[] {
   const places = new Map<string, StoredInstance<M>[]>();
   for (const kv of instances) {
     const key = placeKeyOf(kv.key, kv.value);
@@ -44,27 +48,37 @@ export function toEndpoints<M>(service: string, instances: readonly StoredInstan
     if (place === undefined) places.set(key, [kv]);
     else place.push(kv);
   }
-  const endpoints = [...places].map(([key, members]) => toEndpoint(service, key, members));
+  const endpoints = [...places].map(([key, members]) => toEndpoint(scope, service, key, members));
   return endpoints.sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
 /** Caches single-process endpoints by record, because most entries of a long list are unchanged between updates. */
 const known = new WeakMap<StoredInstance<unknown>, Endpoint<unknown>>();
 
-function toEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
+function toEndpoint<M>(
+  scope: RegistryScope,
+  service: string,
+  key: string,
+  members: readonly StoredInstance<M>[],
+): Endpoint<M> {
   const [only] = members.length === 1 ? members : [];
-  const endpoint = (only && (known.get(only) as Endpoint<M> | undefined)) ?? madeEndpoint(service, key, members);
+  const endpoint = (only && (known.get(only) as Endpoint<M> | undefined)) ?? madeEndpoint(scope, service, key, members);
   if (only !== undefined) known.set(only, endpoint);
   return endpoint;
 }
 
-function madeEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
+function madeEndpoint<M>(
+  scope: RegistryScope,
+  service: string,
+  key: string,
+  members: readonly StoredInstance<M>[],
+): Endpoint<M> {
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
   const { address, metadata, zone, ports, instance } = oldest.value;
   return {
     key,
-    id: key.slice(servicePrefix(service).length),
+    id: key.slice(instancePrefix(scope, service).length),
     address,
     ...splitAddress(address),
     ports,

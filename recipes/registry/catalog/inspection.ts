@@ -3,7 +3,7 @@
 import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
 import type { LeaseInfo } from "../../../sdk/internal.ts";
 import { readFromCluster } from "../../internal/waiting.ts";
-import { checkedService, placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
+import { checkedService, instancePrefix, placeKeyOf } from "../records/endpoint-record.ts";
 import { type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 import { type InstanceHealth, membersOf } from "./service-instance.ts";
 
@@ -41,11 +41,13 @@ export async function inspectInstances(
   service: string,
   options: CallOptions,
 ): Promise<readonly InstanceInspection[]> {
-  const prefix = servicePrefix(checkedService(service));
+  const prefix = instancePrefix(client, checkedService(service));
   return readFromCluster(client, `the instances of ${service}`, options, async (signal) => {
     const { items } = await client.kv.list({ prefix }, { codec: bytesCodec, signal });
-    const entries = items.map(toEntry).filter((entry): entry is RegistryEntry => entry?.service === service);
-    const members = membersOf(service, entries);
+    const entries = items
+      .map((kv) => toEntry(client, kv))
+      .filter((entry): entry is RegistryEntry => entry?.service === service);
+    const members = membersOf(client, service, entries);
     const leases = await leasesOf(client, new Set(members.map(({ stored }) => stored.leaseId)), signal);
     return members.flatMap(({ stored: { key, value, leaseId, modRevision: revision }, health }) => {
       const lease = leases.get(leaseId);

@@ -6,11 +6,12 @@ import type { InvalidEvent } from "../../../sdk/internal.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import {
   type EndpointRecord,
+  instancePrefix,
   isInstanceOf,
   placeKeyOf,
+  type RegistryScope,
   readEndpoint,
   serviceOf,
-  servicePrefix,
   stateSegment,
 } from "../records/endpoint-record.ts";
 import { readGoZero } from "../records/go-zero.ts";
@@ -57,6 +58,7 @@ export interface InstanceListOptions<M> {
 
 export class InstanceList<M> {
   readonly #options: InstanceListOptions<M>;
+  readonly #scope: RegistryScope;
   readonly #instances = new Map<string, StoredInstance<M>>();
   #hasAnswer = false;
   readonly range: ListWatch<EndpointRecord<M>>;
@@ -64,8 +66,9 @@ export class InstanceList<M> {
   constructor(client: Client, options: InstanceListOptions<M>) {
     const { codec, onError, onEnd } = options;
     this.#options = options;
+    this.#scope = client;
     this.range = new ListWatch(client, {
-      range: { prefix: servicePrefix(options.service) },
+      range: { prefix: instancePrefix(client, options.service) },
       codec,
       onBatch: (batch) =>
         batch.events.some(({ type }) => type === "invalid") ? this.#applyMixed(batch) : this.#apply(batch),
@@ -141,7 +144,7 @@ export class InstanceList<M> {
   }
 
   #isOurs(key: string, record: EndpointRecord): boolean {
-    return this.#options.nested || isInstanceOf(this.#options.service, key, record);
+    return this.#options.nested || isInstanceOf(this.#scope, this.#options.service, key, record);
   }
 
   /** Returns whether an invalid record belongs to this service. */
@@ -151,7 +154,7 @@ export class InstanceList<M> {
     if (key.includes(`/${stateSegment}/`)) return false;
     const record = readEndpoint(kv.value);
     return record === undefined
-      ? this.#options.nested || serviceOf(key) === this.#options.service
+      ? this.#options.nested || serviceOf(this.#scope, key) === this.#options.service
       : this.#isOurs(key, record);
   }
 }

@@ -1,6 +1,6 @@
 // Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
 import type { WatchBatch } from "../../../sdk/index.ts";
-import { placeKeyOf } from "../records/endpoint-record.ts";
+import { placeKeyOf, type RegistryScope } from "../records/endpoint-record.ts";
 import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 
 /** How a change affected one service. */
@@ -22,12 +22,14 @@ interface Touching {
 type Instances = Map<string, RegistryEntry>;
 
 export class InstancesByService {
+  readonly #scope: RegistryScope;
   readonly #isIncluded: (service: string) => boolean;
   readonly #serviceByKey = new Map<string, string>();
   readonly #services = new Map<string, Instances>();
 
   /** Tracks only services for which `isIncluded` returns `true`. */
-  constructor(isIncluded: (service: string) => boolean) {
+  constructor(scope: RegistryScope, isIncluded: (service: string) => boolean) {
+    this.#scope = scope;
     this.#isIncluded = isIncluded;
   }
 
@@ -83,9 +85,9 @@ export class InstancesByService {
       const { key } = event;
       // A restore can lower the revision of a key; the service still changed at the revision of the resync.
       const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
-      const entry = event.type === "put" ? toEntry(event.kv) : undefined;
+      const entry = event.type === "put" ? toEntry(this.#scope, event.kv) : undefined;
       const isLeaving = entry?.type === "endpoint" && entry.value.instance?.state === "leaving";
-      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service) || !isRegistration(entry)) {
+      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service) || !isRegistration(this.#scope, entry)) {
         remove(key, modRevision, event.type === "put");
         continue;
       }

@@ -1,7 +1,14 @@
 // The operator's view of a service: every instance with its health, including those that resolvers do not see.
 
 import { type CheckStatus, describeTarget, ttlOf, typeOfCheck } from "../records/check-options.ts";
-import { encodeEndpoint, type Instance, parseEndpoint, placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
+import {
+  encodeEndpoint,
+  type Instance,
+  instancePrefix,
+  parseEndpoint,
+  placeKeyOf,
+  type RegistryScope,
+} from "../records/endpoint-record.ts";
 import { toInstance } from "../records/persistent-store.ts";
 import type { EndpointEntry, PersistentEntry, RegistryEntry } from "../records/registry-entry.ts";
 import {
@@ -73,7 +80,7 @@ export interface Member {
 const noChecks = { reason: undefined, checks: [], isCheckerMissing: false, annotations: {} } as const;
 
 /** Combines the keys of a service into its members, sorted by key. */
-export function membersOf(service: string, entries: readonly RegistryEntry[]): readonly Member[] {
+export function membersOf(scope: RegistryScope, service: string, entries: readonly RegistryEntry[]): readonly Member[] {
   const byKey = new Map(entries.map((entry) => [entry.key, entry]));
   const hasChecker = entries.some(({ type }) => type === "checkers");
   const members = new Map<string, Member>();
@@ -81,24 +88,28 @@ export function membersOf(service: string, entries: readonly RegistryEntry[]): r
   for (const entry of entries) if (entry.type === "endpoint") members.set(entry.key, endpointMember(entry));
   for (const entry of [...entries].sort((a, b) => Number(b.createRevision - a.createRevision))) {
     if (entry.type === "status") {
-      const key = servicePrefix(service) + entry.value.name;
+      const key = instancePrefix(scope, service) + entry.value.name;
       if (!members.has(key)) members.set(key, statusMember(service, { ...entry, key }));
     } else if (entry.type === "instances") {
-      const key = servicePrefix(service) + entry.id;
+      const key = instancePrefix(scope, service) + entry.id;
       const endpoint = members.get(key);
       if (endpoint !== undefined && endpoint.health.kind !== "persistent") continue;
       const heartbeatOf = (checkId: string): CheckResult | undefined => {
-        const heartbeat = byKey.get(heartbeatPrefix(service, entry.id) + checkId);
+        const heartbeat = byKey.get(heartbeatPrefix(scope, service, entry.id) + checkId);
         return heartbeat?.type === "heartbeats" ? heartbeat.value : undefined;
       };
-      members.set(key, persistentMember(entry, endpoint, heartbeatOf, hasChecker));
+      members.set(key, persistentMember(scope, entry, endpoint, heartbeatOf, hasChecker));
     }
   }
   return [...members.values()].sort((a, b) => (a.stored.key < b.stored.key ? -1 : 1));
 }
 
 /** Merges the members that share an address. */
-export function toServiceInstances(service: string, members: readonly Member[]): readonly ServiceInstance[] {
+export function toServiceInstances(
+  scope: RegistryScope,
+  service: string,
+  members: readonly Member[],
+): readonly ServiceInstance[] {
   const places = new Map<string, Member[]>();
   for (const member of members) {
     const key = placeKeyOf(member.stored.key, member.stored.value);
@@ -108,7 +119,7 @@ export function toServiceInstances(service: string, members: readonly Member[]):
     const state = (["listed", "unhealthy"] as const).find((one) => place.some(({ health }) => health.state === one));
     const shown = place.filter(({ health }) => health.state === (state ?? health.state));
     const stored = shown.map((member) => member.stored);
-    return { ...toEndpoints(service, stored)[0]!, ...shown[0]!.health };
+    return { ...toEndpoints(scope, service, stored)[0]!, ...shown[0]!.health };
   });
   return instances.sort((a, b) => (a.key < b.key ? -1 : 1));
 }
@@ -162,6 +173,7 @@ const withWeight = (stored: Member["stored"], weight: number): Member["stored"] 
     : { ...stored, value: { ...stored.value, instance: { ...stored.value.instance!, weight } } };
 
 function persistentMember(
+  scope: RegistryScope,
   entry: PersistentEntry,
   endpoint: Member | undefined,
   heartbeatOf: (checkId: string) => CheckResult | undefined,
@@ -179,7 +191,7 @@ function persistentMember(
     stored:
       state === "listed"
         ? withWeight(endpoint!.stored, record.weight)
-        : unlisted({ ...entry, key: servicePrefix(service) + id }, toInstance(id, record, 0)),
+        : unlisted({ ...entry, key: instancePrefix(scope, service) + id }, toInstance(id, record, 0)),
     health: {
       ...{ service, kind: "persistent", state, checks, annotations: record.annotations },
       reason: state === "drained" ? record.drainReason : state === "unhealthy" ? failure : undefined,

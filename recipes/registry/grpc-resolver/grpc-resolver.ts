@@ -12,6 +12,7 @@ import { destinationOf } from "../calls/destination.ts";
 import { authorityOf } from "../calls/grpc-channel.ts";
 import type { GrpcStatus } from "../calls/grpc-pool.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
+import { describeAbsence } from "../records/endpoint-record.ts";
 import type { Registry } from "../registry.ts";
 import { byLocality } from "../resolver/locality.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
@@ -257,7 +258,7 @@ class ChannelResolver {
     this.#lastSent = text;
     if (isChanged && (text !== emptyList || hadSome)) this.#send(endpoints, serviceConfig);
     // With only an empty list, the round_robin policy of grpc-js queues calls forever. An error makes it fail them.
-    if (text === emptyList) this.#fail(`${this.#service} has no instances`, serviceConfig);
+    if (text === emptyList) this.#fail(describeAbsence(resolver.client, this.#service), serviceConfig);
   }
 
   #send(endpoints: GrpcEndpoint[], serviceConfig: object): void {

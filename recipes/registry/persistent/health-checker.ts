@@ -159,7 +159,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
   async #campaign(service: string, campaign: Campaign): Promise<void> {
     const { client, onError } = this.#context;
     const { signal } = campaign.stop;
-    const election = new Election(client, checkerElection(service), { session: this.#session });
+    const election = new Election(client, checkerElection(client, service), { session: this.#session });
     const value = encodeState({ host: hostname(), pid: process.pid });
     for (let failures = 1; !signal.aborted; failures++) {
       try {

@@ -71,7 +71,7 @@ export interface PersistentInstanceChange {
  * Manages instances that stay registered until they are removed, such as a database. Available as
  * {@link Registry.persistent}. It holds no state, so any process can change any instance.
  *
- * Every method requires read and write permission on `<service>/`, retries while the cluster is unavailable, and rejects
+ * Every method requires read and write permission on `services/<service>/`, retries while the cluster is unavailable, and rejects
  * with {@link TimeoutError} or {@link IndeterminateError} after `timeout`. All of them can be repeated safely.
  *
  * @example

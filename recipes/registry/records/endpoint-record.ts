@@ -1,9 +1,11 @@
 // Stored format of a service instance: the JSON of Go's naming/endpoints, so that Go's gRPC resolver interoperates,
 // plus an `Instance` field that Go ignores.
-//   key    <service>/<id>, or <service>/<address>#<instance ID prefix> if no ID was given
+//   key    services/<service>/<id>, or services/<service>/<address>#<instance ID prefix> if no ID was given
 //   value  {"Op":0,"Addr":"10.0.0.7:8443","Metadata":...,
 //           "Instance":{"id":"...","epoch":1,"version":1,"weight":1,"place":"10.0.0.7:8443",
 //                       "since":"2030-01-31T12:00:00.000Z"}}
+//
+// `services/` is the default of the client's `servicePrefix`.
 //
 // The only metadata fields that are interpreted are `zone` and `ports`, regardless of which client wrote them.
 //
@@ -56,7 +58,18 @@ export interface EndpointRecord<M = unknown> {
   readonly text: string;
 }
 
-export const servicePrefix = (service: string): string => `${service}/`;
+/** Where a registry is stored; usually a client. Every function that builds or parses a key of the registry takes one. */
+export interface RegistryScope {
+  /** Empty, or ends with a slash. */
+  readonly servicePrefix: string;
+}
+
+/** Returns the prefix of all keys of a service. Its final slash keeps `billing2` out of the range of `billing`. */
+export const instancePrefix = (scope: RegistryScope, service: string): string => `${scope.servicePrefix}${service}/`;
+
+/** Names the keys that were searched, since the instances may be in another namespace or under another service prefix. */
+export const describeAbsence = (client: RegistryScope & { readonly prefix: string }, service: string): string =>
+  `${service} has no instances under ${JSON.stringify(client.prefix + instancePrefix(client, service))}`;
 
 /** The path segment below a service that holds its health and its persistent instances; see `state-record.ts`. */
 export const stateSegment = ".registry";
@@ -101,8 +114,8 @@ export function checkedId(id: string): string {
 const sharedSuffix = (instanceId: string): string => `#${instanceId.slice(0, 8)}`;
 
 /** Returns the key of a process at a shared address, and the ranges that hold the keys of the other processes there. */
-export function sharedKey(service: string, place: string, instanceId: string) {
-  const base = servicePrefix(service) + place;
+export function sharedKey(scope: RegistryScope, service: string, place: string, instanceId: string) {
+  const base = instancePrefix(scope, service) + place;
   const key = base + sharedSuffix(instanceId);
   // "$" is the byte after "#", and `key + "\0"` is the first key after `key`.
   const others = [
@@ -123,17 +136,20 @@ export function placeKeyOf(key: string, { instance }: EndpointRecord): string {
  * ends at the last slash, or where an address with slashes starts. The value must have no influence: otherwise a role on
  * `user/admin/` could write an instance of `user`.
  */
-export function serviceOf(key: string): string | undefined {
-  const service = key.slice(0, Math.max(0, addressStart.exec(key)?.index ?? key.lastIndexOf("/")));
+export function serviceOf({ servicePrefix }: RegistryScope, key: string): string | undefined {
+  if (!key.startsWith(servicePrefix)) return undefined;
+  const path = key.slice(servicePrefix.length);
+  const service = path.slice(0, Math.max(0, addressStart.exec(path)?.index ?? path.lastIndexOf("/")));
   const isValid = service !== "" && !service.endsWith("/") && !addressStart.test(`/${service}//`);
   return isValid && !service.split("/").includes(stateSegment) ? service : undefined;
 }
 
 /** Returns whether a record is an instance of `service`. One of ours that was copied to another key is not. */
-export function isInstanceOf(service: string, key: string, record: EndpointRecord): boolean {
+export function isInstanceOf(scope: RegistryScope, service: string, key: string, record: EndpointRecord): boolean {
   const place = record.instance?.place;
   return (
-    serviceOf(key) === service && (place === undefined || placeKeyOf(key, record) === servicePrefix(service) + place)
+    serviceOf(scope, key) === service &&
+    (place === undefined || placeKeyOf(key, record) === instancePrefix(scope, service) + place)
   );
 }
 

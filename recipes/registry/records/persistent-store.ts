@@ -5,7 +5,7 @@ import { bytesCodec, type Client, compare, type KeyValue, type Op, op, QuorateEr
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";
-import { encodeEndpoint, type Instance, readEndpoint, servicePrefix } from "./endpoint-record.ts";
+import { encodeEndpoint, type Instance, instancePrefix, readEndpoint } from "./endpoint-record.ts";
 import {
   type CheckResult,
   encodeState,
@@ -49,16 +49,17 @@ const tombstoneTtl = "5s";
 /** Servers report the remaining TTL in whole seconds. */
 const ttlResolutionMs = 1000;
 
-const endpointKey = ({ service, id }: PersistentRef): string => servicePrefix(service) + id;
-const heartbeatKey = ({ service, id }: PersistentRef, check: string): string => heartbeatPrefix(service, id) + check;
+const endpointKey = (client: Client, { service, id }: PersistentRef): string => instancePrefix(client, service) + id;
+const heartbeatKey = (client: Client, { service, id }: PersistentRef, check: string): string =>
+  heartbeatPrefix(client, service, id) + check;
 
 export async function readState(client: Client, ref: PersistentRef, signal: AbortSignal): Promise<StoredState> {
-  const prefix = heartbeatPrefix(ref.service, ref.id);
+  const prefix = heartbeatPrefix(client, ref.service, ref.id);
   const { revision, responses } = await client
     .txn()
     .then(
-      op.get(persistentKey(ref.service, ref.id), { codec: bytesCodec }),
-      op.get(endpointKey(ref), { codec: bytesCodec }),
+      op.get(persistentKey(client, ref.service, ref.id), { codec: bytesCodec }),
+      op.get(endpointKey(client, ref), { codec: bytesCodec }),
       op.list({ prefix }, { codec: bytesCodec }),
     )
     .commit({ signal });
@@ -92,15 +93,15 @@ export async function changeState(
     const stored = await readState(client, ref, signal);
     const desired = isApplied ? stored : await change(stored);
     const writes = [
-      ...stateWrites(ref, stored, desired),
+      ...stateWrites(client, ref, stored, desired),
       ...(await endpointWrites(client, ref, stored, desired, signal)),
     ];
     if (writes.length === 0) return;
     const checkIds = [stored, desired].flatMap(({ record }) => record?.checks.map(({ check }) => check.id) ?? []);
     const compared = [
-      persistentKey(ref.service, ref.id),
-      endpointKey(ref),
-      ...checkIds.map((id) => heartbeatKey(ref, id)),
+      persistentKey(client, ref.service, ref.id),
+      endpointKey(client, ref),
+      ...checkIds.map((id) => heartbeatKey(client, ref, id)),
     ];
     const txn = client
       .txn()
@@ -139,15 +140,20 @@ async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undefined> {
   }
 }
 
-function stateWrites(ref: PersistentRef, stored: StoredState, { record, heartbeats }: PersistentState): Op<unknown>[] {
-  const key = persistentKey(ref.service, ref.id);
+function stateWrites(
+  client: Client,
+  ref: PersistentRef,
+  stored: StoredState,
+  { record, heartbeats }: PersistentState,
+): Op<unknown>[] {
+  const key = persistentKey(client, ref.service, ref.id);
   const writes: Op<unknown>[] = [];
   if (record !== stored.record) writes.push(record === undefined ? op.delete(key) : op.put(key, encodeState(record)));
-  for (const id of stored.heartbeats.keys()) if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(ref, id)));
+  for (const id of stored.heartbeats.keys()) if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(client, ref, id)));
   for (const [id, { leaseId, status, output, ttlMs }] of heartbeats) {
     const before = stored.heartbeats.get(id);
     if (before?.leaseId === leaseId && before.status === status && before.output === output) continue;
-    writes.push(op.put(heartbeatKey(ref, id), encodeState({ status, output, ttlMs }), { leaseId }));
+    writes.push(op.put(heartbeatKey(client, ref, id), encodeState({ status, output, ttlMs }), { leaseId }));
   }
   return writes;
 }
@@ -169,7 +175,7 @@ async function endpointWrites(
   signal: AbortSignal,
 ): Promise<Op<unknown>[]> {
   if (stored.isIdTaken) return [];
-  const key = endpointKey(ref);
+  const key = endpointKey(client, ref);
   const current = stored.keys.get(key);
   const endpoint = current === undefined ? undefined : readEndpoint(current.value);
   const listed = endpoint?.instance?.state === "listed" ? endpoint.instance : undefined;

@@ -4,10 +4,11 @@ import type { KeyValue } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import {
   type EndpointRecord,
+  instancePrefix,
   isInstanceOf,
+  type RegistryScope,
   readEndpoint,
   serviceOf,
-  servicePrefix,
   stateSegment,
 } from "./endpoint-record.ts";
 import { mayBeGoZero, readGoZero } from "./go-zero.ts";
@@ -47,20 +48,21 @@ export function mayBeEntry(stored: Uint8Array): boolean {
 }
 
 /** Returns `undefined` for a key that is not part of the registry. */
-export function toEntry(kv: KeyValue<Uint8Array>): RegistryEntry | undefined {
+export function toEntry(scope: RegistryScope, kv: KeyValue<Uint8Array>): RegistryEntry | undefined {
   const { key, createRevision, modRevision, leaseId } = kv;
+  if (!key.startsWith(scope.servicePrefix)) return undefined;
   const base = { key, createRevision, modRevision, leaseId };
   const goZero = readGoZero(kv);
   const endpoint = goZero ?? readEndpoint(kv.value);
   if (endpoint !== undefined) {
-    const service = serviceOf(key);
-    return service === undefined || !isInstanceOf(service, key, endpoint)
+    const service = serviceOf(scope, key);
+    return service === undefined || !isInstanceOf(scope, service, key, endpoint)
       ? undefined
       : { ...base, type: "endpoint", service, value: endpoint, isGoZero: goZero !== undefined };
   }
-  const [service = "", rest = ""] = key.split(`/${stateSegment}/`);
+  const [service = "", rest = ""] = key.slice(scope.servicePrefix.length).split(`/${stateSegment}/`);
   const [type, id = "", ...more] = rest.split("/");
-  if (id === "" || serviceOf(servicePrefix(service)) !== service) return undefined;
+  if (id === "" || serviceOf(scope, instancePrefix(scope, service)) !== service) return undefined;
   const entry = <T extends string, V>(name: T, read: (stored: Uint8Array) => V | undefined) => {
     const value = type === name ? read(kv.value) : undefined;
     return value === undefined ? undefined : { ...base, type: name, service, id, value };
@@ -70,7 +72,7 @@ export function toEntry(kv: KeyValue<Uint8Array>): RegistryEntry | undefined {
     const status = entry("status", readStatus);
     // Operators' requests are written to the endpoint key that a status record names.
     if (status !== undefined)
-      return serviceOf(servicePrefix(service) + status.value.name) === service ? status : undefined;
+      return serviceOf(scope, instancePrefix(scope, service) + status.value.name) === service ? status : undefined;
     return entry("heartbeats", readHeartbeat) ?? entry("checkers", readChecker);
   }
   return more.length === 0 ? entry("instances", readPersistent) : undefined;
@@ -87,10 +89,10 @@ const goFields = ["Op", "Addr", "Metadata", "Instance"];
  * an `Addr`, as Go's resolver does. A reader that searches for services also meets settings, messages and election values
  * with such a field, and must not publish them.
  */
-export function isRegistration(entry: RegistryEntry): boolean {
+export function isRegistration(scope: RegistryScope, entry: RegistryEntry): boolean {
   if (entry.type !== "endpoint" || entry.isGoZero) return true;
   const { service, key, leaseId, value } = entry;
-  const id = key.slice(servicePrefix(service).length);
+  const id = key.slice(instancePrefix(scope, service).length);
   if (value.instance?.place !== undefined || id === value.address) return true;
   if (payloadKey.test(key) || (leaseId !== 0n && id === formatLeaseId(leaseId))) return false;
   // Go's endpoint manager always writes `Op` and `Metadata`.

@@ -1,4 +1,4 @@
-// Stored format of everything that the registry knows besides routable endpoints.
+// Stored format of everything that the registry knows besides routable endpoints, below the service prefix.
 //   <service>/.registry/status/<instance ID>      a process that is unhealthy or drained; on its session
 //   <service>/.registry/instances/<id>            a persistent instance and the results of its probes; no lease
 //   <service>/.registry/heartbeats/<id>/<check>   the status of a TTL check; on a lease with that TTL
@@ -18,7 +18,14 @@ import {
   maxChecks,
   ttlOf,
 } from "./check-options.ts";
-import { type DrainRequest, isDrainRequest, parseRecord, servicePrefix, stateSegment } from "./endpoint-record.ts";
+import {
+  type DrainRequest,
+  instancePrefix,
+  isDrainRequest,
+  parseRecord,
+  type RegistryScope,
+  stateSegment,
+} from "./endpoint-record.ts";
 
 export interface CheckResult {
   readonly status: CheckStatus;
@@ -65,11 +72,16 @@ export interface HeartbeatRecord extends CheckResult {
 
 export const stateMarker = "quorate.registry/1";
 
-const statePrefix = (service: string): string => `${servicePrefix(service)}${stateSegment}/`;
-export const statusKey = (service: string, instanceId: string): string => `${statePrefix(service)}status/${instanceId}`;
-export const persistentKey = (service: string, id: string): string => `${statePrefix(service)}instances/${id}`;
-export const heartbeatPrefix = (service: string, id: string): string => `${statePrefix(service)}heartbeats/${id}/`;
-export const checkerElection = (service: string): string => `${statePrefix(service)}checkers`;
+const statePrefix = (scope: RegistryScope, service: string): string =>
+  `${instancePrefix(scope, service)}${stateSegment}/`;
+export const statusKey = (scope: RegistryScope, service: string, instanceId: string): string =>
+  `${statePrefix(scope, service)}status/${instanceId}`;
+export const persistentKey = (scope: RegistryScope, service: string, id: string): string =>
+  `${statePrefix(scope, service)}instances/${id}`;
+export const heartbeatPrefix = (scope: RegistryScope, service: string, id: string): string =>
+  `${statePrefix(scope, service)}heartbeats/${id}/`;
+export const checkerElection = (scope: RegistryScope, service: string): string =>
+  `${statePrefix(scope, service)}checkers`;
 
 /** Check output is written by users' code and stored in a key that every resolver of the service receives. */
 const maxOutputLength = 500;

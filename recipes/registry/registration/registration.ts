@@ -22,9 +22,9 @@ import {
   checkedWeight,
   encodeEndpoint,
   type Instance,
+  instancePrefix,
   metadataWithZone,
   readEndpoint,
-  servicePrefix,
   sharedKey,
 } from "../records/endpoint-record.ts";
 import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
@@ -34,7 +34,7 @@ import { type Status, StatusKey } from "./status-key.ts";
 /** Options of {@link Registry.register}. `timeout` and `signal` apply to the wait for the first registration. */
 export interface RegisterOptions extends CallOptions {
   /**
-   * Service name. Instances are stored under `<service>/`. Names may contain slashes: `user` and `user/admin` are
+   * Service name. Instances are stored under `services/<service>/`. Names may contain slashes: `user` and `user/admin` are
    * separate services, although Go's resolver for `user` sees the instances of both.
    */
   readonly service: string;
@@ -156,8 +156,8 @@ export class Registration
     this.#place = options.id === undefined ? this.address : checkedId(options.id);
     const { key, others } =
       options.id === undefined
-        ? sharedKey(this.service, this.#place, this.instanceId)
-        : { key: servicePrefix(this.service) + this.#place, others: [] };
+        ? sharedKey(client, this.service, this.#place, this.instanceId)
+        : { key: instancePrefix(client, this.service) + this.#place, others: [] };
     this.key = key;
     this.#zone = options.zone;
     this.#isHealthy = options.check === undefined;
@@ -179,7 +179,7 @@ export class Registration
     });
     this.#statusKey = new StatusKey({
       sessions,
-      key: statusKey(this.service, this.instanceId),
+      key: statusKey(client, this.service, this.instanceId),
       onRequest: (request) => this.#onRequest(request),
       onError: (error) => safeEmit(() => this.emit("warning", error as Error)),
     });
@@ -415,7 +415,7 @@ export class Registration
     const { instanceId, address, metadata, weight } = this;
     const status: Status = {
       ...{ instanceId, address, metadata, weight, since: this.#since.toISOString() },
-      ...{ name: this.key.slice(servicePrefix(this.service).length), place: this.#place },
+      ...{ name: this.key.slice(instancePrefix(this.#client, this.service).length), place: this.#place },
       ...{ isDrained: this.#drainedBy === "operator", failure: this.#failure },
     };
     await this.#statusKey.show(status, timeoutSignal(this.#client.clock, statusWaitMs));

@@ -1,7 +1,7 @@
 // On-disk cache of a service's instances, for starting while the cluster is unavailable. It holds the raw records,
 // before schemas and filters, so that any resolver of the service can use it.
-//   <cacheDir>/<service, percent-encoded>.json
-//   {"version":1,"service":"billing","revision":"7","instances":[{"key":"billing/...","createRevision":"5",...}]}
+//   <cacheDir>/<service prefix and name, percent-encoded>.json
+//   {"version":1,"service":"services/billing","revision":"7","instances":[{"key":"services/billing/...",...}]}
 // The file's mtime is the time at which the list was last known to be up to date.
 
 import { createHash } from "node:crypto";
@@ -37,14 +37,15 @@ export class EndpointCache<M> {
   #isFailing = false;
   readonly #touchTimer: Timer;
 
-  /** `isFresh` returns whether the list is currently up to date. */
+  /** `keyPrefix` is the `instancePrefix` of the service. `isFresh` returns whether the list is currently up to date. */
   constructor(
     folder: string,
-    service: string,
+    keyPrefix: string,
     isNested: boolean,
     codec: Codec<EndpointRecord<M>, never>,
     isFresh: () => boolean,
   ) {
+    const service = keyPrefix.slice(0, -1);
     const encoded = encodeURIComponent(service);
     const name = encoded.length <= maxName ? encoded : createHash("sha256").update(service).digest("hex");
     // A percent-encoded name never contains "@".

@@ -99,7 +99,7 @@ function acquireCatalog(client: Client, signal: AbortSignal): SharedCatalog {
   return shared;
 }
 
-/** Returns `undefined` if the store is too large or cannot be read, usually because the role covers only some services. */
+/** Returns `undefined` if the registry is too large or cannot be read, usually because the role covers only some services. */
 async function loadCatalog(client: Client, ending: AbortController): Promise<Catalog | undefined> {
   const { signal } = ending;
   let readBytes = 0;
@@ -109,7 +109,8 @@ async function loadCatalog(client: Client, ending: AbortController): Promise<Cat
     if (readBytes > maxWatchedBytes) queueMicrotask(() => ending.abort());
   };
   try {
-    if ((await client.kv.count({ prefix: "" }, { signal })) > maxWatchedKeys || signal.aborted) return undefined;
+    if ((await client.kv.count({ prefix: client.servicePrefix }, { signal })) > maxWatchedKeys || signal.aborted)
+      return undefined;
     const catalog = new Catalog(client, {}, onRead).setMaxListeners(0);
     signal.addEventListener("abort", () => void catalog.close());
     await catalog.start({ signal });

@@ -19,7 +19,13 @@ import { safeEmit } from "../../internal/safe-emit.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
-import { checkedService, type EndpointRecord, endpointCodec } from "../records/endpoint-record.ts";
+import {
+  checkedService,
+  describeAbsence,
+  type EndpointRecord,
+  endpointCodec,
+  instancePrefix,
+} from "../records/endpoint-record.ts";
 import { type ActivePick, Balancer } from "./balancer.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { KeptEndpoints } from "./kept-endpoints.ts";
@@ -103,7 +109,7 @@ export class Resolver<M = unknown>
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
       const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
-      this.#file = new EndpointCache(cacheDir, service, nested, codec, isFresh);
+      this.#file = new EndpointCache(cacheDir, instancePrefix(client, service), nested, codec, isFresh);
     }
     this.#instances = new InstanceList(client, {
       service,
@@ -276,7 +282,7 @@ export class Resolver<M = unknown>
 
   #noEndpointsError(): QuorateError {
     const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
-    return new QuorateError("NO_ENDPOINTS", `${this.service} has no instances${others}`);
+    return new QuorateError("NO_ENDPOINTS", `${describeAbsence(this.client, this.service)}${others}`);
   }
 
   // --- list updates ---
@@ -293,7 +299,7 @@ export class Resolver<M = unknown>
         at: savedAt,
         sinceMs: this.client.clock.nowMs() - Math.max(0, this.client.clock.wallMs() - savedAt.getTime()),
       };
-    const all = toEndpoints(this.service, instances);
+    const all = toEndpoints(this.client, this.service, instances);
     const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
     this.#excluded = all.length - endpoints.length;
     this.#revision = revision;

@@ -45,6 +45,7 @@ export async function readClientOptions({
     ...readTimes(flags),
     loadBalancingPolicy: "pickFirst",
     ...(namespace === "" ? {} : { namespace: toBytes(namespace) }),
+    servicePrefix: flags.string("service-prefix"),
     ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),

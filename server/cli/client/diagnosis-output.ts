@@ -63,6 +63,8 @@ export function adviceWithFlags({ flags, namespace }: CommandContext, advice: st
     const isNamespaced = flags.isSet("namespace") || flags.context?.namespace !== undefined;
     if (isNamespaced && scope === "namespaced") values.set("namespace", namespace);
     if (isNamespaced && scope === "absolute") values.set("namespace", "");
+    if (flags.isTyped("service-prefix") && scope === "namespaced")
+      values.set("service-prefix", flags.string("service-prefix"));
     if (lacksRoot && rootCommands.test(command)) values.set("user", "root");
     else if (flags.isTyped("user")) values.set("user", user);
     // SRV discovery would override the command's own endpoints.

@@ -1,10 +1,16 @@
 // Flags shared by all client commands, and their environment variables.
+import { defaultServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { type ClientFlag, flag } from "./command-description.ts";
 
 export const globalFlags: readonly ClientFlag[] = [
   flag.list("endpoints", "Comma-separated client URLs of the cluster", "127.0.0.1:2379"),
   flag.string("context", 'Name of a context, or the path of its file; "" for none. Defaults to the current context'),
   flag.string("namespace", 'Prefix of all keys, ending with a slash, such as staging/; "" for none'),
+  flag.string(
+    "service-prefix",
+    "Key prefix of the service registry, ending with a slash, or none",
+    defaultServicePrefix,
+  ),
   flag.string("write-out", "Output format: simple, json, table, fields or protobuf", "simple", "w"),
   flag.boolean("hex", "Print keys and values in hexadecimal"),
   flag.duration("dial-timeout", "Timeout for establishing a connection", "2s"),
@@ -35,7 +41,7 @@ export const globalFlags: readonly ClientFlag[] = [
 /** Returns a flag's environment variables in order of precedence, such as QUORATECTL_USER and ETCDCTL_USER. */
 export const variablesOf = (flag: string): readonly string[] => {
   const name = flag.toUpperCase().replaceAll("-", "_");
-  // etcdctl ignores these two, so an ETCDCTL_ variable would make the two programs act on different keys.
-  if (flag === "context" || flag === "namespace") return [`QUORATECTL_${name}`];
+  // etcdctl ignores these, so an ETCDCTL_ variable would make the two programs act on different keys.
+  if (["context", "namespace", "service-prefix"].includes(flag)) return [`QUORATECTL_${name}`];
   return [`QUORATECTL_${name}`, `ETCDCTL_${name}`];
 };

@@ -94,7 +94,8 @@ export function selectContext(command: string, flags: FlagValues, environment: E
   const hasLogin = isSet("user") || isSet("auth-jwt-token") || command === "console";
   const own = (flag: string, stored: string | undefined): string | undefined =>
     isSet(flag) ? flags.string(flag) : hasLogin ? undefined : stored;
-  const variable = environment["QUORATECTL_NAMESPACE"];
+  const preferred = (variable: string, stored: string | undefined): string | undefined =>
+    flags.isTyped("context") ? stored || environment[variable] : environment[variable] || stored;
   return {
     context,
     environment: {
@@ -104,7 +105,8 @@ export function selectContext(command: string, flags: FlagValues, environment: E
       QUORATECTL_USER: own("user", context.username),
       QUORATECTL_PASSWORD: own("password", context.password),
       QUORATECTL_AUTH_JWT_TOKEN: own("auth-jwt-token", context.token),
-      QUORATECTL_NAMESPACE: flags.isTyped("context") ? context.namespace || variable : variable || context.namespace,
+      QUORATECTL_NAMESPACE: preferred("QUORATECTL_NAMESPACE", context.namespace),
+      QUORATECTL_SERVICE_PREFIX: preferred("QUORATECTL_SERVICE_PREFIX", context.servicePrefix),
     },
   };
 }

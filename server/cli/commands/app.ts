@@ -6,6 +6,7 @@ import { resolve } from "node:path";
 import { type ContextFile, endpointsIn, readContext } from "../../../sdk/context.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { readTls as loadTls, prefixEnd, rpcMethods } from "../../../sdk/internal.ts";
+import { defaultServicePrefix, parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caFileOf } from "../../pki/pki-paths.ts";
@@ -29,9 +30,8 @@ interface Grant {
 
 const prefix = (type: RolePermission["type"], name: string): Grant => ({ type, key: `${name}/`, isPrefix: true });
 
-/** What each flag grants for a name. The source is docs/guide/permissions.md. */
+/** What each flag for the application's data grants for a name. The source is docs/guide/permissions.md. */
 const needs: { readonly [flag: string]: (name: string) => readonly Grant[] } = {
-  calls: (name) => [prefix("read", name)],
   config: (name) => [{ type: "read", key: `${name}/current`, isPrefix: false }, prefix("readwrite", `${name}/reports`)],
   keys: (name) => [prefix("readwrite", name)],
   locks: (name) => [prefix("readwrite", name)],
@@ -51,15 +51,26 @@ function identityOf(context: CommandContext, verb: string) {
   return { name, user, role: `app:${user}` };
 }
 
+/** @throws CommandError if a flag for data would grant keys of the registry, which discovery and callers can read. */
 function grantsOf({ flags, namespace }: CommandContext, name: string): Grant[] {
-  const asked = Object.entries(needs).flatMap(([each, grants]) => flags.list(each).map(checkName).flatMap(grants));
-  // A role has one permission per range, so the wider one must come last.
-  const all = [...asked, prefix("readwrite", name)].sort((a, b) => a.type.length - b.type.length);
-  return [
-    ...new Map(
-      all.map((grant) => [`${grant.isPrefix} ${grant.key}`, { ...grant, key: namespace + grant.key }]),
-    ).values(),
-  ];
+  const servicePrefix = parseServicePrefix(flags.string("service-prefix"));
+  const calls = flags.list("calls").map((service) => prefix("read", servicePrefix + checkName(service)));
+  const data = Object.entries(needs).flatMap(([each, grants]) => flags.list(each).map(checkName).flatMap(grants));
+  const inRegistry = data.find(
+    ({ key, isPrefix }) => key.startsWith(servicePrefix) || (isPrefix && servicePrefix.startsWith(key)),
+  );
+  if (servicePrefix !== "" && inRegistry !== undefined) {
+    throw badArguments(
+      `failed to grant ${inRegistry.key}: it overlaps with the service registry under ${servicePrefix}; choose another name`,
+    );
+  }
+  // A role has one permission per range, so read-write access replaces read access.
+  const byRange = new Map<string, Grant>();
+  for (const grant of [...calls, ...data, prefix("readwrite", servicePrefix + name)]) {
+    const range = `${grant.isPrefix} ${grant.key}`;
+    if (byRange.get(range)?.type !== "readwrite") byRange.set(range, { ...grant, key: namespace + grant.key });
+  }
+  return [...byRange.values()];
 }
 
 const create: Command = {
@@ -67,7 +78,7 @@ const create: Command = {
   usage: "<name>",
   summary: "Creates the user, role and credentials of an application",
   details:
-    "The application may register as <name>. Its callers can read all keys under <name>/, so keep its own data under --keys. " +
+    "The application may register as <name>. It can use no other keys than the flags name. " +
     "Its credentials go into one file; set QUORATECTL_CONTEXT to its path. With managed certificates, run the command on a " +
     "member: the file then has a new certificate, which the SDK renews. Otherwise it has a password. Running the command again " +
     "replaces the permissions; earlier credentials stay valid.\n\n" +
@@ -150,7 +161,7 @@ const create: Command = {
 };
 
 /**
- * Returns the contents of the file at `path`, or undefined if it already has the user's password.
+ * Returns the contents of the file at `path`, or undefined if it already has the user's password and service prefix.
  *
  * @throws CommandError if a file exists that is not this user's in this cluster.
  */
@@ -163,7 +174,14 @@ async function credentialsOf(
   const own = await loadTls(readTls(flags, ""));
   const isTls = own !== undefined || !flags.boolean("insecure-transport");
   const endpoints = withScheme(await context.endpoints(), isTls);
-  const common = { version: 1, endpoints, ...(namespace && { namespace }) } as const;
+  const setting = flags.string("service-prefix");
+  const servicePrefix = setting === defaultServicePrefix ? undefined : setting;
+  const common = {
+    version: 1,
+    endpoints,
+    ...(namespace && { namespace }),
+    ...(servicePrefix && { servicePrefix }),
+  } as const;
   const old = path !== undefined && existsSync(path) ? readContext(path, {}) : undefined;
   const foreign = new CommandError(
     `failed to use ${path}: it is not the file of ${user} in this cluster; delete it, or set --output`,
@@ -188,8 +206,11 @@ async function credentialsOf(
   }
   if (flags.isSet("ttl")) throw badArguments("--ttl requires a cluster with managed certificates");
   if (old !== undefined) {
-    if (old.username === user && endpoints.some((endpoint) => endpointsIn(old, [endpoint]))) return undefined;
-    throw foreign;
+    if (old.username !== user || !endpoints.some((endpoint) => endpointsIn(old, [endpoint]))) throw foreign;
+    if (old.servicePrefix === servicePrefix) return undefined;
+    // The role is about to change, and the application must use the prefix that it grants.
+    const { name: _name, path: _path, servicePrefix: _previous, ...kept } = old;
+    return { ...kept, ...(servicePrefix && { servicePrefix }) };
   }
   if (hasUser) {
     throw new CommandError(

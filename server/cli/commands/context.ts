@@ -23,7 +23,15 @@ import { clusterSettingOf, currentContextOf, currentFileOf, labelOf } from "../c
 import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 
 const tlsFlags = { cacert: "ca", cert: "cert", key: "key" } as const;
-const storedFlags = ["endpoints", "namespace", "user", "password", "auth-jwt-token", ...Object.keys(tlsFlags)];
+const storedFlags = [
+  "endpoints",
+  "namespace",
+  "service-prefix",
+  "user",
+  "password",
+  "auth-jwt-token",
+  ...Object.keys(tlsFlags),
+];
 
 /** Rejects the global flags that a `context` command would ignore, and an unsupported output format. */
 function checkFlags(context: CommandContext, accepted: readonly string[] = []): void {
@@ -46,14 +54,14 @@ const write = (path: string, text: string): Promise<void> =>
   });
 
 /** Describes a context without its secrets. */
-function describe({ name, path, endpoints, namespace, tls = {}, username, password, token }: Context) {
+function describe({ name, path, endpoints, namespace, servicePrefix, tls = {}, username, password, token }: Context) {
   const shown = Object.entries(tls).map(([field, value]) => [
     field,
     /^(ca|cert|key)$/.test(field) ? "(inline)" : value,
   ]);
   const hidden = (secret: string | undefined): string | undefined => secret && "(hidden)";
   const login = { username, password: hidden(password), token: hidden(token) };
-  return { name, path, endpoints, namespace, ...Object.fromEntries(shown), ...login };
+  return { name, path, endpoints, namespace, servicePrefix, ...Object.fromEntries(shown), ...login };
 }
 
 async function tlsOf({ flags }: CommandContext, old: ContextFile["tls"]): Promise<ContextFile["tls"]> {
@@ -105,8 +113,14 @@ const set: Command = {
     const endpoints = flags.isTyped("endpoints") ? flags.list("endpoints") : old.endpoints;
     if (endpoints === undefined) throw badArguments("a new context requires --endpoints");
     const namespace = flags.isTyped("namespace") ? flags.string("namespace") || undefined : old.namespace;
+    const servicePrefix = flags.isTyped("service-prefix")
+      ? flags.string("service-prefix") || undefined
+      : old.servicePrefix;
     const [tls, login] = [await tlsOf(context, old.tls), await loginOf(context, old)];
-    const file = parseContext(JSON.stringify({ version: 1, endpoints, namespace, tls, ...login }), dirname(path));
+    const file = parseContext(
+      JSON.stringify({ version: 1, endpoints, namespace, servicePrefix, tls, ...login }),
+      dirname(path),
+    );
     const isLoginTyped = ["user", "password", "auth-jwt-token", "prompt-password"].some((one) => flags.isTyped(one));
     const keepsSecret = (file.password ?? file.token) !== undefined && !isLoginTyped;
     if (keepsSecret && !file.endpoints.some((url) => old.endpoints?.includes(url))) {

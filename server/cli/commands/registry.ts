@@ -5,7 +5,12 @@ import { discoveryDescriptions } from "../../lib/metrics/metric-descriptions.ts"
 import { systemClock } from "../../lib/system/system-clock.ts";
 import type { CheckerSettings } from "../../tools/discovery/checker-runner.ts";
 import type { DnsOptions } from "../../tools/discovery/discovery-server.ts";
-import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../tools/discovery/dns/records.ts";
+import {
+  canonicalDomain,
+  defaultSkyDnsPrefix,
+  isDomainName,
+  isUdpPayloadSize,
+} from "../../tools/discovery/dns/records.ts";
 import type { RegistrationOptions } from "../../tools/discovery/http/consul/agent.ts";
 import type { CallerOptions } from "../../tools/discovery/http/consul/callers.ts";
 import type { HttpOptions } from "../../tools/discovery/http/discovery-http.ts";
@@ -51,9 +56,9 @@ export const commands: readonly Command[] = [
         "1232",
       ),
       flag.list("upstream", "Comma-separated DNS servers to forward other queries to"),
-      flag.string("skydns-prefix", "Key prefix of SkyDNS (CoreDNS) records; empty to disable", "/skydns"),
+      flag.string("skydns-prefix", "Key prefix of SkyDNS (CoreDNS) records; empty to disable", defaultSkyDnsPrefix),
       flag.list("skydns-domain", "Comma-separated domains that are served only from SkyDNS records"),
-      flag.string("prefix", "Serve only services with this name prefix; by default the whole keyspace is watched"),
+      flag.string("prefix", "Serve only the services whose names start with this prefix, such as shop/"),
       flag.string("datacenter", "Datacenter name reported to Consul clients", "dc1"),
       flag.duration(
         "self-preservation-period",

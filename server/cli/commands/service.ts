@@ -2,7 +2,7 @@
 // in `service/manage.ts`.
 
 import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
-import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
+import { checkedService, describeAbsence } from "../../../recipes/registry/records/endpoint-record.ts";
 import { toDrainDelayMs } from "../../../recipes/service/graceful-shutdown.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
@@ -25,8 +25,8 @@ const list: Command = {
   usage: "[prefix]",
   summary: "Lists the services that have instances",
   details:
-    "Prints a table on a terminal and JSON otherwise; -w simple prints only the names. Without [prefix] " +
-    "it scans the whole keyspace, so pass one, such as shop/, if the cluster holds much other data.",
+    "Prints a table on a terminal and JSON otherwise; -w simple prints only the names. [prefix], such as shop/, " +
+    "selects services by name.",
   async run(context) {
     context.expectAtMost(1, "service list takes at most a prefix");
     const [prefix = ""] = context.args;
@@ -54,7 +54,9 @@ const show: Command = {
     const service = checked(() => checkedService(name));
     const instances = await registry.inspect(service, { timeout }).catch(advise(context, "read", `${service}/`));
     if (instances.length === 0) {
-      throw new CommandError(`service ${name} has no instances: run quorate service list to see all services`);
+      throw new CommandError(
+        `service ${describeAbsence(registry.client, service)}: run quorate service list to see all services`,
+      );
     }
     await print(context, { kind: "service-show", name, instances });
     if (instances.some(({ isCheckerMissing }) => isCheckerMissing)) context.warn(noCheckerWarning([name]));

@@ -53,6 +53,9 @@ export async function planInstall(
       `install does not store QUORATECTL_NAMESPACE: unset it, and use --registry-namespace, --console-namespace or ${localFile}`,
     );
   }
+  if (config.sidecars.length > 0 && environment["QUORATECTL_SERVICE_PREFIX"]) {
+    throw badArguments("install does not store QUORATECTL_SERVICE_PREFIX: unset it, and use --service-prefix");
+  }
   const variables = parseEnvironment(environment).settings.filter(({ source }) => source !== "image default");
   // From the lowest precedence to the highest.
   const given = [...variables.reverse(), ...parseFlags(args).settings];

@@ -21,7 +21,8 @@ export function rejectProgramFlags({ flags }: CommandContext, requirement: strin
 
 /**
  * Returns the environment for the child processes of a command that has {@link passEnvFlag}. They get the command's
- * namespace, and the endpoints of its context. The context itself holds credentials, so --pass-env must name it.
+ * namespace and service prefix, and the endpoints of its context. The context itself holds credentials, so --pass-env
+ * must name it.
  *
  * @throws CommandError if the context would put them in another namespace.
  */
@@ -35,6 +36,7 @@ export function programEnvironment({ io, flags, namespace }: CommandContext): En
   delete environment["QUORATECTL_CONTEXT"];
   delete environment["QUORATECTL_NAMESPACE"];
   if (namespace !== "") environment["QUORATECTL_NAMESPACE"] = namespace;
+  if (flags.isSet("service-prefix")) environment["QUORATECTL_SERVICE_PREFIX"] = flags.string("service-prefix");
   // The variable also keeps a `quorate` command in the program from using the current context.
   if (!flags.isSet("discovery-srv") && (context ?? currentContextOf(io.environment)) !== "") {
     environment["QUORATECTL_ENDPOINTS"] = flags.list("endpoints").join();

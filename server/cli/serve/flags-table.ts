@@ -558,6 +558,12 @@ export const flagGroups: readonly FlagGroup[] = [
         "Namespace that DNS, the Consul API, xDS and the checker serve, such as staging/.",
       ),
       used(
+        "service-prefix",
+        "string",
+        "services/",
+        "Key prefix of the service registry, for the web console, DNS, the Consul API, xDS and the checker; or none.",
+      ),
+      used(
         "registry-dns-addr",
         "string",
         "",

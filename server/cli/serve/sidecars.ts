@@ -6,14 +6,21 @@ import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
+import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import type { MemberConfig } from "../../config.ts";
+import type { Permission } from "../../core/state/auth/user-role-codec.ts";
 import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { hostsOfUrls, isLoopback } from "../../pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { SidecarUser } from "../../pki/sidecar-user.ts";
-import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../tools/discovery/dns/records.ts";
+import {
+  canonicalDomain,
+  defaultSkyDnsPrefix,
+  isDomainName,
+  isUdpPayloadSize,
+} from "../../tools/discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
 import { withoutCredentials } from "../process/credentials.ts";
@@ -36,6 +43,12 @@ const namespace = {
 const checks = [
   { name: "console-namespace", ...namespace },
   { name: "registry-namespace", ...namespace },
+  {
+    name: "service-prefix",
+    example: "services/",
+    expected: "a key prefix that ends with a slash, or none",
+    isValid: isServicePrefix,
+  },
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
@@ -136,23 +149,42 @@ const hasRegistry = (table: SettingsTable): boolean =>
 
 /**
  * Returns the user that the registry sidecar needs, or undefined if there is no such sidecar or the environment gives it
- * credentials. It reads the registry; only the health checker writes.
+ * credentials. It reads the registry and the SkyDNS records; only the health checker writes, and only to the registry.
  */
 export function sidecarUserOf(table: SettingsTable, environment: Environment): SidecarUser | undefined {
   const hasCredentials = ["user", "auth-jwt-token"].flatMap(variablesOf).some((name) => environment[name]);
   if (!hasRegistry(table) || hasCredentials) return undefined;
-  const prefix = table.setting("registry-namespace")?.text ?? environment["QUORATECTL_NAMESPACE"] ?? "";
-  const from = byteStringFrom(Buffer.from(prefix));
-  const range = { kind: "interval", from: from || "\0", to: endOfPrefix(from) } as const;
+  const served = table.setting("registry-namespace")?.text ?? environment["QUORATECTL_NAMESPACE"] ?? "";
+  const setting = table.setting("service-prefix")?.text ?? (environment["QUORATECTL_SERVICE_PREFIX"] || undefined);
+  const prefix = served + parseServicePrefix(setting);
   // The name must fit in a certificate.
   const label = /^[\w./-]{0,40}$/.test(prefix)
     ? prefix
     : createHash("sha256").update(prefix).digest("hex").slice(0, 40);
   const suffix = prefix === "" ? "" : `@${label}`;
+  const skydns = permissionOn("read", `${served}${defaultSkyDnsPrefix}/`);
   return table.string("registry-check-allow") === ""
-    ? { name: `sidecar-discovery${suffix}`, permission: { type: "read", range } }
-    : { name: `sidecar-checker${suffix}`, permission: { type: "read-write", range } };
+    ? { name: `sidecar-discovery${suffix}`, permissions: [permissionOn("read", prefix), skydns] }
+    : { name: `sidecar-checker${suffix}`, permissions: [permissionOn("read-write", prefix), skydns] };
 }
+
+function permissionOn(type: Permission["type"], prefix: string): Permission {
+  const from = byteStringFrom(Buffer.from(prefix));
+  return { type, range: { kind: "interval", from: from || "\0", to: endOfPrefix(from) } };
+}
+
+function isServicePrefix(text: string): boolean {
+  try {
+    parseServicePrefix(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** An unset flag is omitted, so that the sidecar's own environment variable applies. */
+const servicePrefixFlags = (table: SettingsTable): readonly string[] =>
+  table.setting("service-prefix") === undefined ? [] : [`--service-prefix=${table.string("service-prefix")}`];
 
 async function isAllowList(text: string): Promise<boolean> {
   if (text === "") return true;
@@ -175,6 +207,7 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });
+  forwarded.push(...servicePrefixFlags(table));
   for (const [own, theirs] of [
     ["cors", "cors"],
     ["host-whitelist", "allowed-hosts"],
@@ -204,6 +237,7 @@ function consoleOf(table: SettingsTable): Sidecar {
       `--addr=${listenAddress}`,
       `--write=${table.boolean("console-write")}`,
       ...(table.setting("console-namespace") === undefined ? [] : [`--namespace=${table.string("console-namespace")}`]),
+      ...servicePrefixFlags(table),
       `--allowed-hosts=${hosts.join()}`,
       `--plaintext=${isPlaintext}`,
       `--cert-file=${cert}`,

@@ -1,6 +1,7 @@
 // Arguments, flags and error advice shared by the `service` commands.
 import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
+import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
 import { checkedId, checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import { QuorateError } from "../../../sdk/index.ts";
@@ -67,12 +68,16 @@ export function checked<T>(read: () => T): T {
   }
 }
 
-/** Returns an error handler that adds the required `role grant-permission` command to a permission error. */
+/**
+ * Returns an error handler that adds the required `role grant-permission` command to a permission error. `prefix` is
+ * relative to the service prefix.
+ */
 export const advise =
-  ({ namespace }: CommandContext, permission: "read" | "readwrite", prefix: string) =>
+  ({ namespace, flags }: CommandContext, permission: "read" | "readwrite", prefix: string) =>
   (error: unknown): never => {
     if (!(error instanceof QuorateError) || error.code !== "PERMISSION_DENIED") throw error;
-    const grant = `quorate role grant-permission ROLE ${permission} "${namespace}${prefix}" --prefix`;
+    const keys = namespace + parseServicePrefix(flags.string("service-prefix")) + prefix;
+    const grant = `quorate role grant-permission ROLE ${permission} "${keys}" --prefix`;
     const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
     throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);
   };

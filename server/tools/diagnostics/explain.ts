@@ -53,11 +53,12 @@ export async function explain(
     // The election of a singleton or schedule has the keys and values of a lock, and its leader is the holder.
     const lock = kind === "election" ? await explainLock(context) : undefined;
     if (lock?.parties.some(({ role }) => role === "present")) return lock;
-    return { ...nothing, findings: [absence(kind, name), ...(await findNear(context, kind))] };
+    return { ...nothing, findings: [absence(context, kind), ...(await findNear(context, kind))] };
   } catch (error) {
     if (!isDenied(error)) throw error;
     const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
-    return { ...nothing, findings: grants(kind, client.prefix + name, role) };
+    const root = client.prefix + (kind === "service" ? client.servicePrefix : "");
+    return { ...nothing, findings: grants(kind, root + name, role) };
   }
 }
 
@@ -77,7 +78,10 @@ async function attribute({ client, signal }: ExplainContext, explanation: Explan
   };
 }
 
-function absence(kind: Kind, name: string): Finding {
+function absence({ client, name }: ExplainContext, kind: Kind): Finding {
+  if (kind === "service") {
+    return finding("warning", "service.none", { name, prefix: `${client.prefix}${client.servicePrefix}${name}/` });
+  }
   if (kind === "key") return finding("warning", "key.none", { key: name });
   if (kind === "lease") return finding("warning", "lease.none", { lease: name });
   return finding(kind === "lock" ? "good" : "warning", `${kind}.none`, { name });

@@ -44,7 +44,7 @@ export const messagesZh = {
   "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
 
   // --- services ---
-  "service.none": "服务 {name} 没有实例。",
+  "service.none": "服务 {name} 在 {prefix} 下没有实例。",
   "service.instance": "{address} 已注册。若不续约，其租约 {lease} 将在 {leftSeconds}后到期。",
   "service.instanceSince": "{address} 已注册 {listedSeconds}。若不续约，其租约 {lease} 将在 {leftSeconds}后到期。",
   "service.permanent": "{address} 注册时未绑定租约：即使实例崩溃，该注册也会保留。",

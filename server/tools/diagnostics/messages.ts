@@ -46,7 +46,7 @@ export const texts = {
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
 
   // --- services ---
-  "service.none": "Service {name} has no instances.",
+  "service.none": "Service {name} has no instances under {prefix}.",
   "service.instance": "{address} is registered. Its lease {lease} expires in {leftSeconds} unless it is renewed.",
   "service.instanceSince":
     "{address} has been registered for {listedSeconds}. Its lease {lease} expires in {leftSeconds} unless it is renewed.",

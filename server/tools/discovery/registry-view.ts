@@ -77,9 +77,11 @@ export class RegistryView {
   readonly ready: Promise<void>;
   /** Only services with this name prefix are included. */
   readonly prefix: string;
+  readonly #servicePrefix: string;
 
   constructor(client: Client, { prefix, losses, clock, logger }: RegistryViewOptions) {
     this.prefix = prefix;
+    this.#servicePrefix = client.servicePrefix;
     this.#clock = clock;
     this.#logger = logger.child("discovery/registry-view");
     this.#preservation = new SelfPreservation(losses);
@@ -251,7 +253,7 @@ export class RegistryView {
         this.#preservation.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
       if (!isAfterOutage || vanished.size === 0) continue;
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
-      const gone = this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));
+      const gone = this.instances(name).filter(({ id }) => isLost(`${this.#servicePrefix}${name}/${id}`));
       this.#preservation.onVanished(name, gone, nowMs);
       for (const instance of gone) expired.add(instance);
     }

@@ -118,7 +118,7 @@ async function register(client: Client, { services, instances }: Options): Promi
       const number = service * instances + index;
       const host = `10.${(number >> 16) & 255}.${(number >> 8) & 255}.${number & 255}`;
       return [
-        client.kv.put(`service${service}/${host}:80`, JSON.stringify({ Op: 0, Addr: `${host}:80` })),
+        client.kv.put(`services/service${service}/${host}:80`, JSON.stringify({ Op: 0, Addr: `${host}:80` })),
         client.kv.put(`/skydns/local/skydns/service${service}/${index}`, JSON.stringify({ host, port: 80 })),
       ];
     });

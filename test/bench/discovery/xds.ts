@@ -84,7 +84,7 @@ export async function runXds(args: readonly string[]): Promise<number> {
     await using store = await target.start();
     await using client = await connect(store.endpoint);
     for (let index = 1; index < options.instances; index++) {
-      await client.kv.put(`web/${index}`, goValue(`10.0.0.1:${index}`));
+      await client.kv.put(`services/web/${index}`, goValue(`10.0.0.1:${index}`));
     }
     const xdsAddress = `127.0.0.1:${await freePorts(1)}`;
     await using _discovery = await startDiscoveryProcess([store], [`--xds-addr=${xdsAddress}`]);
@@ -107,7 +107,7 @@ export async function runXds(args: readonly string[]): Promise<number> {
     }
     const times: [number[], number[], number[]] = [[], [], []];
     for (let run = 1; run <= warmUpRuns + options.runs; run++) {
-      const put = (key: string, host: string) => () => client.kv.put(key, goValue(`${host}:${run}`));
+      const put = (key: string, host: string) => () => client.kv.put(`services/${key}`, goValue(`${host}:${run}`));
       times[0].push(await watches.measureMs(put("bare", "10.0.0.2")));
       times[1].push(await streams.measureMs(put("web/0", "10.0.0.2"), true));
       times[2].push(await streams.measureMs(put("web/0", "10.0.0.3")));

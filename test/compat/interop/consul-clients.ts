@@ -21,7 +21,7 @@ export async function tryConsulGo(program: string, members: readonly ServerUnder
   await client.kv.put("config/web/color", "blue");
   await client.kv.put("config/web/db/url", "postgres://db");
   await using discovery = await startDiscoveryProcess(members, flags);
-  await using watchers = client.watchCollection({ prefix: "web/watcher/" });
+  await using watchers = client.watchCollection({ prefix: "services/web/watcher/" });
   await watchers.ready;
   watchers.once("change", () => void client.kv.put("config/web/color", "green"));
   return await runCases({ program, args: [] }, [`127.0.0.1:${discovery.httpPort}`, "web:web"]);

@@ -176,7 +176,7 @@ async function tryReader(reader: Reader, path: string, client: Client): Promise<
     await using discovery = await startDiscovery(client);
     await using first = await startInstance();
     await using second = await startInstance();
-    await client.kv.put(key, goValue(first.address));
+    await client.kv.put(`services/${key}`, goValue(first.address));
     const { program, found } = await reader.start(path, new URL(discovery.url).host, folder);
     await using _ = program;
     const finds = (what: string, ...expected: readonly string[]): Promise<void> =>
@@ -190,9 +190,9 @@ async function tryReader(reader: Reader, path: string, client: Client): Promise<
       );
     await finds("it finds the service", first.address);
     // Only the port changes, and the old one still responds, so a client that missed the update keeps using it.
-    await client.kv.put(key, goValue(second.address));
+    await client.kv.put(`services/${key}`, goValue(second.address));
     await finds("it follows the service", second.address);
-    await client.kv.delete(key);
+    await client.kv.delete(`services/${key}`);
     await finds("it notices the end");
   } finally {
     rmSync(folder, { recursive: true, force: true });

@@ -45,10 +45,10 @@ export async function tryResolvers(
     await using server = startBackground({ program: process.execPath, args: [quorateProgram, ...args] });
     for (let number = 1; number <= many; number++) {
       const Addr = `10.0.0.${number}:80`;
-      await client.kv.put(`many/${Addr}`, JSON.stringify({ Op: 0, Addr }));
+      await client.kv.put(`services/many/${Addr}`, JSON.stringify({ Op: 0, Addr }));
     }
-    await client.kv.put("shop/web/1", goValue("10.0.0.1:80", { ports: { grpc: 9443 } }));
-    await client.kv.put("one/10.0.0.1:80", JSON.stringify({ Op: 0, Addr: "10.0.0.1:80" }));
+    await client.kv.put("services/shop/web/1", goValue("10.0.0.1:80", { ports: { grpc: 9443 } }));
+    await client.kv.put("services/one/10.0.0.1:80", JSON.stringify({ Op: 0, Addr: "10.0.0.1:80" }));
     const resolver = new Resolver();
     resolver.setServers([`${host}:${port}`]);
     const isThere = async (name: string): Promise<boolean> =>

@@ -122,7 +122,7 @@ function defineTests(target: Target): void {
     );
     const unknown = await run("show", "shop/c");
     assert.deepEqual([unknown.status, unknown.stdout.length], [1, 0]);
-    assert.match(unknown.stderr, /shop\/c has no instances: run quorate service list/);
+    assert.match(unknown.stderr, /shop\/c has no instances under "services\/shop\/c\/": run quorate service list/);
     await Promise.all([one.close(), two.close()]);
   });
 
@@ -185,7 +185,7 @@ function defineTests(target: Target): void {
     assert.match((await run("delete-persistent", "ops", "a:1")).stderr, /not a persistent instance/);
 
     const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
-    await client.kv.put(`user.rpc/${leaseId}`, "10.0.0.7:8080", { leaseId });
+    await client.kv.put(`services/user.rpc/${leaseId}`, "10.0.0.7:8080", { leaseId });
     assert.match(await output("show", "user.rpc", "-w=table"), /│ 10\.0\.0\.7:8080 │.* listed \(go-zero\) │/);
     const { status, stderr } = await run("drain", "user.rpc", "10.0.0.7:8080");
     assert.deepEqual([status, /does not support this/.test(stderr)], [1, true]);
@@ -293,11 +293,11 @@ function defineTests(target: Target): void {
     const asGuest = (...args: readonly string[]) =>
       runInProcess(["--endpoints", guarded.endpoint, "--user=guest:guest", "service", ...args]);
     for (const [args, permission] of [
-      [["list"], 'read "" --prefix, or specify a prefix that the user can read'],
-      [["list", "shop/"], 'read "shop/" --prefix'],
-      [["show", "shop"], 'read "shop/" --prefix'],
-      [["register", "shop", "--address=a:1"], 'readwrite "shop/" --prefix'],
-      [["register", "shop", "--address=a:1", "--", "sleep", "1000"], 'readwrite "shop/" --prefix'],
+      [["list"], 'read "services/" --prefix, or specify a prefix that the user can read'],
+      [["list", "shop/"], 'read "services/shop/" --prefix'],
+      [["show", "shop"], 'read "services/shop/" --prefix'],
+      [["register", "shop", "--address=a:1"], 'readwrite "services/shop/" --prefix'],
+      [["register", "shop", "--address=a:1", "--", "sleep", "1000"], 'readwrite "services/shop/" --prefix'],
     ] as const) {
       const { status, stderr } = await asGuest(...args);
       assert.equal(status, 1);

@@ -81,7 +81,7 @@ export async function startServices(client: Client): Promise<Services> {
     async verify(other) {
       const name = `round-${++round}`;
       const has = (key: string) => async () => (await other.kv.get(key)) !== undefined;
-      await until("the registration is back", has("web/a"));
+      await until("the registration is back", has("services/web/a"));
       await until("the group member is back", has("workers/a"));
       await until(
         "the singleton leads",

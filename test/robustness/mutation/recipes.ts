@@ -335,8 +335,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/heartbeat-revives-removed",
     description: "Writes do not compare the record, so a heartbeat in flight revives a removed instance.",
     file: "recipes/registry/records/persistent-store.ts",
-    line: "      persistentKey(ref.service, ref.id),\n      endpointKey(ref),",
-    broken: "      endpointKey(ref),",
+    line: "      persistentKey(client, ref.service, ref.id),\n      endpointKey(client, ref),",
+    broken: "      endpointKey(client, ref),",
     killedBy: ["persistent-instances", "a heartbeat that read the instance"],
   },
   {

@@ -37,6 +37,7 @@ for (const dir of dirs.slice(0, iterations(1, 2))) {
       await admin.auth.users.grantRole("root", "root");
       await admin.auth.roles.add("app");
       await admin.auth.roles.grantPermission("app", "readwrite", { prefix: "app/" });
+      await admin.auth.roles.grantPermission("app", "readwrite", { prefix: "services/app/" });
       await admin.auth.users.grantRole("app", "app");
       await admin.auth.enable();
     }
@@ -109,7 +110,7 @@ for (const dir of dirs.slice(0, iterations(1, 2))) {
       assert.equal(lock.state, "lost");
       assert((await new Mutex(client, "app/lock").acquire()).token > lock.token);
       assert.equal((await client.kv.get("app/cache"))?.leaseId, leaseId);
-      await waitFor("the registration is back", async () => (await client.kv.get("app/web/a")) !== undefined);
+      await waitFor("the registration is back", async () => (await client.kv.get("services/app/web/a")) !== undefined);
       await assert.rejects(client.kv.get("other"), { code: "PERMISSION_DENIED" });
 
       const created = await runInProcess(["token", "create", `--endpoints=${endpoint}`, "--user=root:secret"]);

@@ -2,6 +2,7 @@
 
 import { z } from "zod";
 import type { Endpoint, InstanceInspection } from "../../../../recipes/index.ts";
+import type { Client } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { fieldsOf } from "../../../lib/json-fields.ts";
@@ -42,12 +43,13 @@ const idleUpdateIntervalMs = 5_000;
 const leasePollIntervalMs = 3_000;
 const leaseMs = 20;
 
-const instanceSchema = z
-  .object({ service: z.string(), key: z.string(), address: z.string(), instanceId: z.string().optional() })
-  .refine(({ service, key }) => key.startsWith(`${service}/`), {
-    path: ["key"],
-    error: "expected a key of the service",
-  });
+const instanceSchemaOf = ({ servicePrefix }: Client) =>
+  z
+    .object({ service: z.string(), key: z.string(), address: z.string(), instanceId: z.string().optional() })
+    .refine(({ service, key }) => key.startsWith(`${servicePrefix}${service}/`), {
+      path: ["key"],
+      error: "expected a key of the service",
+    });
 
 export const serviceRoutes: readonly Route[] = [
   {
@@ -102,7 +104,7 @@ function drainRoute(path: string, work: "drain" | "resume"): Route {
     method: "POST",
     path,
     async write({ client, clock, body }): Promise<DrainResponse> {
-      const { service, key, address, instanceId } = validate(instanceSchema, body);
+      const { service, key, address, instanceId } = validate(instanceSchemaOf(client), body);
       const { shared: view, release } = await acquireViewOf(client, service, clock);
       try {
         return { result: await view.request(work, { service, key, address, instanceId }) };
@@ -279,8 +281,13 @@ function sharesOf(names: readonly (string | undefined)[]): readonly Share[] {
 /** Adds the user's readable prefixes to a permission error, so that the UI can link to them. */
 async function withReadablePrefixes(error: unknown, { client, user, signal }: RequestContext): Promise<unknown> {
   if (!isDenied(error) || user === undefined) return error;
-  const prefixes = await readablePrefixes(client, user, signal);
-  return new ApiError("FORBIDDEN", "permission denied: listing all services requires read access to all keys", {
+  const { servicePrefix } = client;
+  const prefixes = (await readablePrefixes(client, user, signal))
+    .filter((prefix) => prefix.startsWith(servicePrefix))
+    .map((prefix) => prefix.slice(servicePrefix.length));
+  const root = client.prefix + servicePrefix;
+  const keys = root === "" ? "all keys" : `the prefix ${root}`;
+  return new ApiError("FORBIDDEN", `permission denied: listing all services requires read access to ${keys}`, {
     prefixes,
   });
 }

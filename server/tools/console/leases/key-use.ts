@@ -2,7 +2,7 @@
 // display only: any application can use the same layouts.
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { fieldsOf, type JsonFields, parseFields } from "../../../lib/json-fields.ts";
-import { serviceOf } from "../../diagnostics/explain/names.ts";
+import { type RegistryScope, serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { KeyUse, LeasedKey } from "../shared/leases.ts";
 
@@ -21,8 +21,8 @@ const forms: readonly (readonly [KeyUse, string])[] = [
   ["receipt", "_*([^_].*?)(?://writers)?/LEASE-.+"],
 ];
 
-export function useOf(key: string, leaseId: bigint, value: string): LeasedKey {
-  const { use, name, owner } = guess(key, leaseId, value);
+export function useOf(scope: RegistryScope, key: string, leaseId: bigint, value: string): LeasedKey {
+  const { use, name, owner } = guess(scope, key, leaseId, value);
   const isExact = name.length <= maxLength && !name.includes("\ufffd");
   return {
     key: shown(key),
@@ -33,7 +33,7 @@ export function useOf(key: string, leaseId: bigint, value: string): LeasedKey {
   };
 }
 
-function guess(key: string, leaseId: bigint, value: string): Guess {
+function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string): Guess {
   const lease = formatLeaseId(leaseId);
   const record = parseFields(value);
   for (const [use, form] of forms) {
@@ -47,7 +47,7 @@ function guess(key: string, leaseId: bigint, value: string): Guess {
     // A lock's value is holder metadata or empty. Any other value is an election candidate's.
     return owner !== undefined || value === "" ? { use: "lock", name, owner } : { use: "election", name, owner: value };
   }
-  return instanceOf(key, record) ?? memberOf(key, record) ?? { use: "key", name: key };
+  return instanceOf(scope, key, record) ?? memberOf(key, record) ?? { use: "key", name: key };
 }
 
 function holderOf({ host, pid, label }: JsonFields): string | undefined {
@@ -55,8 +55,8 @@ function holderOf({ host, pid, label }: JsonFields): string | undefined {
   return typeof label === "string" ? `${label} (${host}, ${pid})` : `${host}, ${pid}`;
 }
 
-function instanceOf(key: string, { Addr: address }: JsonFields): Guess | undefined {
-  const name = serviceOf(key);
+function instanceOf(scope: RegistryScope, key: string, { Addr: address }: JsonFields): Guess | undefined {
+  const name = serviceOf(scope, key);
   return typeof address !== "string" || name === undefined ? undefined : { use: "instance", name, owner: address };
 }
 

@@ -92,7 +92,7 @@ export class LeaseReader {
     const known = this.#uses.get(cacheKey);
     const atMs = this.#clock.nowMs();
     if (known !== undefined && atMs - known.atMs < useFreshMs) return known.use;
-    const use = useOf(key, id, await this.#limit(() => readText(this.#client, key)));
+    const use = useOf(this.#client, key, id, await this.#limit(() => readText(this.#client, key)));
     this.#uses.delete(cacheKey);
     const oldest = this.#uses.size >= maxUses ? this.#uses.keys().next().value : undefined;
     if (oldest !== undefined) this.#uses.delete(oldest);

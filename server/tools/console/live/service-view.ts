@@ -167,7 +167,10 @@ export async function acquireServiceView(client: Client, prefix: string, clock: 
   try {
     // Recheck permissions with a new watch. The server authorizes a watch when it is created, and the view's watch may
     // predate a permission change.
-    await using watch = client.watch({ prefix }, { resync: "error", signal: AbortSignal.timeout(timeoutMs) });
+    await using watch = client.watch(
+      { prefix: client.servicePrefix + prefix },
+      { resync: "error", signal: AbortSignal.timeout(timeoutMs) },
+    );
     await watch.ready;
   } catch (error) {
     // While the cluster is unavailable, serve the last known state to the client that loaded it.

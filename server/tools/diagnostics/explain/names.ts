@@ -11,7 +11,7 @@ import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
 import { type ExplainContext, type Kind, textOf } from "./explanation.ts";
 
-export { serviceOf } from "../../../../recipes/registry/records/endpoint-record.ts";
+export { type RegistryScope, serviceOf } from "../../../../recipes/registry/records/endpoint-record.ts";
 
 export interface Known {
   readonly kind: Exclude<Kind, "lease">;
@@ -53,8 +53,8 @@ async function resolveKind(
     const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
     return { kind: isLock ? "lock" : "election", name };
   }
-  const entry = toEntry({ ...info, value });
-  const isService = entry?.type === "endpoint" && isRegistration(entry);
+  const entry = toEntry(client, { ...info, value });
+  const isService = entry?.type === "endpoint" && isRegistration(client, entry);
   return isService ? { kind: "service", name: entry.service } : { kind: "key", name: info.key };
 }
 

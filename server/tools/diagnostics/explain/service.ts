@@ -1,6 +1,6 @@
 // Explains a service: its instances, and those that recently deregistered or expired.
 import { type InstanceInspection, Registry } from "../../../../recipes/index.ts";
-import { isInstanceOf, readEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
+import { instancePrefix, isInstanceOf, readEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
@@ -20,12 +20,12 @@ const maxListedInstances = 20;
 /** Returns `undefined` if the service has had no instances recently. */
 export async function explainService(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, signal, nowMs } = context;
-  const prefix = `${name}/`;
+  const prefix = instancePrefix(client, name);
   const instances = await new Registry(client).inspect(name, { signal, timeout: waitMs });
   const { departures, remarks } = await readPast(context, prefix);
   const gone = departures.flatMap(({ key, revision, last }) => {
     const record = last === undefined ? undefined : readEndpoint(last.value);
-    if (last === undefined || record === undefined || !isInstanceOf(name, key, record)) return [];
+    if (last === undefined || record === undefined || !isInstanceOf(client, name, key, record)) return [];
     const { address, instance } = record;
     const since = instance?.since?.toISOString();
     const participant: Participant = {
@@ -48,7 +48,7 @@ export async function explainService(context: ExplainContext): Promise<Explanati
     .map(({ history }) => history);
   const count = instances.length - maxListedInstances;
   const findings = [
-    ...(instances.length === 0 ? [finding("problem", "service.none", { name })] : []),
+    ...(instances.length === 0 ? [finding("problem", "service.none", { name, prefix: client.prefix + prefix })] : []),
     ...(instances.some(({ isCheckerMissing }) => isCheckerMissing)
       ? [finding("warning", "service.noChecker", { name }, "quorate registry serve --check-allow NETWORK:PORT")]
       : []),

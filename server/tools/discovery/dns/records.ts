@@ -127,3 +127,6 @@ export function below(labels: readonly string[], zone: readonly string[]): reado
 
 /** Every client accepts 512 bytes (RFC 1035), and an IPv4 datagram holds at most 65,507. */
 export const isUdpPayloadSize = (bytes: number): boolean => bytes >= 512 && bytes <= 65_507;
+
+/** Where CoreDNS stores its records by default. */
+export const defaultSkyDnsPrefix = "/skydns";

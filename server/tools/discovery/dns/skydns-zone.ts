@@ -60,6 +60,7 @@ export class SkyDnsZone implements Zone {
   #collection: Collection<Uint8Array> | undefined;
   #changes = 0;
   #isReady = false;
+  #isDenied = false;
   #isClosed = false;
   #timer: Timer | undefined;
 
@@ -101,6 +102,7 @@ export class SkyDnsZone implements Zone {
     this.#collection = collection;
     collection.on("change", ({ kind, differences }) => {
       this.#isReady = true;
+      this.#isDenied = false;
       if (kind === "snapshot") this.#forgetAll();
       for (const { key, after } of differences) this.#learn(key, after);
       this.#changes += 1;
@@ -110,13 +112,22 @@ export class SkyDnsZone implements Zone {
       if (error instanceof AuthError) {
         this.#isReady = false;
         this.#changes += 1;
-        logger.log("error", "failed to read the DNS records: access denied; responding with SERVFAIL", {
-          error,
-          prefix,
-        });
+        if (!this.#isDenied) this.#logDenial(error);
+        this.#isDenied = true;
       } else logger.log("warn", "failed to watch the DNS records; serving the cached records", { error, prefix });
       this.#timer = clock.setTimer(retryMs, () => this.#watch());
     });
+  }
+
+  /** A role that covers only the registry is common, and a mistake only if SkyDNS records were expected. */
+  #logDenial(error: AuthError): void {
+    const { prefix, domains, logger } = this.#options;
+    if (domains.length > 0 || this.#entries.size > 0) {
+      logger.log("error", "failed to read the DNS records: access denied; responding with SERVFAIL", { error, prefix });
+    } else {
+      const advice = 'Grant read permission on the prefix, or set --skydns-prefix="".';
+      logger.log("warn", "not serving SkyDNS records: access denied", { error, prefix, advice });
+    }
   }
 
   #forgetAll(): void {

@@ -51,7 +51,7 @@ test("classifies attached keys as locks, elections, instances or plain keys", as
   assert.deepEqual(await usesBelow("scheduler/"), [{ use: "election", name: "scheduler", owner: "worker-1" }]);
 
   await new Registry(client).register({ service: "web/shop", address: "10.0.0.7:8443" });
-  assert.deepEqual(await usesBelow("web/"), [{ use: "instance", name: "web/shop", owner: "10.0.0.7:8443" }]);
+  assert.deepEqual(await usesBelow("services/web/"), [{ use: "instance", name: "web/shop", owner: "10.0.0.7:8443" }]);
 
   const { id } = await client.lease.grant({ ttl: "60s" });
   await client.kv.put("plain/<b>\u202e", "x", { leaseId: id });

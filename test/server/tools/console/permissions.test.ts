@@ -16,7 +16,7 @@ for (const target of targets()) {
     const member = await target.start();
     context.after(() => member.dispose());
     await using client = await connect(member.endpoint);
-    await client.kv.put("shop/cart/a:1", goValue("a:1"));
+    await client.kv.put("services/shop/cart/a:1", goValue("a:1"));
     await client.auth.roles.add("root");
     for (const name of ["root", "ann"]) {
       await client.auth.users.add(name, "secret");

@@ -26,7 +26,7 @@ test("lists services with their versions and zones, and streams changes", async 
   await using one = await register("a:1", "1.0");
   await register("a:2", "2.0");
   await register("a:3", "2.0");
-  await client.kv.put("legacy/b:1", goValue("b:1"));
+  await client.kv.put("services/legacy/b:1", goValue("b:1"));
 
   const first = await waitForLine<ServiceListUpdate>(server, "/services");
   const [legacy, cart] = first.services;
@@ -45,7 +45,7 @@ test("lists services with their versions and zones, and streams changes", async 
     // A removal is reported only for a service that the stream has already sent.
     if (line.isWhole) {
       await one.close();
-      await client.kv.delete("legacy/b:1");
+      await client.kv.delete("services/legacy/b:1");
     }
     return line.gone.includes("legacy");
   });
@@ -61,7 +61,7 @@ test("streams the instances of a service with their leases and removal reasons",
   const registry = new Registry(client);
   const metadata = { version: 3, tags: ["blue", 7], note: "<b>" };
   await using orderly = await registry.register({ service: "s/t", address: "a:1", metadata, weight: 2 });
-  await client.kv.put("s/t/b:1", goValue("b:1"));
+  await client.kv.put("services/s/t/b:1", goValue("b:1"));
 
   const update = await waitForLine<ServiceUpdate>(server, "/services/s%2Ft");
   const [ours, others] = update.instances;
@@ -74,7 +74,7 @@ test("streams the instances of a service with their leases and removal reasons",
 
   const left = waitForLine<ServiceUpdate>(server, "/services/s/t", ({ departures }) => departures.length === 2);
   await orderly.close();
-  await client.kv.delete("s/t/b:1");
+  await client.kv.delete("services/s/t/b:1");
   const { departures, instances } = await left;
   assert.deepEqual(
     departures.map(({ address, how }) => `${address} ${how}`),
@@ -114,7 +114,7 @@ test("serves the last known services while the cluster is unavailable", async ()
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
-  await client.kv.put("legacy/b:1", goValue("b:1"));
+  await client.kv.put("services/legacy/b:1", goValue("b:1"));
   await waitForLine(server, "/services");
   member.partition();
   const { services, staleMs } = await waitForLine<ServiceListUpdate>(server, "/services");
@@ -130,7 +130,7 @@ test("a permission error lists the prefixes that the user can read", async () =>
   await users.grantRole("root", "root");
   await users.add("ann", "a");
   await roles.add("shop");
-  await roles.grantPermission("shop", "read", { prefix: "shop/" });
+  await roles.grantPermission("shop", "read", { prefix: "services/shop/" });
   await users.grantRole("ann", "shop");
   const registry = new Registry(client);
   for (const service of ["shop/cart", "shop", "other"]) await registry.register({ service, address: "a:1" });

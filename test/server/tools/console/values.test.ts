@@ -114,5 +114,5 @@ test("hostile keys and values do not cause catastrophic backtracking", () => {
   // An ambiguous pattern would double the running time with each line, so a regression hangs this test.
   assert.equal(yamlAsJson(`${"---\n\n\n".repeat(200)}!`), undefined);
   const longest = "_".repeat(1_500_000);
-  assert.deepEqual(useOf(longest, 1n, "").use, "key");
+  assert.deepEqual(useOf({ servicePrefix: "services/" }, longest, 1n, "").use, "key");
 });

@@ -141,7 +141,7 @@ eachServer((world) => {
       ["10.0.0.1:80", "10.0.0.2:80"].map((address) => registry.register({ service, address })),
     );
     await using lost = await openSession(client, { ttl: "30s" });
-    await client.kv.put(`${service}/10.0.0.3:80`, JSON.stringify({ Op: 0, Addr: "10.0.0.3:80" }), { leaseId: lost.id });
+    await client.kv.put(`services/${service}/10.0.0.3:80`, JSON.stringify({ Op: 0, Addr: "10.0.0.3:80" }), { leaseId: lost.id });
     await lost.close();
     await leaves!.close();
     const explanation = await explain(client, "service", service);
@@ -253,7 +253,7 @@ testEachStore("suggests the missing permission", async (server) => {
 testEachStore("counts the instances beyond the listing limit", async (server) => {
   await using client = await connect(server.endpoint);
   for (let port = 1; port <= 23; port++) {
-    await client.kv.put(`billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
+    await client.kv.put(`services/billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
   }
   const [more, grpc] = (await explain(client, "service", "billing")).findings.slice(20);
   assert.deepEqual([more?.values, more?.advice], [{ count: 3 }, "quorate service show billing"]);

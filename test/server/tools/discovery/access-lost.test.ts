@@ -24,7 +24,7 @@ test("embedded discovery fails its queries once auth is enabled, and names the r
     .find(({ name }) => name === "quorate")!
     .start({ args: [`--registry-dns-addr=127.0.0.1:${dnsPort}`, `--registry-http-addr=127.0.0.1:${httpPort}`] });
   await using client = await connect(server.endpoint);
-  await client.kv.put("web/a", goValue("10.0.0.1:80"));
+  await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
   const get = (path: string) => fetch(`http://127.0.0.1:${httpPort}${path}`);
   const body = () => get("/v1/health/service/web").then((response) => response.text(), String);
   await waitFor("the instance is listed", async () => (await body()).includes("10.0.0.1"));
@@ -46,7 +46,7 @@ test("DNS serves current records again when access returns", async () => {
     .start();
   await using client = await connect(server.endpoint);
   const register = async (writer: typeof client, host: string): Promise<void> => {
-    await writer.kv.put("web/a", goValue(`${host}:80`));
+    await writer.kv.put("services/web/a", goValue(`${host}:80`));
     await writer.kv.put("/skydns/org/example/web", JSON.stringify({ host }));
   };
   await register(client, "10.0.0.1");

@@ -246,7 +246,7 @@ testEachStore(
       [".registry/status/b", state({ ...status, name: "b/c", place: "d" }), { leaseId }],
       [".registry/status/c", state({ ...status, name: "", place: "" }), { leaseId }],
     ] as const) {
-      await client.kv.put(`bad/${key}`, JSON.stringify(record).replace('"NESTED"', nested), options);
+      await client.kv.put(`services/bad/${key}`, JSON.stringify(record).replace('"NESTED"', nested), options);
     }
     await world.put(register, { Name: "web", Port: 80, Check: { TCP: "127.0.0.1:1", Interval: "1h" } });
     await waitFor("web is checked", async () => /allow list/.test((await world.health("web"))[0]!.Checks[0]!.Output));

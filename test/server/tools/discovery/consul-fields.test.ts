@@ -20,7 +20,7 @@ testEachStore("a check is registered after its service, as Vault does, and dereg
   await put(register, service);
   assert.equal((await put(registerCheck, check)).status, 200);
   const agentHealth = async () => (await discovery.get("/v1/agent/health/service/name/vault?format=text")).status;
-  assert.deepEqual([await agentHealth(), await client.kv.count({ prefix: "vault/vault" })], [503, 0]);
+  assert.deepEqual([await agentHealth(), await client.kv.count({ prefix: "services/vault/vault" })], [503, 0]);
   await put(`/v1/agent/check/pass/${ID}`);
   await waitForChecks("vault", "passing");
   // Vault registers both again when its tags change.

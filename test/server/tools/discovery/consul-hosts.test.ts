@@ -60,7 +60,7 @@ testEachStore("an instance without checks fails with the discovery server of its
   const registry = new Registry(host.client);
   await host.put(register, { Name: "web", Port: 80 });
   await waitForInstances(host, "203.0.113.1 passing");
-  const { leaseId } = (await host.client.kv.get("web/web@203.0.113.1"))!;
+  const { leaseId } = (await host.client.kv.get("services/web/web@203.0.113.1"))!;
   assert.notEqual(leaseId, 0n);
   await host.client.lease.revoke(leaseId);
   await waitForInstances(host, "203.0.113.1 critical");

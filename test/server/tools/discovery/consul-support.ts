@@ -82,7 +82,7 @@ export function putFrom(localAddress: string, url: string, body = ""): Promise<n
 export async function enableAuth({ auth }: Client, services: readonly string[]): Promise<void> {
   for (const name of services) {
     await auth.roles.add(name);
-    await auth.roles.grantPermission(name, "readwrite", { prefix: `${name}/` });
+    await auth.roles.grantPermission(name, "readwrite", { prefix: `services/${name}/` });
     await auth.roles.grantPermission(name, "read", { prefix: `config/${name}/` });
   }
   for (const name of ["root", ...services]) {

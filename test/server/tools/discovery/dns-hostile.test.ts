@@ -22,7 +22,7 @@ import { ask, startDns } from "./dns-support.ts";
 import { goValue } from "./http-support.ts";
 
 const put = (client: Client, service: string, address: string, metadata?: unknown): Promise<unknown> =>
-  client.kv.put(`${service}/${address}`, goValue(address, metadata));
+  client.kv.put(`services/${service}/${address}`, goValue(address, metadata));
 
 const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
   answers.map((answer) => ("data" in answer ? answer.data : undefined));

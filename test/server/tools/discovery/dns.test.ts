@@ -15,7 +15,7 @@ import { goValue } from "./http-support.ts";
 async function list(client: Client, service: string, count: number, metadata?: unknown): Promise<void> {
   for (let number = 1; number <= count; number++) {
     const Addr = `10.0.${number >> 8}.${number & 255}:8080`;
-    await client.kv.put(`${service}/${Addr}`, JSON.stringify({ Op: 0, Addr, Metadata: metadata ?? null }));
+    await client.kv.put(`services/${service}/${Addr}`, JSON.stringify({ Op: 0, Addr, Metadata: metadata ?? null }));
   }
 }
 
@@ -25,7 +25,7 @@ const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
 testEachStore("resolves go-zero's registrations, and omits unhealthy instances", async (member) => {
   await using client = await connect(member.endpoint);
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
-  for (const service of ["user", "order.rpc"]) await client.kv.put(`${service}/${leaseId}`, "10.0.0.7:80", { leaseId });
+  for (const service of ["user", "order.rpc"]) await client.kv.put(`services/${service}/${leaseId}`, "10.0.0.7:80", { leaseId });
   await new Registry(client).persistent.add({ service: "user", address: "10.0.0.8:80", checks: [{ ttl: "1h" }] });
   await using dns = await startDns(client);
   await waitFor("the registry is known", () => dns.view.isReady);
@@ -38,7 +38,7 @@ testEachStore("resolves go-zero's registrations, and omits unhealthy instances",
 testEachStore("a service does not share its records with others that have the same DNS name", async (member) => {
   await using client = await connect(member.endpoint);
   for (const [index, service] of ["user/admin", "User/admin", "admin.user"].entries()) {
-    await client.kv.put(`${service}/10.0.0.${index}:80`, JSON.stringify({ Addr: `10.0.0.${index}:80` }));
+    await client.kv.put(`services/${service}/10.0.0.${index}:80`, JSON.stringify({ Addr: `10.0.0.${index}:80` }));
   }
   await using dns = await startDns(client);
   await waitFor("the registry is known", () => dns.view.isReady);
@@ -119,7 +119,7 @@ testEachStore("responses follow registry changes, and negative responses have a 
   assert.deepEqual([missing.rcode, soa!.type, soa!.name], ["NXDOMAIN", "SOA", "quorate"]);
   await list(client, "web", 2);
   await waitFor("both are found", async () => (await addresses()) === "10.0.0.1,10.0.0.2");
-  await client.kv.delete("web/10.0.0.1:8080");
+  await client.kv.delete("services/web/10.0.0.1:8080");
   await waitFor("one is left", async () => (await addresses()) === "10.0.0.2");
   await member.partition();
   assert.equal(await addresses(), "10.0.0.2");
@@ -149,14 +149,14 @@ testEachStore("an empty non-terminal gets NOERROR", async (member) => {
   for (const name of ["us", "_tcp.nobody", "3.db", "_http._tcp.db"]) {
     assert.equal(await codeOf(`${name}.service.quorate`), "NXDOMAIN", name);
   }
-  await client.kv.delete("eu/shop/web/10.0.0.1:8080");
+  await client.kv.delete("services/eu/shop/web/10.0.0.1:8080");
   await waitFor("it is gone", async () => (await codeOf("shop.eu.service.dc1.quorate")) === "NXDOMAIN");
   assert.equal(await codeOf("eu.service.quorate"), "NOERROR");
 });
 
 testEachStore("rotates hostname instances even when A and AAAA queries alternate", async (member) => {
   await using client = await connect(member.endpoint);
-  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
+  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`services/web/${Addr}`, goValue(Addr));
   await using dns = await startDns(client);
   await dns.view.ready;
   const seen = new Set<unknown>();
@@ -205,7 +205,7 @@ testEachStore("serves valid CoreDNS records and ignores invalid ones", async (me
 testEachStore("resolves other names and instance hostnames upstream", async (member) => {
   await using client = await connect(member.endpoint);
   await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
-  await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
+  await client.kv.put("services/web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
   await using above = await startDns(client, { skyDomains: ["lan"] });
   await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
   await waitFor("both know the registry", async () => {
@@ -226,7 +226,7 @@ testEachStore("an alias of another service has that service's addresses", async 
     ...{ "mixed/1": "db.service.quorate", "mixed/2": "10.0.0.9", "two/1": "db.service.quorate" },
     ...{ "two/2": "gone.service.quorate", "loop/1": "loop.service.quorate" },
   })) {
-    await client.kv.put(key, goValue(`${host}:80`));
+    await client.kv.put(`services/${key}`, goValue(`${host}:80`));
   }
   await using dns = await startDns(client);
   // Nothing listens on this port, so no answer can come from upstream.
@@ -247,7 +247,7 @@ testEachStore("an alias of another service has that service's addresses", async 
   const additional = async () =>
     dataOf({ answers: (await ask(dns.port, "chain.service.quorate", "SRV")).additionals } as DecodedPacket);
   assert.deepEqual(await additional(), ["10.0.0.1"]);
-  await client.kv.put("db/10.0.0.1:8080", goValue("10.0.0.2:8080"));
+  await client.kv.put("services/db/10.0.0.1:8080", goValue("10.0.0.2:8080"));
   await waitFor("the alias follows its target", async () => (await additional()).join() === "10.0.0.2");
 });
 

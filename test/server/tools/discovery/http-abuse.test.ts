@@ -11,7 +11,7 @@ import { type Discovery, type DiscoverySettings, goValue, startDiscovery } from 
 async function start(settings: DiscoverySettings = {}) {
   const server = await startTestServer();
   const client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  await client.kv.put("web/a", goValue("10.0.0.1:80"));
+  await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
   const discovery = await startDiscovery(client, settings);
   return {
     client,
@@ -57,7 +57,7 @@ test("blocking queries end when the client disconnects, including pipelined ones
     else socket.destroy();
   }
   await waitFor("none waits", async () => (await heldCount(discovery)) === 0);
-  await world.client.kv.put("web/b", goValue("10.0.0.2:80"));
+  await world.client.kv.put("services/web/b", goValue("10.0.0.2:80"));
   assert.equal((await discovery.get(`/v1/health/service/web?index=${index}`)).json.length, 2);
 });
 

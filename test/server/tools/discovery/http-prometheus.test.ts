@@ -36,9 +36,9 @@ testEachStore("targets use the instance's metrics port", async (server) => {
     "a/plain": { prometheus: { port: "9100", path: 7, scheme: "gopher" }, nothing: null, list: [1, "ä"] },
     "a/silent": { prometheus: false },
   };
-  for (const [key, metadata] of Object.entries(instances)) await client.kv.put(key, goValue("10.0.0.1:80", metadata));
-  await client.kv.put("a/portless", goValue("10.0.0.1"));
-  await client.kv.put("b/deep/six", goValue("[fd00::1]:80"));
+  for (const [key, metadata] of Object.entries(instances)) await client.kv.put(`services/${key}`, goValue("10.0.0.1:80", metadata));
+  await client.kv.put("services/a/portless", goValue("10.0.0.1"));
+  await client.kv.put("services/b/deep/six", goValue("[fd00::1]:80"));
   await using discovery = await startDiscovery(client);
   const { get } = discovery;
   const all = await get("/prometheus/targets");
@@ -71,7 +71,7 @@ testEachStore("targets use the instance's metrics port", async (server) => {
 
 testEachStore("returns 503 until the registry is loaded", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  await client.kv.put("web/a", goValue("10.0.0.1:80"));
+  await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
   server.partition({ as: "silence" });
   await using discovery = await startDiscovery(client, { isWaitedFor: false });
   const { get } = discovery;
@@ -100,7 +100,7 @@ testEachStore("reports a missing permission and recovers when it is granted", as
   await admin.auth.users.add("root", "root");
   await admin.auth.users.grantRole("root", "root");
   await admin.auth.users.add("reader", "reader");
-  await admin.kv.put("web/a", goValue("10.0.0.1:80"));
+  await admin.kv.put("services/web/a", goValue("10.0.0.1:80"));
   await admin.auth.enable();
   await using client = await connect({
     endpoints: server.endpoint,
@@ -121,7 +121,7 @@ testEachStore("reports a missing permission and recovers when it is granted", as
 
 testEachStore("the index page's examples work, and requests are counted", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  await client.kv.put("it's/shop/a", goValue("10.0.0.1:80"));
+  await client.kv.put("services/it's/shop/a", goValue("10.0.0.1:80"));
   await using discovery = await startDiscovery(client);
   const { get, url } = discovery;
   const page = await get("/");
@@ -150,7 +150,7 @@ testEachStore("preserves instances that expire during an outage, and notes it in
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
-    await client.kv.put(`web/${host}`, goValue(`${host}:80`), { leaseId });
+    await client.kv.put(`services/web/${host}`, goValue(`${host}:80`), { leaseId });
   }
   await using cut = await connectWithProxy(server.endpoint);
   await using discovery = await startDiscovery(cut.client, { losses: { share: 0.5, keepMs: 600_000 } });
@@ -169,12 +169,12 @@ testEachStore("preserves instances that expire during an outage, and notes it in
 
 testEachStore("never preserves deleted instances without a lease", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`web/${host}`, goValue(`${host}:80`));
+  for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`services/web/${host}`, goValue(`${host}:80`));
   await using cut = await connectWithProxy(server.endpoint);
   await using discovery = await startDiscovery(cut.client, { losses: { share: 0.5, keepMs: 600_000 } });
   const { get } = discovery;
   const before = await get("/v1/health/service/web");
-  await outage(cut.proxy, discovery.view, () => client.kv.delete({ prefix: "web/" }));
+  await outage(cut.proxy, discovery.view, () => client.kv.delete({ prefix: "services/web/" }));
   assert.deepEqual((await get(`/v1/health/service/web?index=${before.index}`)).json, []);
 });
 

@@ -58,7 +58,7 @@ eachTarget((world) => {
       zone: "eu-1",
       metadata: { tags: ["v1"] },
     });
-    await client.kv.put(`${service}/go`, goValue("10.0.0.2:9090", "a text"));
+    await client.kv.put(`services/${service}/go`, goValue("10.0.0.2:9090", "a text"));
     await using discovery = await startDiscovery(client, { prefix });
     const consul = clientOf(discovery);
     assert.deepEqual(await consul.catalog.datacenters(), ["dc1"]);
@@ -92,7 +92,7 @@ eachTarget((world) => {
     try {
       await waitFor("the first list, which is empty", () => seen.at(-1) === "");
       const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
-      await client.kv.put(`${service}/dying`, goValue("10.0.0.1:1"), { leaseId });
+      await client.kv.put(`services/${service}/dying`, goValue("10.0.0.1:1"), { leaseId });
       await waitFor("it is there", () => seen.at(-1) === "1");
       const registration = await new Registry(client).register({ service, address: "10.0.0.1:2", id: "lasting" });
       // Watchers see the same events as for an expiry, which could come before the instance was ever listed.

@@ -19,7 +19,7 @@ async function start(
   settings: DiscoverySettings = {},
 ): Promise<World> {
   const client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  for (const [key, value] of Object.entries(keys)) await client.kv.put(key, value);
+  for (const [key, value] of Object.entries(keys)) await client.kv.put(`services/${key}`, value);
   const discovery = await startDiscovery(client, settings);
   return {
     client,
@@ -90,7 +90,7 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
   assert.equal((await get("/v1/health/state/any")).json.length, 3);
   assert.deepEqual((await get("/v1/health/state/critical")).json, []);
   const [moved] = (await get("/v1/health/checks/web")).json;
-  await world.client.kv.put("web/10.0.0.1:80", goValue("10.0.0.1:81"));
+  await world.client.kv.put("services/web/10.0.0.1:80", goValue("10.0.0.1:81"));
   await waitFor("a port change is visible in the checks", async () => {
     const [check] = (await get("/v1/health/checks/web")).json;
     return check.ModifyIndex > moved.ModifyIndex;
@@ -192,16 +192,16 @@ testEachStore("a blocking query returns only when its own result changes", async
     await waitFor("all wait again", async () => (await held()) === paths.length);
   };
   // Only the port changes.
-  await client.kv.put("shop/billing/one", goValue("10.0.0.1:8081", { tags: ["v1", "Prod"], zone: "eu-1" }));
+  await client.kv.put("services/shop/billing/one", goValue("10.0.0.1:8081", { tags: ["v1", "Prod"], zone: "eu-1" }));
   await changed("another service has moved", "/v1/health/state/any");
-  await client.kv.put("web/10.0.0.2:80", goValue("10.0.0.2:80"));
+  await client.kv.put("services/web/10.0.0.2:80", goValue("10.0.0.2:80"));
   await changed("one more instance", "/v1/health/service/web", "/v1/catalog/node/10.0.0.2", "/v1/health/state/any");
-  await client.kv.put("new/a", goValue("10.0.0.1:99"));
+  await client.kv.put("services/new/a", goValue("10.0.0.1:99"));
   await changed("a new service", "/v1/health/service/new", "/v1/catalog/services", "/v1/health/state/any");
-  await client.kv.delete("new/a");
+  await client.kv.delete("services/new/a");
   await changed("its end", "/v1/health/service/new", "/v1/catalog/services", "/v1/health/state/any");
   assert.deepEqual(first.get("/v1/health/service/new")!.json, []);
-  await client.kv.put("web/10.0.0.3:80", goValue("10.0.0.3:80"));
+  await client.kv.put("services/web/10.0.0.3:80", goValue("10.0.0.3:80"));
   await changed("a new machine", "/v1/health/service/web", "/v1/catalog/nodes", "/v1/health/state/any");
   await discovery.http.close(1000);
   for (const { reply } of waiting.values()) assert.equal((await reply).status, 503, "readers keep what they had");
@@ -231,7 +231,7 @@ testEachStore("a blocking query times out, and returns early for an index from a
   await untilHeld();
   await clock.advance(200_000);
   assert.equal(clock.nextDueMs !== undefined, true);
-  await world.client.kv.put("web/new", goValue("10.0.0.9:80"));
+  await world.client.kv.put("services/web/new", goValue("10.0.0.9:80"));
   assert.equal((await known).json.length, 2);
 });
 
@@ -253,7 +253,7 @@ testEachStore("serves the last state during an outage and resumes updates afterw
   assert.equal((await get(`${paths[1]}?consistent`)).status, 500, "who wants to be sure is told");
   assert.match((await get("/ready")).text, /^ready/);
   store.heal();
-  await world.client.kv.put("web/more", goValue("10.0.0.2:80"));
+  await world.client.kv.put("services/web/more", goValue("10.0.0.2:80"));
   assert.equal((await next).json.length, 2);
 });
 
@@ -270,7 +270,7 @@ testEachStore("indexes are valid across servers of the same store", async (store
   const next = older.get(`${path}?index=${atYounger.index}&wait=1m`);
   await waitFor("it waits", () => clock.nextDueMs !== undefined);
   assert(clock.nextDueMs! >= 60_000, "as long as if the index were its own");
-  await client.kv.put("web/more", goValue("10.0.0.2:80"));
+  await client.kv.put("services/web/more", goValue("10.0.0.2:80"));
   const answers = [await next, await younger.get(`${path}?index=${atYounger.index}`)];
   assert.deepEqual(
     answers.map(({ json, index }) => [json.length, index > atYounger.index]),

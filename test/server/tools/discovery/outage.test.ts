@@ -20,15 +20,15 @@ async function setUp({ endpoint }: Store) {
     view,
     proxy: cut.proxy,
     /** Registers an instance on the lease that `expire` revokes. */
-    mortal: (service: string, host: string) => client.kv.put(`${service}/${host}`, goValue(`${host}:80`), { leaseId }),
-    lasting: (service: string, host: string) => client.kv.put(`${service}/${host}`, goValue(`${host}:80`)),
+    mortal: (service: string, host: string) => client.kv.put(`services/${service}/${host}`, goValue(`${host}:80`), { leaseId }),
+    lasting: (service: string, host: string) => client.kv.put(`services/${service}/${host}`, goValue(`${host}:80`)),
     expire: async () => {
       for (const id of await client.lease.list()) await client.lease.revoke(id);
     },
     /** Returns the hosts of each service that receive traffic, once the view reflects all earlier writes. */
     async hosts(...services: readonly string[]): Promise<string[]> {
       const marker = `marker${++markers}`;
-      await client.kv.put(`${marker}/x`, goValue(`${marker}:80`));
+      await client.kv.put(`services/${marker}/x`, goValue(`${marker}:80`));
       await waitFor("the view is current", () => view.has(marker));
       return services.map((service) => view.instances(service).reduce((all, { host }) => all + host, ""));
     },

@@ -19,11 +19,11 @@ const indexOf = ({ headers }: Reply): bigint => BigInt(headers.get("x-consul-ind
 test("instances that a restore loses stay listed, together with older ones that it brings back", async (t) => {
   await using site = await startLocalSite(tempDir(t));
   await using client = await connect({ ...site.clientOptions, ...lenientLiveness });
-  await client.kv.put("web/old", goValue("old:80"));
+  await client.kv.put("services/web/old", goValue("old:80"));
   await quorate("snapshot", "save", site.snapshot, `--endpoints=${site.endpoint}`, "--user=root:secret");
-  await client.kv.delete("web/old");
+  await client.kv.delete("services/web/old");
   const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
-  for (const key of ["web/a", "web/b", "db/c"]) await client.kv.put(key, goValue(`${key.at(-1)}:80`), { leaseId });
+  for (const key of ["web/a", "web/b", "db/c"]) await client.kv.put(`services/${key}`, goValue(`${key.at(-1)}:80`), { leaseId });
   await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
   await using resolver = await new Registry(client).resolve("db");
   const { revision } = resolver;
@@ -75,7 +75,7 @@ test("Consul indexes across a restore", async (t) => {
     await using cut = await connectWithProxy(site.endpoint);
     const own = cut.client;
     const { id: leaseId } = await own.lease.grant({ ttl: "1h" });
-    for (const host of [1, 2, 3, 4]) await own.kv.put(`web/${host}`, goValue(`10.0.0.${host}:80`), { leaseId });
+    for (const host of [1, 2, 3, 4]) await own.kv.put(`services/web/${host}`, goValue(`10.0.0.${host}:80`), { leaseId });
     await using preserving = await startDiscovery(own, { clock, losses: { share: 0.5, keepMs: 60_000 } });
     const { view } = preserving;
     await outage(cut.proxy, view, () => client.lease.revoke(leaseId));

@@ -201,7 +201,7 @@ test("a change is sent at once, and those that follow it are coalesced", async (
   await using world = await start();
   const xds = world.connect();
   await endpointsOf(xds, "grpc/web");
-  const put = (port: number) => world.seen("web", () => world.client.kv.put("web/a", goValue(`10.0.0.1:${port}`)));
+  const put = (port: number) => world.seen("web", () => world.client.kv.put("services/web/a", goValue(`10.0.0.1:${port}`)));
   await put(1);
   assert.deepEqual(await endpointsOf(xds), ["0 x1 10.0.0.1:1"]);
   xds.request("endpoints");
@@ -331,7 +331,7 @@ test("without access to the registry, streams fail instead of getting an empty l
     endpoints: world.store.endpoint,
     credentials: { username: "root", password: "root" },
   });
-  await root.kv.delete({ prefix: "web/" });
+  await root.kv.delete({ prefix: "services/web/" });
   await root.auth.disable();
   await waitFor("access returns", () => world.clock.advance(10_000).then(() => world.view.isReady));
   assert.deepEqual(await world.connect().fetch("cluster"), []);

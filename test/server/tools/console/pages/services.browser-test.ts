@@ -69,7 +69,7 @@ test("moves an instance whose lease ends to the list of removed instances", asyn
   // Simulates a process that crashes without deregistering.
   const lease = await client.lease.grant({ ttl: "60s" });
   const value = JSON.stringify({ Op: 0, Addr: "b:1", Metadata: null });
-  await client.kv.put("s/t/b:1", value, { leaseId: lease.id });
+  await client.kv.put("services/s/t/b:1", value, { leaseId: lease.id });
 
   await using browserPage = await openPage(`${server.url}services/s/t`);
   const { page } = browserPage;
@@ -118,7 +118,7 @@ test("shows unhealthy instances with the reason, and a missing health checker, i
   const probed = member.endpoint.replace("http://", "");
   await registry.persistent.add({ service: "s", address: "localhost:1", checks: [{ tcp: probed }] });
   const { id: leaseId } = await client.lease.grant({ ttl: "600s" });
-  await client.kv.put(`s/${leaseId}`, "rpc:1", { leaseId });
+  await client.kv.put(`services/s/${leaseId}`, "rpc:1", { leaseId });
 
   await using english = await openPage(`${server.url}services/s`);
   const { page } = english;

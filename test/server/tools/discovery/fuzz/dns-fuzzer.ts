@@ -102,7 +102,7 @@ export async function fuzzDns(
   const metadata = { ports: { grpc: 9_443 }, tags: ["v2"] };
   const puts = Array.from({ length: instances }, (_, index) => {
     const Addr = `10.0.0.${index + 1}:80`;
-    return client.kv.put(`web/${Addr}`, JSON.stringify({ Op: 0, Addr, Metadata: metadata }));
+    return client.kv.put(`services/web/${Addr}`, JSON.stringify({ Op: 0, Addr, Metadata: metadata }));
   });
   await Promise.all(puts);
   const view = new RegistryView(client, {
