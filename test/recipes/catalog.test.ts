@@ -112,7 +112,8 @@ eachTarget((world) => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
-    for (const name of ["user", "user/admin", "users"]) await client.kv.put(`services/${prefix}${name}/x`, goValue("a:1"));
+    for (const name of ["user", "user/admin", "users"])
+      await client.kv.put(`services/${prefix}${name}/x`, goValue("a:1"));
     await using below = await registry.openCatalog({ prefix: `${prefix}user/` });
     await using both = await registry.openCatalog({ prefix: `${prefix}user/`, includeParent: true });
     assert.deepEqual(

@@ -62,7 +62,10 @@ eachTarget((world) => {
     const registry = new Registry(client);
     // A record as a paused process would leave it.
     const silent = { id: "0123456789abcdef", epoch: 1, version: 4, weight: 1, place: "x" };
-    await client.kv.put(`services/${service}/x`, JSON.stringify({ Op: 0, Addr: "a:1", Metadata: { v: 1 }, Instance: silent }));
+    await client.kv.put(
+      `services/${service}/x`,
+      JSON.stringify({ Op: 0, Addr: "a:1", Metadata: { v: 1 }, Instance: silent }),
+    );
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
     assert.equal(await onceSent((options) => registry.drain(instance!, options)), "unconfirmed");

@@ -151,7 +151,10 @@ simulate(
     assert.deepEqual([catalog.services, list.services[0]?.instances], [[service], 0]);
 
     state.failure = undefined;
-    await waitFor("only the endpoint key is left", async () => (await keysBelow(client, `services/${prefix}`)).join() === key);
+    await waitFor(
+      "only the endpoint key is left",
+      async () => (await keysBelow(client, `services/${prefix}`)).join() === key,
+    );
     assert.deepEqual(await goAddresses(client, service), ["a:1"]);
     assert.deepEqual(problems, []);
 

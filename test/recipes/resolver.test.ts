@@ -86,7 +86,7 @@ eachTarget((world) => {
     assert.equal(await shown(user), "10.0.0.1:80 http://10.0.0.4/x unix:/run/user.sock");
     assert.deepEqual(invalid, []);
     assert.equal(await shown(`${user}/admin`), "10.0.0.3:80 10.0.0.2:80");
-    assert.deepEqual(invalid.splice(0), [`${user}/admin/broken`, `${user}/admin/odd`]);
+    assert.deepEqual(invalid.splice(0), [`services/${user}/admin/broken`, `services/${user}/admin/odd`]);
     const everything = "10.0.0.1:80 10.0.0.3:80 10.0.0.2:80 http://10.0.0.4/x unix:/run/user.sock";
     assert.equal(await shown(user, true), everything);
     await Promise.all([one, socket, admin].map((registration) => registration.close()));
@@ -101,13 +101,16 @@ eachTarget((world) => {
     assert((await rejection(registry.resolve(""))) instanceof InvalidArgumentError);
   });
 
-  test("what was registered through a namespace is found by its full name", async () => {
+  test("what was registered through a namespace is found under its full prefix", async () => {
     const namespace = world.prefix();
-    const [inside, outside] = [await world.connect({ namespace }), await world.connect()];
+    const [inside, outside] = [
+      await world.connect({ namespace }),
+      await world.connect({ servicePrefix: `${namespace}services/` }),
+    ];
     const registrations = await register(inside, "shop/billing", "10.0.0.1:80", "unix:/run/x.sock");
-    await using resolver = await new Registry(outside).resolve(`${namespace}shop/billing`);
+    await using resolver = await new Registry(outside).resolve("shop/billing");
     assert.equal(addresses(resolver.endpoints), "10.0.0.1:80 unix:/run/x.sock");
-    await using above = await new Registry(outside).resolve(`${namespace}shop`);
+    await using above = await new Registry(outside).resolve("shop");
     assert.deepEqual(above.endpoints, []);
     await Promise.all(registrations.map((registration) => registration.close()));
   });

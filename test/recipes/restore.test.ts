@@ -172,7 +172,9 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await registration.update({ metadata: { state: "current" } });
         await restore(bump);
         const reader = await open();
-        await waitFor("the record is current", async () => /current/.test((await reader.kv.get("services/web/a"))?.value ?? ""));
+        await waitFor("the record is current", async () =>
+          /current/.test((await reader.kv.get("services/web/a"))?.value ?? ""),
+        );
       });
     }
 
@@ -190,7 +192,9 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await stalled;
       await restore(bump);
       const reader = await open();
-      await waitFor("the record is current", async () => /current/.test((await reader.kv.get("services/web/a"))?.value ?? ""));
+      await waitFor("the record is current", async () =>
+        /current/.test((await reader.kv.get("services/web/a"))?.value ?? ""),
+      );
     });
 
     test("discovery serves the restored address, and the revision of the service rises", async (t) => {

@@ -111,7 +111,9 @@ eachTarget((world) => {
     await waitFor("none passes", () => resolver.endpoints.length === 0);
     assert.throws(
       () => resolver.pick(),
-      (error) => error instanceof QuorateError && /no instances under "services\/.+" that match `filter` \(2 excluded\)/.test(error.message),
+      (error) =>
+        error instanceof QuorateError &&
+        /no instances under "services\/.+" that match `filter` \(2 excluded\)/.test(error.message),
     );
     await Promise.all([old.close(), young.close()]);
   });

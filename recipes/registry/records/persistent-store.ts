@@ -149,7 +149,8 @@ function stateWrites(
   const key = persistentKey(client, ref.service, ref.id);
   const writes: Op<unknown>[] = [];
   if (record !== stored.record) writes.push(record === undefined ? op.delete(key) : op.put(key, encodeState(record)));
-  for (const id of stored.heartbeats.keys()) if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(client, ref, id)));
+  for (const id of stored.heartbeats.keys())
+    if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(client, ref, id)));
   for (const [id, { leaseId, status, output, ttlMs }] of heartbeats) {
     const before = stored.heartbeats.get(id);
     if (before?.leaseId === leaseId && before.status === status && before.output === output) continue;

@@ -5,8 +5,8 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { type ContextFile, endpointsIn, readContext } from "../../../sdk/context.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
-import { readTls as loadTls, prefixEnd, rpcMethods } from "../../../sdk/internal.ts";
 import { defaultServicePrefix, parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
+import { readTls as loadTls, prefixEnd, rpcMethods } from "../../../sdk/internal.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
 import { caFileOf } from "../../pki/pki-paths.ts";
@@ -116,7 +116,7 @@ const create: Command = {
     );
     if (overlapping !== undefined && before === undefined) {
       throw new CommandError(
-        `failed to create ${user}: its keys overlap with those of ${overlapping.slice(4)}; choose another name`,
+        `failed to create ${user}: its name is nested with that of ${overlapping.slice(4)}, so their keys may overlap; choose another name`,
       );
     }
     const file = await credentialsOf(context, client, { user, path, hasUser: held !== undefined });

@@ -1,10 +1,10 @@
 // Arguments, flags and error advice shared by the `service` commands.
 import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
-import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
 import { checkedId, checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import { QuorateError } from "../../../sdk/index.ts";
+import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -108,7 +108,7 @@ for (const script of ["node app.js; true", "exec node app.js"]) {
     await child.waitForOutput("is registered");
     child.signal("SIGTERM");
     await child.waitForOutput("got SIGTERM");
-    assert.equal(await keysOf("web"), 0);
+    assert.equal(await keysOf("services/web"), 0);
     write("finish");
     await child.exited;
     assert(!has("running"), child.output);
@@ -142,7 +142,7 @@ test("service register stops what a crashed wrapper leaves behind", async (t) =>
   await child.waitForOutput("is registered");
   child.child.stdin!.write("\n");
   await child.waitForOutput("got SIGTERM");
-  await waitFor("the instance is deregistered", async () => (await keysOf("crash")) === 0);
+  await waitFor("the instance is deregistered", async () => (await keysOf("services/crash")) === 0);
   write("finish");
   assert.deepEqual([await child.exited, has("running")], [[3, null], false]);
 });
@@ -323,7 +323,7 @@ test("on a terminal, service register suspends its program on Ctrl-Z, and drains
   type("fg\n");
   await waitFor("the program continues", () => stateOf(pid) !== "T");
   type("\x03");
-  await waitFor("the instance is deregistered", async () => (await keysOf("drained")) === 0);
+  await waitFor("the instance is deregistered", async () => (await keysOf("services/drained")) === 0);
   assert.doesNotMatch(shell.output, /got SIGINT/);
   write("finish");
   type("\x03");

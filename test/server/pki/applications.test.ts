@@ -79,17 +79,17 @@ test("an application can do what its flags say, in its namespace, and nothing el
   await new Mutex(client, "jobs/nightly").runExclusive(() => undefined);
   await new Counter(client, "visits").add(1);
   const denied = { code: "PERMISSION_DENIED" };
-  await assert.rejects(client.kv.put("billing/x", "1"), denied);
-  await assert.rejects(client.kv.get("shopping/x"), denied);
+  await assert.rejects(client.kv.put("services/billing/x", "1"), denied);
+  await assert.rejects(client.kv.get("services/shopping/x"), denied);
   await using outside = client.clone({ namespace: "" });
-  await assert.rejects(outside.kv.get("shop/x"), denied);
+  await assert.rejects(outside.kv.get("services/shop/x"), denied);
   await assert.rejects(client.raw.call(certificateList, {}), denied);
   assert.match(await mustRunCli(`--context=${path}`, "service", "show", "shop"), /10\.0\.0\.1:80/);
 
   await createApp(cluster, founder, "shop", "--namespace=staging/", "--calls=search,shop");
-  await client.kv.get("search/x");
-  await client.kv.put("shop/x", "1");
-  await assert.rejects(client.kv.get("billing/x"), denied);
+  await client.kv.get("services/search/x");
+  await client.kv.put("services/shop/x", "1");
+  await assert.rejects(client.kv.get("services/billing/x"), denied);
 
   const fails = async (...args: string[]) =>
     (await runInProcess([`--pki-dir=${founder.pki.path}`, "app", ...args])).stderr;
@@ -97,7 +97,7 @@ test("an application can do what its flags say, in its namespace, and nothing el
   assert.match(await fails("create", "other", `--output=${path}`), /is not the file of other/);
   assert.match(
     await fails("create", "staging", `--output=${cluster.dir}/staging.json`),
-    /overlap with those of staging\/shop/,
+    /nested with that of staging\/shop/,
   );
   assert.match(await fails("delete", "root"), /is not an application/);
   const [record, ...others] = JSON.parse(await asRoot(founder, "cert", "list"));
@@ -117,8 +117,8 @@ for (const target of targets()) {
     await mustRunCli(...create, `--output=${out}`, "--calls=billing");
     assert.match((await runInProcess([...create, `--output=${out}.json`])).stderr, /password cannot be read/);
     await using client = await connect(optionsOf(out));
-    await client.kv.get("billing/x");
-    await assert.rejects(client.kv.put("billing/x", "1"), { code: "PERMISSION_DENIED" });
+    await client.kv.get("services/billing/x");
+    await assert.rejects(client.kv.put("services/billing/x", "1"), { code: "PERMISSION_DENIED" });
   });
 }
 
@@ -140,7 +140,7 @@ test("the SDK renews its certificate through three lifetimes, and stores each re
   // The connection still has the first certificate, which has expired by the member's clock.
   assert(Number.isNaN(await metricOf(founder.metricsUrl, inUse("shop"))));
   assert.deepEqual([warnings, statSync(path).mode & 0o777], [[], 0o600]);
-  assert.equal(await mustRunCli(`--context=${path}`, "put", "shop/a", "1"), "OK\n");
+  assert.equal(await mustRunCli(`--context=${path}`, "put", "services/shop/a", "1"), "OK\n");
   const records = JSON.parse(await asRoot(founder, "cert", "list"));
   assert.deepEqual(
     records.map(({ renewal }: { renewal: unknown }) => renewal),
@@ -153,7 +153,7 @@ test("the SDK renews its certificate through three lifetimes, and stores each re
   await check();
   assert.equal(storedExpiryMs(path), last);
   assert.match(warnings.join(), /failed to renew the client certificate/);
-  await assert.rejects(client.kv.get("shop/a"));
+  await assert.rejects(client.kv.get("services/shop/a"));
 });
 
 test("a short-lived client renews certificate files, and receives the extended CA", async () => {

@@ -58,24 +58,26 @@ test("discovery works right after init, and lends its identity to no Consul clie
   assert.equal((await fetch(`${api}/agent/service/register`, { method: "PUT", body })).status, 403);
 });
 
-test("the sidecar's user can only read, keeps an operator's changes, and has a certificate only while needed", async () => {
+test("the sidecar's user can only read the registry, keeps an operator's changes, and has a certificate only while needed", async () => {
   await using cluster = new ManagedCluster();
   const node = await cluster.start(await cluster.define("init", "--registry-dns-addr=127.0.0.1:0"));
   const leaf = leafFileOf(node.pki.path, "discovery");
   const asSidecar = async (...args: string[]) =>
     (await runInProcess([`--pki-dir=${node.pki.path}`, `--cert=${leaf}`, `--key=${leaf}`, ...args])).stderr;
-  assert.equal(await asSidecar("get", "", "--prefix"), "");
-  assert.match(await asSidecar("put", "a", "1"), /permission denied/);
+  for (const prefix of ["services/", "/skydns/"]) assert.equal(await asSidecar("get", prefix, "--prefix"), "");
+  for (const key of ["secret", "services", "services2/a"])
+    assert.match(await asSidecar("get", key), /permission denied/);
+  assert.match(await asSidecar("put", "services/a", "1"), /permission denied/);
   assert.match(await asSidecar("user", "list"), /permission denied/);
 
   const first = node.pki.leaf("discovery")!.serialNumber;
   await cluster.advance(31 * dayMs);
   assert.notEqual(node.pki.leaf("discovery")!.serialNumber, first);
 
-  await asRoot(node, "role", "revoke-permission", "sidecar-discovery", "", "--prefix");
+  await asRoot(node, "role", "revoke-permission", "sidecar-discovery@services/", "services/", "--prefix");
   await cluster.stop(node);
   await cluster.start(node);
-  assert.match(await asSidecar("get", "a"), /permission denied/);
+  assert.match(await asSidecar("get", "services/a"), /permission denied/);
 
   // This also shows that a start without `init` uses the certificates.
   await cluster.stop(node);
@@ -87,6 +89,26 @@ test("the sidecar's user can only read, keeps an operator's changes, and has a c
   await cluster.stop(node);
   rmSync(node.dataDir, { recursive: true });
   await assert.rejects(cluster.start({ ...node, isInit: false }), /has no data, but its PKI directory/);
+});
+
+test("a sidecar whose user could read all keys moves to a user that cannot", async () => {
+  await using cluster = new ManagedCluster();
+  // Without a prefix, the user has the name and the permission that it had before the prefix existed.
+  const node = await cluster.start(
+    await cluster.define("init", "--registry-dns-addr=127.0.0.1:0", "--service-prefix=none"),
+  );
+  const leaf = leafFileOf(node.pki.path, "discovery");
+  const readAsSidecar = async (key: string) =>
+    (await runInProcess([`--pki-dir=${node.pki.path}`, `--cert=${leaf}`, `--key=${leaf}`, "get", key])).stderr;
+  assert.match(await asRoot(node, "user", "list"), /^sidecar-discovery$/m);
+  assert.equal(await readAsSidecar("secret"), "");
+
+  await cluster.stop(node);
+  node.member = (await cluster.start({ ...node, flags: node.flags.slice(0, -1) })).member;
+  assert.match(await readAsSidecar("secret"), /permission denied/);
+  await asRoot(node, "user", "delete", "sidecar-discovery");
+  await asRoot(node, "role", "delete", "sidecar-discovery");
+  assert.equal(await readAsSidecar("services/a"), "");
 });
 
 test("user add --role creates a login, and no user if a role does not exist", async () => {

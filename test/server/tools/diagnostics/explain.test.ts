@@ -141,7 +141,9 @@ eachServer((world) => {
       ["10.0.0.1:80", "10.0.0.2:80"].map((address) => registry.register({ service, address })),
     );
     await using lost = await openSession(client, { ttl: "30s" });
-    await client.kv.put(`services/${service}/10.0.0.3:80`, JSON.stringify({ Op: 0, Addr: "10.0.0.3:80" }), { leaseId: lost.id });
+    await client.kv.put(`services/${service}/10.0.0.3:80`, JSON.stringify({ Op: 0, Addr: "10.0.0.3:80" }), {
+      leaseId: lost.id,
+    });
     await lost.close();
     await leaves!.close();
     const explanation = await explain(client, "service", service);

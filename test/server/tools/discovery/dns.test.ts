@@ -25,7 +25,8 @@ const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
 testEachStore("resolves go-zero's registrations, and omits unhealthy instances", async (member) => {
   await using client = await connect(member.endpoint);
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
-  for (const service of ["user", "order.rpc"]) await client.kv.put(`services/${service}/${leaseId}`, "10.0.0.7:80", { leaseId });
+  for (const service of ["user", "order.rpc"])
+    await client.kv.put(`services/${service}/${leaseId}`, "10.0.0.7:80", { leaseId });
   await new Registry(client).persistent.add({ service: "user", address: "10.0.0.8:80", checks: [{ ttl: "1h" }] });
   await using dns = await startDns(client);
   await waitFor("the registry is known", () => dns.view.isReady);

@@ -36,7 +36,8 @@ testEachStore("targets use the instance's metrics port", async (server) => {
     "a/plain": { prometheus: { port: "9100", path: 7, scheme: "gopher" }, nothing: null, list: [1, "ä"] },
     "a/silent": { prometheus: false },
   };
-  for (const [key, metadata] of Object.entries(instances)) await client.kv.put(`services/${key}`, goValue("10.0.0.1:80", metadata));
+  for (const [key, metadata] of Object.entries(instances))
+    await client.kv.put(`services/${key}`, goValue("10.0.0.1:80", metadata));
   await client.kv.put("services/a/portless", goValue("10.0.0.1"));
   await client.kv.put("services/b/deep/six", goValue("[fd00::1]:80"));
   await using discovery = await startDiscovery(client);
@@ -169,7 +170,8 @@ testEachStore("preserves instances that expire during an outage, and notes it in
 
 testEachStore("never preserves deleted instances without a lease", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
-  for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`services/web/${host}`, goValue(`${host}:80`));
+  for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"])
+    await client.kv.put(`services/web/${host}`, goValue(`${host}:80`));
   await using cut = await connectWithProxy(server.endpoint);
   await using discovery = await startDiscovery(cut.client, { losses: { share: 0.5, keepMs: 600_000 } });
   const { get } = discovery;

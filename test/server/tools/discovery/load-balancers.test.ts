@@ -10,7 +10,9 @@ import { goValue, startDiscovery } from "./http-support.ts";
 const name = "_web._tcp.service.quorate";
 
 async function putInstances(client: Client, count: number): Promise<void> {
-  const puts = Array.from({ length: count }, (_, index) => op.put(`services/web/${index}`, goValue(`10.0.0.${index + 1}:80`)));
+  const puts = Array.from({ length: count }, (_, index) =>
+    op.put(`services/web/${index}`, goValue(`10.0.0.${index + 1}:80`)),
+  );
   await client
     .txn()
     .then(...puts)

@@ -20,7 +20,8 @@ async function setUp({ endpoint }: Store) {
     view,
     proxy: cut.proxy,
     /** Registers an instance on the lease that `expire` revokes. */
-    mortal: (service: string, host: string) => client.kv.put(`services/${service}/${host}`, goValue(`${host}:80`), { leaseId }),
+    mortal: (service: string, host: string) =>
+      client.kv.put(`services/${service}/${host}`, goValue(`${host}:80`), { leaseId }),
     lasting: (service: string, host: string) => client.kv.put(`services/${service}/${host}`, goValue(`${host}:80`)),
     expire: async () => {
       for (const id of await client.lease.list()) await client.lease.revoke(id);

@@ -23,7 +23,8 @@ test("instances that a restore loses stay listed, together with older ones that 
   await quorate("snapshot", "save", site.snapshot, `--endpoints=${site.endpoint}`, "--user=root:secret");
   await client.kv.delete("services/web/old");
   const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
-  for (const key of ["web/a", "web/b", "db/c"]) await client.kv.put(`services/${key}`, goValue(`${key.at(-1)}:80`), { leaseId });
+  for (const key of ["web/a", "web/b", "db/c"])
+    await client.kv.put(`services/${key}`, goValue(`${key.at(-1)}:80`), { leaseId });
   await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
   await using resolver = await new Registry(client).resolve("db");
   const { revision } = resolver;
@@ -75,7 +76,8 @@ test("Consul indexes across a restore", async (t) => {
     await using cut = await connectWithProxy(site.endpoint);
     const own = cut.client;
     const { id: leaseId } = await own.lease.grant({ ttl: "1h" });
-    for (const host of [1, 2, 3, 4]) await own.kv.put(`services/web/${host}`, goValue(`10.0.0.${host}:80`), { leaseId });
+    for (const host of [1, 2, 3, 4])
+      await own.kv.put(`services/web/${host}`, goValue(`10.0.0.${host}:80`), { leaseId });
     await using preserving = await startDiscovery(own, { clock, losses: { share: 0.5, keepMs: 60_000 } });
     const { view } = preserving;
     await outage(cut.proxy, view, () => client.lease.revoke(leaseId));

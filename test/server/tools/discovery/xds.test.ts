@@ -201,7 +201,8 @@ test("a change is sent at once, and those that follow it are coalesced", async (
   await using world = await start();
   const xds = world.connect();
   await endpointsOf(xds, "grpc/web");
-  const put = (port: number) => world.seen("web", () => world.client.kv.put("services/web/a", goValue(`10.0.0.1:${port}`)));
+  const put = (port: number) =>
+    world.seen("web", () => world.client.kv.put("services/web/a", goValue(`10.0.0.1:${port}`)));
   await put(1);
   assert.deepEqual(await endpointsOf(xds), ["0 x1 10.0.0.1:1"]);
   xds.request("endpoints");
