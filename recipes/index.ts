@@ -136,19 +136,9 @@ export {
   type GrpcResolverOptions,
   registerGrpcResolver,
 } from "./registry/grpc-resolver/grpc-resolver.ts";
-export {
-  type CheckChange,
-  HealthChecker,
-  type HealthCheckerEvents,
-  type HealthCheckerOptions,
-} from "./registry/persistent/health-checker.ts";
-export {
-  type HeartbeatOptions,
-  type PersistentInstanceChange,
-  type PersistentInstanceOptions,
-  PersistentInstances,
-} from "./registry/persistent/persistent-instances.ts";
-export type { CheckOptions, CheckStatus } from "./registry/records/check-options.ts";
+export type { CheckChange, HealthChecker, HealthCheckerOptions } from "./registry/persistent/health-checker.ts";
+export type { PersistentInstanceOptions, PersistentInstances } from "./registry/persistent/persistent-instances.ts";
+export type { CheckStatus, PersistentCheck } from "./registry/records/check-options.ts";
 export type { PersistentRef } from "./registry/records/persistent-store.ts";
 export type { HealthCheck } from "./registry/registration/health-probe.ts";
 export type { RegisterOptions, Registration, RegistrationState } from "./registry/registration/registration.ts";

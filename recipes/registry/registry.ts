@@ -198,7 +198,7 @@ export class Registry {
    * await using checker = await registry.startHealthChecker({ allow: ["10.0.0.0/8:5432"] });
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
    */
-  async startHealthChecker(options: HealthCheckerOptions & CallOptions): Promise<HealthChecker> {
+  async startHealthChecker(options: HealthCheckerOptions): Promise<HealthChecker> {
     const names = ["allow", "hostAddress", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"];
     checkOptions(options, names, "startHealthChecker");
     return started(new HealthChecker(this.client, this.#session, options ?? {}), options);

@@ -1,7 +1,7 @@
 // Tests of persistent instances: their records, TTL checks and the elected health checker.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type CheckOptions, Election, Registry } from "../../recipes/index.ts";
+import { Election, type PersistentCheck, Registry } from "../../recipes/index.ts";
 import { changeState } from "../../recipes/registry/records/persistent-store.ts";
 import { type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
@@ -22,7 +22,7 @@ test("invalid instances, checks and checker options are rejected, and calls time
   const registry = new Registry(client);
   const add = (...checks: object[]) => registry.persistent.add({ service: "s", address: "a:1", checks });
   for (const check of [
-    ...[{}, { tcp: "a:1", ttl: "5s" }, { tcp: "a" }, { grpc: "a:0" }, { http: "file:///etc/passwd" }, { ttl: 0 }],
+    ...[{}, { tcp: "a:1", ttl: "5s" }, { tcp: "a" }, { grpc: "a:0" }, { http: "file:///etc/passwd" }, { ttl: "0s" }],
     ...[
       { method: "DELETE" },
       { headers: { a: "b\r\nc: d" } },
@@ -34,8 +34,9 @@ test("invalid instances, checks and checker options are rejected, and calls time
   ]) {
     await assert.rejects(add(check), InvalidArgumentError, JSON.stringify(check));
   }
-  await assert.rejects(add({ id: "x", ttl: 1 }, { id: "x", ttl: 1 }), /duplicate ID/);
-  await assert.rejects(add(...Array(17).fill({ ttl: 1 })), /at most 16/);
+  await assert.rejects(add({ ttl: 30 }), /invalid check.ttl: expected a duration with a unit, got 30; use "30s"/);
+  await assert.rejects(add({ id: "x", ttl: "1s" }, { id: "x", ttl: "1s" }), /duplicate ID/);
+  await assert.rejects(add(...Array(17).fill({ ttl: "1s" })), /at most 16/);
   await assert.rejects(registry.persistent.add({ service: "s/.registry", address: "a:1" }), /reserved/);
   await assert.rejects(registry.startHealthChecker({} as never), /invalid allow list/);
 
@@ -48,7 +49,10 @@ test("invalid instances, checks and checker options are rejected, and calls time
     const calls = [
       ...[registry.persistent.add({ service: "s", address: "a:1", ...wait }), registry.persistent.get(ref, wait)],
       ...[registry.persistent.remove(ref, wait), registry.persistent.heartbeat(ref, wait)],
-      ...[registry.persistent.update(ref, {}, wait), registry.startHealthChecker({ allow: [], ...wait })],
+      ...[
+        registry.persistent.setDrained(ref, { isDrained: true }, wait),
+        registry.startHealthChecker({ allow: [], ...wait }),
+      ],
       ...[registry.drain(instance, wait), registry.resume(instance, wait), registry.setWeight(instance, 1, wait)],
       ...[registry.inspect("s", wait), registry.openCatalog(wait), registry.services(wait)],
     ];
@@ -73,7 +77,7 @@ eachTarget((world) => {
 
     // A deploy script adds it again, at another address.
     await registry.persistent.add({ service, address: "b:1", id: "main" });
-    await registry.persistent.update(ref, { drained: true, reason: "upgrade" });
+    await registry.persistent.setDrained(ref, { isDrained: true, reason: "upgrade" });
     const drained = await untilInstance(registry, service, { state: "drained", reason: "upgrade" });
     await registry.persistent.add((await registry.persistent.get(ref))!);
     assert.deepEqual(await goAddresses(client, service), []);
@@ -113,7 +117,7 @@ eachTarget((world) => {
     await persistent.heartbeat(ref, { status: "critical", output: "disk full" });
     assert.deepEqual(await goAddresses(client, service), []);
     await untilInstance(registry, service, { state: "unhealthy", reason: "ttl: disk full" });
-    assert.equal(await persistent.heartbeat(ref, { check: "other" }), false);
+    assert.equal(await persistent.heartbeat(ref, { checkId: "other" }), false);
     await persistent.remove(ref);
     assert.deepEqual([await persistent.heartbeat(ref), await keysBelow(client, `services/${service}`)], [false, []]);
   });
@@ -139,7 +143,7 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);
     const add = (first: "1h" | "3h") => {
-      const checks: CheckOptions[] = [first, "2h" as const].map((ttl) => ({ ttl, status: "passing" }));
+      const checks: PersistentCheck[] = [first, "2h" as const].map((ttl) => ({ ttl, initialStatus: "passing" }));
       return registry.persistent.add({ service, address: "a:1", checks });
     };
     const ref = await add("1h");
@@ -204,7 +208,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const registry = new Registry(client);
     await using target = await startHttpTarget();
-    const add = (name: string, check: CheckOptions) =>
+    const add = (name: string, check: PersistentCheck) =>
       registry.persistent.add({
         service: prefix + name,
         address: "a:1",
@@ -280,14 +284,14 @@ eachTarget((world) => {
     await using failing = await startHttpTarget();
     failing.status = 500;
     await using _ = await registry.startHealthChecker({ prefix, allow: [failing.address], minInterval: 10 });
-    const add = (name: string, check: CheckOptions) =>
+    const add = (name: string, check: PersistentCheck) =>
       registry.persistent.add({
         service: prefix + name,
         address: "localhost:1",
         checks: [{ ...check, deregisterAfter: 20 }],
       });
     await add("denied", { http: denied.url, ...fast });
-    await add("passing", { ttl: "1h", status: "passing" });
+    await add("passing", { ttl: "1h", initialStatus: "passing" });
     const reason = `http: ${denied.address} is not on the allow list of the health checker; add its network and port`;
     await untilInstance(registry, `${prefix}denied`, { state: "unhealthy", reason });
     await add("gone/probe", { http: failing.url, ...fast });

@@ -8,13 +8,13 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { createServer, ServerError, Status } from "nice-grpc";
 import { HealthDefinition } from "../../proto/gen/health/v1/health.ts";
-import type { CheckOptions } from "../../recipes/index.ts";
+import type { PersistentCheck } from "../../recipes/index.ts";
 import { ProbeAllowList } from "../../recipes/internal.ts";
 import { createProbe } from "../../recipes/registry/persistent/probes.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { startHttpTarget } from "./health-support.ts";
 
-const probe = (check: CheckOptions, allow = ["127.0.0.1:*"], signal = AbortSignal.timeout(60_000)) =>
+const probe = (check: PersistentCheck, allow = ["127.0.0.1:*"], signal = AbortSignal.timeout(60_000)) =>
   createProbe(check, new ProbeAllowList(allow))({ signal });
 
 test("the allow list matches networks and ports, and denies everything else", () => {
@@ -65,7 +65,7 @@ test("an HTTP probe reads no body, limits the headers and hides credentials", as
       response.writeHead(500).end("secret");
     }
   });
-  const at = (path: string): CheckOptions => ({ http: `http://${target.address}${path}` });
+  const at = (path: string): PersistentCheck => ({ http: `http://${target.address}${path}` });
   await probe(at("/endless"));
   await assert.rejects(probe(at("/headers")), { code: "HPE_HEADER_OVERFLOW" });
   await assert.rejects(probe(at("/silent"), undefined, AbortSignal.timeout(20)), /abort/);
@@ -83,7 +83,7 @@ test("an HTTP probe follows redirects to allowed targets only, and warns on stat
     if (status === "200") credentials.push([headers.authorization, headers["x-key"]]);
     response.writeHead(Number(status), location === undefined ? {} : { location }).end();
   });
-  const get = (path: string, options: CheckOptions = {}) =>
+  const get = (path: string, options: PersistentCheck = {}) =>
     probe({ http: `http://u:p@${target.address}${path}`, headers: { "x-key": "k" }, ...options }, [target.address]);
   assert.equal(await get("/302?/307?/200"), undefined);
   assert.equal(await get(`/301?http://localhost:${target.port}/200`), undefined);

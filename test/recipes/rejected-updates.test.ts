@@ -72,9 +72,9 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.state !== "connected");
     const waiting = rejection(registration.update({ weight: 2 }));
-    const closing = registration.close();
+    const closing = rejection(registration.close());
     assert((await waiting) instanceof ClosedError);
-    await closing;
+    assert.equal((await closing).name, "IndeterminateError");
   });
 
   test("a rejected update whose caller gave up does not fail the next one", async () => {

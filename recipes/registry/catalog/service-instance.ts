@@ -25,7 +25,7 @@ import type { StoredInstance } from "./instance-list.ts";
 export interface CheckState {
   /** Unique within the instance. */
   readonly id: string;
-  /** See {@link CheckOptions.name}. */
+  /** See {@link PersistentCheck.name}. */
   readonly name: string | undefined;
   /** The type of the check. `self` is the {@link RegisterOptions.check} that a process runs itself. */
   readonly type: "http" | "tcp" | "grpc" | "ttl" | "self";

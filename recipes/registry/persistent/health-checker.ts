@@ -20,8 +20,12 @@ import { ProbeAllowList } from "./allow-list.ts";
 import { HostProbes } from "./host-probes.ts";
 import { type CheckerContext, InstanceMonitor } from "./instance-monitor.ts";
 
-/** Options of {@link Registry.startHealthChecker}. */
-export interface HealthCheckerOptions {
+/**
+ * Options of {@link Registry.startHealthChecker}.
+ *
+ * @experimental
+ */
+export interface HealthCheckerOptions extends CallOptions {
   /**
    * The networks and ports that probes may connect to, each as `NETWORK:PORTS`: `10.0.0.0/8:5432`, `10.1.0.7:8000-8999`
    * or `[fd00::/8]:*`. A host name is resolved first. A probe of any other address is critical, with that reason. All
@@ -29,7 +33,7 @@ export interface HealthCheckerOptions {
    */
   readonly allow: readonly string[];
   /**
-   * An IP address by which {@link CheckOptions.runOn} names this host. The addresses of its network interfaces always do,
+   * An IP address by which {@link PersistentCheck.runOn} names this host. The addresses of its network interfaces always do,
    * so this is needed only behind NAT.
    */
   readonly hostAddress?: string | undefined;
@@ -41,7 +45,11 @@ export interface HealthCheckerOptions {
   readonly minInterval?: Duration | undefined;
 }
 
-/** A change of the status of a check. */
+/**
+ * A change of the status of a check.
+ *
+ * @experimental
+ */
 export interface CheckChange {
   /** The service name. */
   readonly service: string;
@@ -49,14 +57,6 @@ export interface CheckChange {
   readonly id: string;
   /** The check with its new status. */
   readonly check: CheckState;
-}
-
-/** Events of a {@link HealthChecker}. */
-export interface HealthCheckerEvents {
-  /** The stored status of a check changed, in a service for which this checker is elected. */
-  change: [change: CheckChange];
-  /** An operation on the cluster failed and is being retried. Without a listener, this becomes a process warning. */
-  warning: [error: unknown];
 }
 
 /** This checker's part in the election of one service. */
@@ -71,10 +71,20 @@ const maxConcurrentWrites = 16;
 /**
  * Runs the probes of persistent instances, returned by {@link Registry.startHealthChecker}. For each service, one of the running
  * checkers is elected, and another takes over if it stops. Its writes are fenced, so a paused or partitioned checker
- * cannot overwrite the results of its successor. Probes with {@link CheckOptions.runOn} need no election: the checkers
+ * cannot overwrite the results of its successor. Probes with {@link PersistentCheck.runOn} need no election: the checkers
  * on that host run them. It keeps the process alive until it or its client is closed.
+ *
+ * @experimental
  */
-export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements AsyncDisposable {
+export class HealthChecker
+  extends EventEmitter<{
+    /** The stored status of a check changed, in a service for which this checker is elected. */
+    change: [change: CheckChange];
+    /** An operation on the cluster failed and is being retried. Without a listener, this becomes a process warning. */
+    warning: [error: Error];
+  }>
+  implements AsyncDisposable
+{
   readonly #catalog: Catalog;
   readonly #session: SessionInit | undefined;
   readonly #context: CheckerContext;

@@ -6,11 +6,12 @@ import { readFromCluster, retry, waitForCluster } from "../../internal/waiting.t
 import { advertisedAddress } from "../records/address.ts";
 import {
   type Check,
-  type CheckOptions,
   type CheckStatus,
   checkedChecks,
   checkStatuses,
   needsRunOn,
+  type PersistentCheck,
+  toPersistentCheck,
   ttlOf,
 } from "../records/check-options.ts";
 import { checkedId, checkedService, checkedWeight, metadataWithZone } from "../records/endpoint-record.ts";
@@ -25,8 +26,12 @@ import {
 } from "../records/persistent-store.ts";
 import { checksAnnotation, type PersistentRecord, truncateOutput } from "../records/state-record.ts";
 
-/** Options of {@link PersistentInstances.add}. */
-export interface PersistentInstanceOptions {
+/**
+ * Options of {@link PersistentInstances.add}.
+ *
+ * @experimental
+ */
+export interface PersistentInstanceOptions extends CallOptions {
   /** Service name; see {@link RegisterOptions.service}. */
   readonly service: string;
   /** The address that clients connect to: `host:port`, `host` or `unix:PATH`. */
@@ -42,40 +47,23 @@ export interface PersistentInstanceOptions {
   /** Relative load-balancing weight, 0 or greater. Default: the stored weight, or 1 for a new instance. */
   readonly weight?: number | undefined;
   /** At most 16 checks. The instance receives traffic unless one of them is critical. Default: none. */
-  readonly checks?: readonly CheckOptions[] | undefined;
+  readonly checks?: readonly PersistentCheck[] | undefined;
   /** Data for tools, available as {@link ServiceInstance.annotations}. Unlike metadata, it is not part of an endpoint. */
   readonly annotations?: Readonly<Record<string, string>> | undefined;
 }
 
-/** Options of {@link PersistentInstances.heartbeat}. */
-export interface HeartbeatOptions extends CallOptions {
-  /** ID of the TTL check. Optional if the instance has only one. */
-  readonly check?: string | undefined;
-  /** The new status of the check. Default: `passing`. */
-  readonly status?: CheckStatus | undefined;
-  /** An explanation for operators, truncated to 500 characters. Each change of it is a write. Default: `""`. */
-  readonly output?: string | undefined;
-}
-
-/** The fields that {@link PersistentInstances.update} changes. Omitted fields are kept. */
-export interface PersistentInstanceChange {
-  /** Whether the instance is drained. A drained instance receives no traffic, and its checks keep running. */
-  readonly drained?: boolean | undefined;
-  /** Why it is drained. Used only together with `drained: true`. */
-  readonly reason?: string | undefined;
-  /** Relative load-balancing weight, 0 or greater. */
-  readonly weight?: number | undefined;
-}
-
 /**
  * Manages instances that stay registered until they are removed, such as a database. Available as
- * {@link Registry.persistent}. It holds no state, so any process can change any instance.
+ * {@link Registry.persistent}. It holds no state, so any process can change any instance. {@link Registry.drain} and
+ * {@link Registry.setWeight} apply to these instances too.
  *
  * Every method requires read and write permission on `services/<service>/`, retries while the cluster is unavailable, and rejects
  * with {@link TimeoutError} or {@link IndeterminateError} after `timeout`. All of them can be repeated safely.
  *
  * @example
  * await registry.persistent.add({ service: "db", address: "10.0.0.5:5432", checks: [{ tcp: "10.0.0.5:5432" }] });
+ *
+ * @experimental
  */
 export class PersistentInstances {
   readonly #client: Client;
@@ -92,7 +80,7 @@ export class PersistentInstances {
    * @throws {InvalidArgumentError} An option is invalid.
    * @throws {QuorateError} `CONFLICT` if a process is registered with that ID.
    */
-  async add(options: PersistentInstanceOptions & CallOptions): Promise<PersistentRef> {
+  async add(options: PersistentInstanceOptions): Promise<PersistentRef> {
     const names = ["service", "address", "port", "id", "metadata", "zone", "weight", "checks", "annotations"];
     checkOptions(options, [...names, "signal", "timeout"], "add");
     const address = advertisedAddress(options.address, options.port);
@@ -118,7 +106,7 @@ export class PersistentInstances {
       const entries: PersistentRecord["checks"][number][] = [];
       for (const [index, check] of checks.entries()) {
         const old = before?.address === address ? stored : undefined;
-        const { entry, heartbeat } = await this.#carryOver(old, check, options.checks![index]!.status, signal);
+        const { entry, heartbeat } = await this.#carryOver(old, check, options.checks![index]!.initialStatus, signal);
         entries.push(entry);
         if (heartbeat !== undefined) heartbeats.set(check.id, heartbeat);
       }
@@ -147,7 +135,14 @@ export class PersistentInstances {
     );
     if (record === undefined) return undefined;
     const { address, metadata, weight, annotations } = record;
-    return { ...checked, address, metadata, weight, annotations, checks: record.checks.map(({ check }) => check) };
+    return {
+      ...checked,
+      address,
+      metadata,
+      weight,
+      annotations,
+      checks: record.checks.map(({ check }) => toPersistentCheck(check)),
+    };
   }
 
   /** Removes an instance. Returns `false` if it did not exist. */
@@ -167,19 +162,29 @@ export class PersistentInstances {
    * restores one that was removed.
    *
    * @returns `false` if the instance or its TTL check does not exist.
-   * @throws {InvalidArgumentError} The instance has several TTL checks and `check` is not set.
+   * @throws {InvalidArgumentError} The instance has several TTL checks and `checkId` is not set.
    */
-  async heartbeat(ref: PersistentRef, options: HeartbeatOptions = {}): Promise<boolean> {
-    checkOptions(options, ["check", "status", "output", "signal", "timeout"], "heartbeat");
+  async heartbeat(
+    ref: PersistentRef,
+    options: CallOptions & {
+      /** ID of the TTL check. Optional if the instance has only one. */
+      readonly checkId?: string | undefined;
+      /** The new status of the check. Default: `passing`. */
+      readonly status?: CheckStatus | undefined;
+      /** An explanation for operators, truncated to 500 characters. Each change of it is a write. Default: `""`. */
+      readonly output?: string | undefined;
+    } = {},
+  ): Promise<boolean> {
+    checkOptions(options, ["checkId", "status", "output", "signal", "timeout"], "heartbeat");
     checkChoice(options.status, checkStatuses, "status");
     const result = { status: options.status ?? "passing", output: truncateOutput(String(options.output ?? "")) };
     let isFound = false;
     await this.#change(checkedRef(ref), options, async (stored, signal) => {
       const [check, other] = (stored.record?.checks ?? [])
         .map((entry) => entry.check)
-        .filter(({ id, ttl, runOn }) => ttl !== undefined && runOn === undefined && id === (options.check ?? id));
+        .filter(({ id, ttl, runOn }) => ttl !== undefined && runOn === undefined && id === (options.checkId ?? id));
       if (other !== undefined) {
-        throw new InvalidArgumentError(`invalid heartbeat: ${subjectOf(ref)} has several TTL checks; set \`check\``);
+        throw new InvalidArgumentError(`invalid heartbeat: ${subjectOf(ref)} has several TTL checks; set \`checkId\``);
       }
       isFound = check !== undefined;
       if (check === undefined) return stored;
@@ -196,7 +201,7 @@ export class PersistentInstances {
    * @returns `false` if the instance does not exist.
    * @throws {InvalidArgumentError} The check is invalid, or the instance would have more than 16.
    */
-  async setCheck(ref: PersistentRef, check: CheckOptions, options: CallOptions = {}): Promise<boolean> {
+  async setCheck(ref: PersistentRef, check: PersistentCheck, options: CallOptions = {}): Promise<boolean> {
     checkOptions(options, ["signal", "timeout"], "setCheck");
     const added = checkedChecks([check])[0]!;
     let isFound = false;
@@ -205,8 +210,8 @@ export class PersistentInstances {
       const { record, heartbeats } = withoutCheck(stored, added.id);
       if (record === undefined) return stored;
       checkHost(added, record.address);
-      checkedChecks([...record.checks.map((entry) => entry.check), added]);
-      const { entry, heartbeat } = await this.#carryOver(stored, added, check.status, signal);
+      checkedChecks([...record.checks.map((entry) => entry.check), added].map(toPersistentCheck));
+      const { entry, heartbeat } = await this.#carryOver(stored, added, check.initialStatus, signal);
       return {
         record: { ...record, checks: [...record.checks, entry] },
         heartbeats: heartbeat === undefined ? heartbeats : new Map(heartbeats).set(added.id, heartbeat),
@@ -227,20 +232,17 @@ export class PersistentInstances {
     return hasExisted;
   }
 
-  /** Drains or resumes an instance, or changes its weight. Returns `false` if it does not exist. */
-  async update(ref: PersistentRef, change: PersistentInstanceChange, options: CallOptions = {}): Promise<boolean> {
-    checkOptions(change, ["drained", "reason", "weight"], "update");
-    checkOptions(options, ["signal", "timeout"], "update");
-    const { drained, reason, weight } = change;
-    const drainReason = drained === true && reason !== undefined ? truncateOutput(String(reason)) : undefined;
-    const fields = {
-      ...(drained === undefined ? {} : { isDrained: drained, drainReason }),
-      ...(weight === undefined ? {} : { weight: checkedWeight(weight) }),
-    };
+  /** @internal Drains or resumes an instance by ID, for Consul's maintenance mode. Returns `false` if it does not exist. */
+  async setDrained(
+    ref: PersistentRef,
+    { isDrained, reason }: { readonly isDrained: boolean; readonly reason?: string | undefined },
+    options: CallOptions = {},
+  ): Promise<boolean> {
+    const drainReason = isDrained && reason !== undefined ? truncateOutput(reason) : undefined;
     let isFound = false;
     await this.#change(checkedRef(ref), options, ({ record, heartbeats }) => {
       isFound = record !== undefined;
-      return { record: record === undefined ? undefined : { ...record, ...fields }, heartbeats };
+      return { record: record === undefined ? undefined : { ...record, isDrained, drainReason }, heartbeats };
     });
     return isFound;
   }

@@ -8,7 +8,7 @@ import { request as httpsRequest } from "node:https";
 import { connect, isIP, isIPv6 } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { isLoopback } from "../records/address.ts";
-import { type CheckOptions, describeTarget, type ProbeTarget, targetOf } from "../records/check-options.ts";
+import { type CheckFields, describeTarget, type ProbeTarget, targetOf } from "../records/check-options.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 
 const deniedText = "is not on the allow list of the health checker; add its network and port";
@@ -25,7 +25,7 @@ interface Outcome {
 
 /** One attempt of a probe, at one of the addresses of its host. */
 interface Attempt {
-  readonly check: CheckOptions;
+  readonly check: CheckFields;
   readonly target: ProbeTarget;
   readonly address: string;
   readonly signal: AbortSignal;
@@ -45,7 +45,7 @@ const redirectStatuses = new Set([301, 302, 303, 307, 308]);
  * @throws {InvalidArgumentError} The target is malformed.
  */
 export function createProbe(
-  check: CheckOptions,
+  check: CheckFields,
   allowList: ProbeAllowList | "any",
 ): (context: { readonly signal: AbortSignal }) => Promise<string | undefined> {
   targetOf(check);
@@ -60,7 +60,7 @@ export function createProbe(
 }
 
 async function probeOnce(
-  check: CheckOptions,
+  check: CheckFields,
   allowList: ProbeAllowList | "any",
   signal: AbortSignal,
 ): Promise<Outcome | undefined> {
@@ -84,7 +84,7 @@ async function probeOnce(
 }
 
 /** Returns the check for the target of a redirect. Credentials stay with their host, and never move to plaintext. */
-function redirected(check: CheckOptions, location: URL): CheckOptions {
+function redirected(check: CheckFields, location: URL): CheckFields {
   const [from, to] = [targetOf(check), targetOf({ http: location.href })];
   if (isLoopback(to.host) && !isLoopback(from.host) && check.runOn === undefined) {
     throw new Error(`${describeTarget(check)} redirected to ${to.host}, which is the checker's own host`);

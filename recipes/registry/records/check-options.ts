@@ -2,8 +2,9 @@
 // because the checker must not trust what other clients have written.
 import { validateHeaderName, validateHeaderValue } from "node:http";
 import { isIP } from "node:net";
-import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type Duration, type DurationString, InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { ttlToMs } from "../../../sdk/internal/ttl.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
 import { isLoopback, splitAddress } from "./address.ts";
@@ -14,8 +15,10 @@ export type CheckStatus = "passing" | "warning" | "critical";
 /**
  * A check of a persistent instance. Set exactly one of `http`, `tcp`, `grpc` and `ttl`. The first three are probes,
  * which need a running {@link HealthChecker}.
+ *
+ * @experimental
  */
-export interface CheckOptions {
+export interface PersistentCheck {
   /** Unique within the instance. Default: the type of the check, such as `http`, and `http:2` for a second one. */
   readonly id?: string | undefined;
   /** A name for display. */
@@ -37,10 +40,10 @@ export interface CheckOptions {
   /** The name that the certificate must have in a probe over TLS. Default: the host of the probe. */
   readonly tlsServerName?: string | undefined;
   /**
-   * The check turns critical if no {@link PersistentInstances.heartbeat} arrives for this long. Rounded up to whole
-   * seconds; servers have a minimum of about 2 s.
+   * The check turns critical if no {@link PersistentInstances.heartbeat} arrives for this long, such as `"30s"`.
+   * Rounded up to whole seconds; servers have a minimum of about 2 s.
    */
-  readonly ttl?: Duration | undefined;
+  readonly ttl?: DurationString | undefined;
   /** Delay between probes; at least the checker's `minInterval`. Default: `"10s"`. */
   readonly interval?: Duration | undefined;
   /** Time after which a probe has failed; the checker allows at most 30 s. Default: `"2s"`. */
@@ -59,13 +62,18 @@ export interface CheckOptions {
    */
   readonly runOn?: string | undefined;
   /** Status of a new check until its first probe or heartbeat. Default: `critical`. */
-  readonly status?: CheckStatus | undefined;
+  readonly initialStatus?: CheckStatus | undefined;
   /** A {@link HealthChecker} removes the instance once this check has been critical for this long. Default: never. */
   readonly deregisterAfter?: Duration | undefined;
 }
 
+/** A check as it was given or as it is stored, where its TTL is in milliseconds. */
+export interface CheckFields extends Omit<PersistentCheck, "ttl"> {
+  readonly ttl?: Duration | undefined;
+}
+
 /** A validated check. Durations are in milliseconds. */
-export interface Check extends Omit<CheckOptions, "status"> {
+export interface Check extends Omit<CheckFields, "initialStatus"> {
   readonly id: string;
   readonly ttl?: number | undefined;
   readonly interval?: number | undefined;
@@ -96,7 +104,7 @@ export const ttlOf = ({ ttl, runOn }: Check): number | undefined =>
   ttl ?? (runOn === undefined ? undefined : hostProbeTtlMs);
 
 /** Whether a probe tests the host of whichever checker is elected, although the instance is on one particular host. */
-export const needsRunOn = (check: CheckOptions, address: string): boolean =>
+export const needsRunOn = (check: CheckFields, address: string): boolean =>
   (check.ttl ?? check.runOn) === undefined &&
   isLoopback(targetOf(check).host) &&
   !address.startsWith("unix:") &&
@@ -115,28 +123,29 @@ export const checkStatuses: readonly CheckStatus[] = ["passing", "warning", "cri
 
 const optionNames = [
   ...["id", "name", ...types, "method", "headers", "tlsSkipVerify", "tlsServerName"],
-  ...["interval", "timeout", "failureThreshold", "status", "deregisterAfter"],
+  ...["interval", "timeout", "failureThreshold", "initialStatus", "deregisterAfter"],
   ...["followRedirects", "warningThreshold", "successThreshold", "runOn"],
 ];
 
-export const typeOfCheck = (check: CheckOptions): (typeof types)[number] =>
+export const typeOfCheck = (check: CheckFields): (typeof types)[number] =>
   types.find((type) => check[type] !== undefined)!;
 
 /** Returns the target of a valid probe for display, without the credentials and query of its URL. */
-export function describeTarget({ http, tcp, grpc }: CheckOptions): string | undefined {
+export function describeTarget({ http, tcp, grpc }: CheckFields): string | undefined {
   if (http === undefined) return tcp ?? grpc;
   const { origin, pathname } = new URL(http);
   return origin + pathname;
 }
 
 /** Validates the checks of an instance and assigns the missing IDs. */
-export function checkedChecks(checks: readonly CheckOptions[]): readonly Check[] {
+export function checkedChecks(checks: readonly PersistentCheck[]): readonly Check[] {
   if (!Array.isArray(checks) || checks.length > maxChecks) {
     throw new InvalidArgumentError(`invalid checks: expected an array of at most ${maxChecks} checks`);
   }
   const ids = new Set<string>();
-  return checks.map((options: CheckOptions, index) => {
+  return checks.map((options: PersistentCheck, index) => {
     checkOptions(options, optionNames, "check");
+    if (options.ttl !== undefined) ttlToMs(options.ttl, "check.ttl");
     const type = typeOfCheck(options);
     const position = checks.slice(0, index + 1).filter((other) => typeOfCheck(other) === type).length;
     const check = checkedCheck({ ...options, id: options.id ?? (position === 1 ? type : `${type}:${position}`) });
@@ -146,8 +155,12 @@ export function checkedChecks(checks: readonly CheckOptions[]): readonly Check[]
   });
 }
 
+/** Returns a stored check in the form that {@link checkedChecks} accepts. */
+export const toPersistentCheck = ({ ttl, ...rest }: Check): PersistentCheck =>
+  ttl === undefined ? rest : { ...rest, ttl: `${ttl}ms` };
+
 /** Validates a check that has an ID. Unknown fields, which a later version may have stored, are dropped. */
-export function checkedCheck(options: CheckOptions): Check {
+export function checkedCheck(options: CheckFields): Check {
   const { id, name, http, tcp, grpc, method, headers, tlsSkipVerify, tlsServerName, failureThreshold } = options;
   if (types.filter((type) => options[type] !== undefined).length !== 1) {
     throw new InvalidArgumentError("invalid check: expected exactly one of http, tcp, grpc and ttl");
@@ -158,7 +171,7 @@ export function checkedCheck(options: CheckOptions): Check {
     }
   }
   checkChoice(method, ["GET", "HEAD"], "check.method");
-  checkChoice(options.status, checkStatuses, "check.status");
+  checkChoice(options.initialStatus, checkStatuses, "check.initialStatus");
   const { followRedirects, warningThreshold, successThreshold, runOn } = options;
   checkFailureThreshold(failureThreshold);
   checkThreshold(warningThreshold, "warningThreshold");
@@ -207,7 +220,7 @@ function checkThreshold(threshold: number | undefined, field: string): void {
 }
 
 /** Parses the target of a probe. @throws {InvalidArgumentError} It is malformed. */
-export function targetOf({ http, tcp, grpc }: CheckOptions): ProbeTarget {
+export function targetOf({ http, tcp, grpc }: CheckFields): ProbeTarget {
   if (http !== undefined) {
     const url = URL.canParse(http) ? new URL(http) : undefined;
     if (url === undefined || !/^https?:$/.test(url.protocol) || url.port === "0") {

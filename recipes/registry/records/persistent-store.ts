@@ -18,7 +18,11 @@ import {
   resultsOf,
 } from "./state-record.ts";
 
-/** Identifies a persistent instance. */
+/**
+ * Identifies a persistent instance.
+ *
+ * @experimental
+ */
 export interface PersistentRef {
   /** The service name. */
   readonly service: string;

@@ -11,7 +11,7 @@
 import { reasonOf } from "../../errors.ts";
 import {
   type Check,
-  type CheckOptions,
+  type CheckFields,
   type CheckStatus,
   checkedCheck,
   checkStatuses,
@@ -149,8 +149,8 @@ function checkList<T>(value: unknown): readonly T[] {
 }
 
 function parseChecks(value: unknown, annotation: string): PersistentRecord["checks"] {
-  const annotated = checkList<CheckOptions>(parseRecord(annotation)).map(checkedCheck);
-  return checkList<{ check: CheckOptions; result?: Fields }>(value).map(({ check, result }) => ({
+  const annotated = checkList<CheckFields>(parseRecord(annotation)).map(checkedCheck);
+  return checkList<{ check: CheckFields; result?: Fields }>(value).map(({ check, result }) => ({
     check: annotated.find(({ id }) => id === check.id) ?? checkedCheck(check),
     result: result === undefined ? undefined : parseResult(result),
   }));

@@ -1,7 +1,7 @@
 // The --check-* flags of `service register`, `service register` and `service add-persistent`.
-import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
+import type { HealthCheck, PersistentCheck } from "../../../recipes/index.ts";
 import { createProbe } from "../../../recipes/registry/persistent/probes.ts";
-import { checkedChecks, needsRunOn } from "../../../recipes/registry/records/check-options.ts";
+import { checkedChecks, needsRunOn, toPersistentCheck } from "../../../recipes/registry/records/check-options.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -31,10 +31,12 @@ const timingOf = (flags: FlagValues) => ({
 });
 
 /** Returns the probes that the flags configure. */
-function readProbes(flags: FlagValues, more: CheckOptions = {}): readonly CheckOptions[] {
+function readProbes(flags: FlagValues, more: PersistentCheck = {}): readonly PersistentCheck[] {
   const given = probeTypes.filter((type) => flags.string(`check-${type}`) !== "");
   try {
-    return checkedChecks(given.map((type) => ({ [type]: flags.string(`check-${type}`), ...timingOf(flags), ...more })));
+    return checkedChecks(
+      given.map((type) => ({ [type]: flags.string(`check-${type}`), ...timingOf(flags), ...more })),
+    ).map(toPersistentCheck);
   } catch (error) {
     throw badArguments(
       (error as Error).message.replace("invalid check.", "invalid --check-").replace("runOn", "run-on"),
@@ -43,7 +45,7 @@ function readProbes(flags: FlagValues, more: CheckOptions = {}): readonly CheckO
 }
 
 /** Returns the probes of a persistent instance, which a checker on any host may run. */
-export function readPersistentProbes(flags: FlagValues, address: string): readonly CheckOptions[] {
+export function readPersistentProbes(flags: FlagValues, address: string): readonly PersistentCheck[] {
   const runOn = flags.string("check-run-on") || undefined;
   const probes = readProbes(flags, { runOn });
   if (runOn !== undefined && probes.length === 0) throw badArguments("--check-run-on requires a check");

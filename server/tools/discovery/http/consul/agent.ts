@@ -179,7 +179,7 @@ export class ConsulAgent {
       checks: [...kept.map((check) => (needsRunOn(check, address) ? place(check, host) : check)), ...definition.checks],
       annotations: annotationsOf({ id, scope, version, taggedAddresses, warningWeight: weights?.warning }),
     });
-    if (replacesChecks && stored !== undefined) await instances.update(ref, { drained: false }, wait);
+    if (replacesChecks && stored !== undefined) await instances.setDrained(ref, { isDrained: false }, wait);
     return version;
   }
 
@@ -212,19 +212,19 @@ export class ConsulAgent {
 
   async #setMaintenance(request: AgentRequest, id: string): Promise<void> {
     if (!request.query.has("enable")) throw new HttpError(400, "Missing value for enable");
-    const drained = isEnabled(request.query, "enable");
+    const isDrained = isEnabled(request.query, "enable");
     const reason = request.query.get("reason") ?? "";
-    const change = drained && reason !== "" ? { drained, reason } : { drained };
+    const change = { isDrained, reason: reason === "" ? undefined : reason };
     const find = () => this.#index.byId(request.origin, id);
     await this.#applyToAll(request, `service ID "${id}"`, find, (instances, ref) =>
-      instances.update(ref, change, { timeout: writeTimeoutMs }),
+      instances.setDrained(ref, change, { timeout: writeTimeoutMs }),
     );
   }
 
   async #heartbeat(request: AgentRequest, check: string, status: CheckStatus, output: string): Promise<void> {
     const find = () => this.#index.byCheck(request.origin, check);
     await this.#applyToAll(request, `TTL check ID "${check}"`, find, (instances, ref) =>
-      instances.heartbeat(ref, { check, status, output, timeout: writeTimeoutMs }),
+      instances.heartbeat(ref, { checkId: check, status, output, timeout: writeTimeoutMs }),
     );
   }
 

@@ -2,7 +2,7 @@
 // check `localhost`. This file decides which host a request comes from.
 import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
-import type { CheckOptions } from "../../../../../recipes/index.ts";
+import type { PersistentCheck } from "../../../../../recipes/index.ts";
 import { isLoopback, splitAddress } from "../../../../../recipes/registry/records/address.ts";
 import { hostProbeTtlMs, needsRunOn, targetOf } from "../../../../../recipes/registry/records/check-options.ts";
 import type { LocalHost } from "../../local-host.ts";
@@ -19,9 +19,9 @@ export interface Origin {
   /** The default of `Address`; `undefined` if the caller's address is unknown. */
   readonly address: string | undefined;
   /** Sets the host that must run a check. @throws {HttpError} 400 if no host is known to reach its target. */
-  place(check: CheckOptions, instanceHost: string): CheckOptions;
+  place(check: PersistentCheck, instanceHost: string): PersistentCheck;
   /** Returns a check that fails with this host, like Consul's `serfHealth`, if the instance is on it. */
-  hostChecks(id: string, instanceHost: string): Promise<readonly CheckOptions[]>;
+  hostChecks(id: string, instanceHost: string): Promise<readonly PersistentCheck[]>;
 }
 
 export async function originOf(request: HttpRequest, localHost: LocalHost, idScope: IdScope): Promise<Origin> {
@@ -57,7 +57,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     // Use the detected address: a checker that cannot list its interfaces recognizes its host only by that.
     const runOn = await localHost.address();
     if (runOn === undefined) return [];
-    return [{ id: hostCheckId(id), name: "Host", ttl: hostProbeTtlMs, runOn, status: "passing" }];
+    return [{ id: hostCheckId(id), name: "Host", ttl: `${hostProbeTtlMs}ms`, runOn, initialStatus: "passing" }];
   };
   if (isGlobal) return { scope: "consul", formerScope: "consul", address: undefined, place, hostChecks };
   const plain = { scope: caller, formerScope: caller, address: caller, place, hostChecks };

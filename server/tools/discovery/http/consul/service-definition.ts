@@ -1,7 +1,7 @@
 // Parses the definitions of services and checks. As in Consul, field names are case-insensitive, `null` means absent, and
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
-import type { CheckOptions, CheckStatus } from "../../../../../recipes/index.ts";
+import type { CheckStatus, PersistentCheck } from "../../../../../recipes/index.ts";
 import { maxProbeTimeoutMs } from "../../../../../recipes/registry/records/check-options.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
@@ -17,7 +17,7 @@ export interface ServiceDefinition {
   readonly meta: { readonly [name: string]: string };
   readonly weights: { readonly passing: number; readonly warning: number } | undefined;
   readonly taggedAddresses: TaggedAddresses;
-  readonly checks: readonly CheckOptions[];
+  readonly checks: readonly PersistentCheck[];
 }
 
 const maxNameLength = 256;
@@ -135,7 +135,7 @@ export function parseServiceDefinition(body: unknown, defaultDeregisterAfterMs: 
 export function parseCheckRegistration(
   body: unknown,
   defaultDeregisterAfterMs: number,
-): { readonly serviceId: string; readonly check: CheckOptions } {
+): { readonly serviceId: string; readonly check: PersistentCheck } {
   const fields = new Fields(body, "the check definition");
   const [name, serviceId] = [fields.string("Name"), fields.string("ServiceID")];
   if (name === "") throw new HttpError(400, "Missing check name");
@@ -182,13 +182,13 @@ export function parseStatus(status: string): CheckStatus {
   throw invalid(`Status must be passing, warning or critical, got "${status}"`);
 }
 
-function parseCheck(fields: Fields, id: string, name: string, defaultDeregisterAfterMs: number): CheckOptions {
+function parseCheck(fields: Fields, id: string, name: string, defaultDeregisterAfterMs: number): PersistentCheck {
   const [http, tcp, grpc] = [fields.string("HTTP"), fields.string("TCP"), fields.string("GRPC")];
   const [ttl, interval] = [fields.durationMs("TTL"), fields.durationMs("Interval")];
   const deregisterAfterMs = fields.durationMs("DeregisterCriticalServiceAfter") ?? defaultDeregisterAfterMs;
   const common = {
     id,
-    status: parseStatus(fields.string("Status") || "critical"),
+    initialStatus: parseStatus(fields.string("Status") || "critical"),
     ...(name === "" ? {} : { name }),
     ...(deregisterAfterMs === 0 ? {} : { deregisterAfter: Math.max(minDeregisterAfterMs, deregisterAfterMs) }),
   };
@@ -207,7 +207,7 @@ function parseCheck(fields: Fields, id: string, name: string, defaultDeregisterA
     throw invalid("a check must have exactly one of TTL, HTTP, TCP and GRPC");
   }
   if (ttl !== undefined && interval !== undefined) throw invalid("a check cannot have both TTL and Interval");
-  if (ttl !== undefined) return { ...common, ttl };
+  if (ttl !== undefined) return { ...common, ttl: `${ttl}ms` };
   if (interval === undefined) throw invalid("an HTTP, TCP or GRPC check must have an Interval");
   if (timeout > maxProbeTimeoutMs) throw invalid(`Timeout must be at most ${maxProbeTimeoutMs / 1000}s`);
   if (warningThreshold !== undefined && warningThreshold > failureThreshold) {
