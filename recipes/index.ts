@@ -1,6 +1,6 @@
 // Public API of the recipes: coordination primitives built on the public SDK.
-export { Barrier, type HoldOptions } from "./barrier/barrier.ts";
-export { BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
+export { Barrier } from "./barrier/barrier.ts";
+export { type BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
 export { type ClusterSourceOptions, clusterSource } from "./config/cluster-source.ts";
 export { Config } from "./config/config.ts";
 export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
@@ -53,63 +53,35 @@ export type {
   Rollout,
   WidenOptions,
 } from "./config/releases/release-types.ts";
-export type {
-  ConfigDiagnostics,
-  OwnershipDiagnostics,
-  RegistrationDiagnostics,
-  RequestDiagnostics,
-  ResolutionDiagnostics,
-} from "./diagnostics.ts";
-export {
-  Election,
-  type ElectionInspection,
-  type ElectionOptions,
-  type Leader,
-  Leadership,
-} from "./election/election.ts";
-export { type LeaderChange, LeaderWatch } from "./election/leader-watch.ts";
+export type { RecipeDiagnostics } from "./diagnostics.ts";
+export { Election, type Leader, type Leadership } from "./election/election.ts";
+export type { LeaderWatch } from "./election/leader-watch.ts";
 export { type OwnershipKind, OwnershipLostError, type OwnershipLostReason, SessionLostError } from "./errors.ts";
 export { Group, type GroupOptions } from "./group/group.ts";
-export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
-export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
-export type { RemovalResult } from "./internal/leased-key/presence.ts";
-export { type RunOnceContext, runOnce } from "./jobs/once.ts";
-export {
-  Schedule,
-  type ScheduleContext,
-  type ScheduleEvents,
-  type ScheduleOptions,
-  startSchedule,
-} from "./jobs/schedule.ts";
+export type { GroupMember, GroupMemberList } from "./group/member-list.ts";
+export type { JoinOptions, Membership } from "./group/membership.ts";
+export { runOnce } from "./jobs/once.ts";
+export { type Schedule, type ScheduleContext, type ScheduleOptions, startSchedule } from "./jobs/schedule.ts";
 export type { ScheduleRun } from "./jobs/schedule-record.ts";
 export {
-  Singleton,
+  type Singleton,
   type SingletonContext,
-  type SingletonEvents,
   type SingletonOptions,
   type SingletonState,
   startSingleton,
 } from "./jobs/singleton.ts";
-export { HeldLock, Lockable } from "./lock/lockable.ts";
-export { acquireLocks, HeldLocks } from "./lock/multi-lock.ts";
-export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
-export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
-export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
-export type { HolderInfo, LockContender } from "./ownership/contenders.ts";
-export { Ownership, type OwnershipState } from "./ownership/ownership.ts";
-export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/consumer.ts";
-export type { DeadLetter, DeadLetterListOptions, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
-export { type FailOptions, QueueItem } from "./queue/item.ts";
-export type { QueueKeyLayout } from "./queue/layout.ts";
-export type { AddResult } from "./queue/producer.ts";
-export {
-  type AddAllOptions,
-  type AddOptions,
-  type CancelResult,
-  Queue,
-  type QueueInspection,
-  type QueueOptions,
-} from "./queue/queue.ts";
+export type { HeldLock, Lockable } from "./lock/lockable.ts";
+export { acquireLocks, type HeldLocks } from "./lock/multi-lock.ts";
+export { type LockOptions, Mutex } from "./lock/mutex.ts";
+export { ReadWriteLock } from "./lock/read-write-lock.ts";
+export { Semaphore, type SemaphoreOptions } from "./lock/semaphore.ts";
+export type { RecipeOptions } from "./options.ts";
+export type { LockContender } from "./ownership/contenders.ts";
+export type { Ownership } from "./ownership/ownership.ts";
+export type { Consumer, ConsumerOptions } from "./queue/consumer.ts";
+export type { DeadLetterQueue } from "./queue/dead-letter-queue.ts";
+export type { QueueItem } from "./queue/item.ts";
+export { type AddOptions, Queue, type QueueOptions } from "./queue/queue.ts";
 export { ServiceFetchError, type ServiceFetchErrorCode } from "./registry/calls/fetch-error.ts";
 export type { GrpcChannelOptions, GrpcModule } from "./registry/calls/grpc-channel.ts";
 export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
@@ -156,9 +128,9 @@ export { connectService, QuorateService, type ServiceOptions } from "./service/s
 export type { Stoppable } from "./service/stoppable.ts";
 export { openSession, Session, type SessionEvents, type SessionOptions, type SessionState } from "./session/session.ts";
 export { type SessionInit, SessionSource, sharedSession } from "./session/session-source.ts";
-export { collectMetrics, type MetricsOptions, type PrometheusModule } from "./telemetry/metrics.ts";
-export { type OpenTelemetryModule, type TracingOptions, traceSpans } from "./telemetry/tracing.ts";
+export { collectMetrics } from "./telemetry/metrics.ts";
+export { traceSpans } from "./telemetry/tracing.ts";
 export { Topic, type TopicOptions } from "./topic/topic.ts";
-export { type ReadOptions as TopicReadOptions, type TopicMessage, TopicReader } from "./topic/topic-reader.ts";
-export { Counter, type ValueOptions } from "./values/counter.ts";
-export { type SharedState, SharedValue, type SharedValueOptions } from "./values/shared-value.ts";
+export type { TopicMessage, TopicReader, TopicReadOptions } from "./topic/topic-reader.ts";
+export { Counter } from "./values/counter.ts";
+export { SharedValue, type SharedValueOptions, type ValueSnapshot } from "./values/shared-value.ts";

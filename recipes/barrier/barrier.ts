@@ -13,15 +13,6 @@ import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 /** How long a request can be delayed. Linux stops retransmitting after about 15 minutes. */
 const maxRequestDelayMs = 20 * 60_000;
 
-/** Options of {@link Barrier.hold}. */
-export interface HoldOptions extends CallOptions {
-  /**
-   * Attaches the barrier to a session, so that it is released when the session ends, for example because the holder
-   * crashed. Default: none; the barrier stays held until it is released.
-   */
-  readonly session?: SessionInit;
-}
-
 /**
  * A distributed barrier. While it is held, {@link Barrier.wait} blocks.
  *
@@ -55,7 +46,15 @@ export class Barrier {
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    * @throws {IndeterminateError} The outcome of the write is unknown.
    */
-  async hold(options: HoldOptions = {}): Promise<boolean> {
+  async hold(
+    options: {
+      /**
+       * Attaches the barrier to a session, so that it is released when the session ends, for example because the holder
+       * crashed. Default: none; the barrier stays held until it is released.
+       */
+      readonly session?: SessionInit;
+    } & CallOptions = {},
+  ): Promise<boolean> {
     checkOptions(options, ["session", "signal", "timeout"], "hold");
     const { session, ...waitOptions } = options;
     return this.#withDeadline(waitOptions, async (deadline) => {
@@ -90,23 +89,21 @@ export class Barrier {
   }
 
   /**
-   * Releases the barrier and unblocks all waiters.
+   * Releases the barrier and unblocks all waiters. Does nothing if it is not held.
    *
-   * @returns `false` if it was not held.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    * @throws {IndeterminateError} The outcome of the delete is unknown.
    */
-  async release(options: CallOptions = {}): Promise<boolean> {
+  async release(options: CallOptions = {}): Promise<void> {
     return this.#withDeadline(options, async (deadline) => {
       const held = await this.#readPosition(deadline);
-      if (held.createRevision === undefined) return false;
+      if (held.createRevision === undefined) return;
       // Delete only the key that was read, so that a retry cannot release a barrier that was held again since.
       const opening = this.#client
         .txn()
         .if(compare(this.name).createRevision("==", held.createRevision))
         .then(op.delete(this.name));
       await retry(deadline, (signal) => opening.commit({ signal }));
-      return true;
     });
   }
 

@@ -14,7 +14,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { anySignal, awaitWatch, retry, retryRead, type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
-import type { MutexOptions } from "../lock/mutex.ts";
+import type { LockOptions } from "../lock/mutex.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
 import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
@@ -24,7 +24,7 @@ import { waitDelete } from "../ownership/wait-delete.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 
 /** Options of {@link DoubleBarrier}. */
-export interface DoubleBarrierOptions extends MutexOptions {
+export interface DoubleBarrierOptions extends LockOptions {
   /** Number of participants per round, from 1 to 100. Must be the same for all users of the barrier. */
   readonly count: number;
 }

@@ -4,19 +4,14 @@ import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
+import type { RecipeOptions } from "../options.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
 import { type Contender, checkedName, listContenders, waiterSpecOf } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
-import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
-
-/** Options of {@link Election}. */
-export interface ElectionOptions {
-  /** The session to campaign with. Default: the client's shared session. */
-  readonly session?: SessionInit | undefined;
-}
 
 /** The leader of an election, or a candidate. */
 export interface Leader {
@@ -106,16 +101,6 @@ export class Leadership extends Ownership {
   }
 }
 
-/** Result of {@link Election.inspect}. */
-export interface ElectionInspection {
-  /** The store revision that this reflects. */
-  readonly revision: bigint;
-  /** The current leader; `undefined` if there is none. */
-  readonly leader: Leader | undefined;
-  /** The other candidates, in the order in which they would be elected. */
-  readonly candidates: readonly Leader[];
-}
-
 /**
  * A leader election.
  *
@@ -147,7 +132,7 @@ export class Election {
   readonly #sessions: Sessions;
 
   /** Sends no requests. `name` must not be empty. */
-  constructor(client: Client, name: string, options: ElectionOptions = {}) {
+  constructor(client: Client, name: string, options: RecipeOptions = {}) {
     checkOptions(options, ["session"], "Election");
     this.name = checkedName(name);
     this.#client = client;
@@ -185,7 +170,14 @@ export class Election {
   }
 
   /** Returns the leader and the waiting candidates without campaigning. */
-  async inspect(options: CallOptions = {}): Promise<ElectionInspection> {
+  async inspect(options: CallOptions = {}): Promise<{
+    /** The store revision that this reflects. */
+    readonly revision: bigint;
+    /** The current leader; `undefined` if there is none. */
+    readonly leader: Leader | undefined;
+    /** The other candidates, in the order in which they would be elected. */
+    readonly candidates: readonly Leader[];
+  }> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [leader, ...candidates] = contenders.map(toLeader);
     return { revision, leader, candidates };

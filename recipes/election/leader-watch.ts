@@ -5,20 +5,17 @@ import type { Client, Watch, WatchBatch, WatchEvent } from "../../sdk/index.ts";
 import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
 import type { Leader } from "./election.ts";
 
-/** A change of the leader or of its value. */
-export interface LeaderChange {
-  /** Store revision of the change. Never decreases. */
-  readonly revision: bigint;
-  /** The new leader; `undefined` if there is none. */
-  readonly leader: Leader | undefined;
-}
-
-/** An async iterator of leader changes, returned by {@link Election.observe}. */
-export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDisposable {
+/**
+ * An async iterator of leader changes, returned by {@link Election.observe}. Each has the store `revision`, which never
+ * decreases, and the new `leader`, which is `undefined` if there is none.
+ */
+export class LeaderWatch
+  implements AsyncIterableIterator<{ readonly revision: bigint; readonly leader: Leader | undefined }>, AsyncDisposable
+{
   readonly #name: string;
   readonly #watch: Watch<string>;
   readonly #candidates = new Map<string, Leader>();
-  readonly #changes: LeaderChange[] = [];
+  readonly #changes: { readonly revision: bigint; readonly leader: Leader | undefined }[] = [];
   #last: Leader | undefined;
   #isFirst = true;
 
@@ -34,17 +31,19 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
   }
 
   /** Returns the next change, or `done` after {@link close}. Calls must not overlap. */
-  async next(): Promise<IteratorResult<LeaderChange, undefined>> {
+  async next(): Promise<IteratorResult<{ readonly revision: bigint; readonly leader: Leader | undefined }, undefined>> {
     while (this.#changes.length === 0) {
       const { done, value: batch } = await this.#watch.next();
       if (done === true) return { done, value: undefined };
       this.#apply(batch);
     }
-    return { done: false, value: this.#changes.shift() as LeaderChange };
+    return { done: false, value: this.#changes.shift()! };
   }
 
   /** Stops observing. Called when a `for await` loop exits. */
-  async return(): Promise<IteratorResult<LeaderChange, undefined>> {
+  async return(): Promise<
+    IteratorResult<{ readonly revision: bigint; readonly leader: Leader | undefined }, undefined>
+  > {
     await this.close();
     return { done: true, value: undefined };
   }

@@ -2,7 +2,6 @@
 import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Codec, KeyValue, QuorateError, WatchBatch } from "../../sdk/index.ts";
 import { ListWatch } from "../internal/list-watch.ts";
-import { LiveValue } from "../internal/live-value.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import type { MemberRecord } from "./member-record.ts";
 
@@ -13,47 +12,49 @@ export interface GroupMember<T = unknown> {
   /** The member's published data. */
   readonly data: T;
   /** Join time according to the member's clock; `undefined` if another client library wrote the key. */
-  readonly since: Date | undefined;
+  readonly joinedAt: Date | undefined;
   /** Distinguishes this member from earlier ones with the same ID. Changes whenever the member rejoins. */
   readonly incarnation: string;
   /** Revision at which the member joined. The oldest member has the lowest. */
   readonly joinRevision: bigint;
 }
 
-/** A change of a group's members. */
-export interface MembersChange<T = unknown> {
-  /** The store revision that this reflects. */
-  readonly revision: bigint;
-  /** All members after the change, sorted by ID. */
-  readonly members: readonly GroupMember<T>[];
-  readonly joined: readonly GroupMember<T>[];
-  /** Members that left gracefully. */
-  readonly left: readonly GroupMember<T>[];
-  /** Members whose key disappeared without a graceful leave. They crashed, or are partitioned and may rejoin. */
-  readonly lost: readonly GroupMember<T>[];
-  /** Members whose data changed, or that left and rejoined within this change. */
-  readonly updated: readonly GroupMember<T>[];
-}
-
-/** Events of a {@link GroupMemberList}. */
-export interface GroupEvents<T> {
-  /** Emitted after each change has been applied. */
-  change: [change: MembersChange<T>];
-  /** A key holds malformed JSON or data that fails the schema. The member's last valid version is kept. */
-  invalid: [key: string, error: Error];
-  /** The watch failed and is being retried. */
-  warning: [error: QuorateError];
-}
-
 /**
  * A live list of a group's members, returned by {@link Group.members}. While the cluster is unreachable the list keeps
  * its last state, and {@link staleForMs} reports its age.
  */
-export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> implements AsyncDisposable {
+export class GroupMemberList<T = unknown>
+  extends EventEmitter<{
+    /** Emitted after each change has been applied. */
+    change: [
+      change: {
+        /** The store revision that this reflects. */
+        readonly revision: bigint;
+        /** All members after the change, sorted by ID. */
+        readonly members: readonly GroupMember<T>[];
+        readonly joined: readonly GroupMember<T>[];
+        /** Members that left gracefully. */
+        readonly left: readonly GroupMember<T>[];
+        /** Members whose key disappeared without a graceful leave. They crashed, or are partitioned and may rejoin. */
+        readonly lost: readonly GroupMember<T>[];
+        /** Members whose data changed, or that left and rejoined within this change. */
+        readonly updated: readonly GroupMember<T>[];
+      },
+    ];
+    /** A key holds malformed JSON or data that fails the schema. The member's last valid version is kept. */
+    invalid: [key: string, error: Error];
+    /** The list or its client was closed. Emitted once. */
+    close: [];
+    /** The watch failed and is being retried. */
+    warning: [error: QuorateError];
+  }>
+  implements AsyncDisposable
+{
   /** The group name. */
   readonly group: string;
   readonly #range: ListWatch<MemberRecord<T>>;
-  readonly #live = new LiveValue<readonly GroupMember<T>[]>([]);
+  #sorted: readonly GroupMember<T>[] = [];
+  #isClosed = false;
   #members: ReadonlyMap<string, GroupMember<T>> = new Map();
   #revision = 0n;
 
@@ -72,7 +73,7 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
 
   /** The members, sorted by ID. */
   get members(): readonly GroupMember<T>[] {
-    return this.#live.current;
+    return this.#sorted;
   }
 
   /** Returns the member with this ID, if any. */
@@ -90,15 +91,12 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     return this.#range.staleForMs();
   }
 
-  /** Yields the current members and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
-  changes(): AsyncIterableIterator<readonly GroupMember<T>[]> {
-    return this.#live.changes();
-  }
-
   /** Stops watching. The list keeps its last state. Idempotent. */
   async close(): Promise<void> {
-    this.#live.end("member list");
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     await this.#range.close();
+    safeEmit(() => this.emit("close"));
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -148,9 +146,9 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     this.#members = after;
     const members = [...after.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
     const isChanged = gone.length + touched.length > 0;
-    this.#live.show(members, isChanged);
+    this.#sorted = members;
     if (!isChanged) return;
-    const change: MembersChange<T> = {
+    const change = {
       revision: this.#revision,
       members,
       joined: touched.filter(({ id }) => !before.has(id)),
@@ -167,7 +165,7 @@ function toMember<T>(id: string, { value, createRevision }: KeyValue<MemberRecor
   return {
     id,
     data,
-    since: author === undefined ? undefined : new Date(author.since),
+    joinedAt: author === undefined ? undefined : new Date(author.since),
     incarnation: author === undefined ? String(createRevision) : `${author.id}/${author.epoch}`,
     joinRevision: createRevision,
   };

@@ -1,9 +1,9 @@
 // This process's membership in a group. Like a registration, it is restored automatically after an outage.
 import { EventEmitter } from "node:events";
-import type { CallOptions, Client } from "../../sdk/index.ts";
+import { type CallOptions, type Client, ClosedError } from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
 import type { Authorship } from "../internal/leased-key/leased-key-reconciler.ts";
-import { Presence, type RemovalResult } from "../internal/leased-key/presence.ts";
+import { Presence } from "../internal/leased-key/presence.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { waitForCluster } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
@@ -21,32 +21,23 @@ export interface JoinOptions<T = unknown> {
   readonly data?: T;
 }
 
-/**
- * State of a {@link Membership}.
- * - `joining`: not yet a member, or rejoining after an outage.
- * - `joined`: a member.
- * - `suspended`: a member, but keepalives are failing. The membership expires if this continues.
- * - `replaced`: another process joined with the same ID. Final.
- * - `failed`: a permanent error occurred, such as permission denied. Final.
- * - `left`: {@link Membership.leave} was called. Final.
- */
-export type MembershipState = "joining" | "joined" | "suspended" | "replaced" | "failed" | "left";
-
-/** Events of a {@link Membership}. */
-export interface MembershipEvents {
-  /** Emitted on every state transition. */
-  state: [state: MembershipState, previous: MembershipState];
-  /** An operation failed and is being retried, or an update was rejected. */
-  warning: [error: unknown];
-}
-
 const states = { absent: "joining", present: "joined", suspended: "suspended" } as const;
 
 /**
  * A membership in a group, returned by {@link Group.join}. It is not a lock: during a partition, the other members may
  * see this one expire and redistribute its work before this process notices.
  */
-export class Membership<T = unknown> extends EventEmitter<MembershipEvents> implements AsyncDisposable {
+export class Membership<T = unknown>
+  extends EventEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: Membership["state"], previous: Membership["state"]];
+    /** The membership has ended: with the reason if it was replaced or has failed, and with `undefined` after `close()`. Emitted once. */
+    close: [error: unknown];
+    /** An operation failed and is being retried, or an update was rejected. */
+    warning: [error: unknown];
+  }>
+  implements AsyncDisposable
+{
   /** The group name. */
   readonly group: string;
   /** The member ID, unique within the group. */
@@ -58,7 +49,8 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
   readonly #presence: Presence<T | undefined>;
   readonly #check: (data: unknown) => unknown;
   #since: string | undefined;
-  #reported: MembershipState = "joining";
+  #hasEnded = false;
+  #reported: Membership["state"] = "joining";
 
   /** @internal Use {@link Group.join}. */
   constructor(
@@ -83,18 +75,26 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
       value: (content, epoch, version) => encodeMember(content, this.#authorAt(epoch, version)),
       tombstone: (epoch, version) => encodeMember(undefined, { ...this.#authorAt(epoch, version), isLeaving: true }),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
-      onChange: () => this.#report(),
+      onChange: (error) => this.#report(error),
       onError: (error) => safeEmit(() => this.emit("warning", error)),
     });
   }
 
-  /** The current state. */
-  get state(): MembershipState {
+  /**
+   * The current state.
+   * - `joining`: not yet a member, or rejoining after an outage.
+   * - `joined`: a member.
+   * - `suspended`: a member, but keepalives are failing. The membership expires if this continues.
+   * - `replaced`: another process joined with the same ID. Final.
+   * - `failed`: a permanent error occurred, such as permission denied. Final.
+   * - `closed`: {@link Membership.close} was called. Final.
+   */
+  get state(): "joining" | "joined" | "suspended" | "replaced" | "failed" | "closed" {
     const { end, state } = this.#presence;
-    return end === "closed" ? "left" : (end ?? states[state]);
+    return end ?? states[state];
   }
 
-  /** Starts at 1 and is incremented each time the member rejoins. */
+  /** @internal Starts at 1 and is incremented each time the member rejoins. */
   get epoch(): number {
     return this.#presence.reconciler.epoch;
   }
@@ -120,14 +120,20 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     await this.#waitFor(options, (signal) => this.#presence.reconciler.setValue(() => data, signal));
   }
 
-  /** Leaves the group. Resolves once the cluster confirms the removal, or after `timeout` (default: 3 s). Never rejects. Idempotent. */
-  async leave(options: CallOptions = {}): Promise<RemovalResult> {
-    return this.#presence.close(options);
+  /**
+   * Leaves the group, and resolves once the cluster confirms the removal. Idempotent.
+   *
+   * @throws {IndeterminateError} The removal was not confirmed within `timeout` (default: 3 s). It is retried in the
+   *   background, and the key expires with its session at the latest.
+   */
+  async close(options: CallOptions = {}): Promise<void> {
+    const result = await this.#presence.close(options);
+    if (!result.removed) throw result.error;
   }
 
-  /** Calls `leave()` at the end of an `await using` block. */
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.leave();
+    await this.close();
   }
 
   /** @internal Resolves once the membership is stored. */
@@ -136,7 +142,8 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
       await this.#check(this.data);
       await this.#waitFor(options, (signal) => this.#presence.reconciler.publish(signal));
     } catch (error) {
-      await this.leave();
+      // An unconfirmed removal is retried in the background, and must not replace the reason for the failure.
+      await this.#presence.close({});
       throw error;
     }
   }
@@ -162,11 +169,15 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     }
   }
 
-  #report(): void {
+  #report(error: unknown): void {
     const { state } = this;
     const previous = this.#reported;
     if (state === previous) return;
     this.#reported = state;
     safeEmit(() => this.emit("state", state, previous));
+    if (this.#presence.end === undefined || this.#hasEnded) return;
+    this.#hasEnded = true;
+    const replaced = `membership ${this.id} in group ${this.group} has ended: another process joined with the same ID`;
+    safeEmit(() => this.emit("close", state === "replaced" ? new ClosedError(replaced) : error));
   }
 }

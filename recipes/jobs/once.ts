@@ -5,26 +5,11 @@ import { type CallOptions, type Client, compare, type Op, op, QuorateError, type
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { backoff, isRetryable, readFromCluster } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
-import { Mutex, type MutexOptions } from "../lock/mutex.ts";
+import { type LockOptions, Mutex } from "../lock/mutex.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
-
-/** The argument of the task passed to {@link runOnce}. */
-export interface RunOnceContext {
-  /** Aborts when the lock is lost and another instance may start the task. */
-  readonly signal: AbortSignal;
-  /** The lock held while the task runs. Use it to guard intermediate writes. */
-  readonly lock: HeldLock;
-  /**
-   * Commits `txn` atomically with the completion marker. A task whose effects are all in `txn` therefore takes effect
-   * exactly once. May be called at most once; if it is not called, the marker is written when the task returns.
-   *
-   * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed; nothing was written.
-   */
-  readonly finish: (txn: AnyTxn) => Promise<void>;
-}
 
 /**
  * Runs `body` unless it has already completed in this cluster. Concurrent callers wait for the one that is running it.
@@ -46,8 +31,20 @@ export interface RunOnceContext {
 export async function runOnce(
   client: Client,
   name: string,
-  body: (context: RunOnceContext) => unknown,
-  options: MutexOptions & CallOptions = {},
+  body: (context: {
+    /** Aborts when the lock is lost and another instance may start the task. */
+    readonly signal: AbortSignal;
+    /** The lock held while the task runs. Use it to guard intermediate writes. */
+    readonly lock: HeldLock;
+    /**
+     * Commits `txn` atomically with the completion marker. A task whose effects are all in `txn` therefore takes effect
+     * exactly once. May be called at most once; if it is not called, the marker is written when the task returns.
+     *
+     * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed; nothing was written.
+     */
+    readonly finish: (txn: AnyTxn) => Promise<void>;
+  }) => unknown,
+  options: LockOptions & CallOptions = {},
 ): Promise<boolean> {
   checkOptions(options, ["session", "label", "signal", "timeout"], "runOnce");
   const { session, label, ...waitOptions } = options;

@@ -3,14 +3,14 @@
 /** The stored record of a run. */
 export interface ScheduleRun {
   /** The scheduled time of the run. */
-  readonly slot: Date;
+  readonly scheduledAt: Date;
   /**
    * `interrupted` if the run's signal aborted at the end of the grace period. Stays `running` if the instance crashed or
    * lost leadership during the run.
    */
-  readonly outcome: "running" | "done" | "failed" | "interrupted";
+  readonly state: "running" | "done" | "failed" | "interrupted";
   readonly startedAt: Date;
-  /** `undefined` while the outcome is `running`. */
+  /** `undefined` while the state is `running`. */
   readonly finishedAt: Date | undefined;
   /** Host name and process ID of the instance, separated by a space. */
   readonly by: string;
@@ -27,7 +27,11 @@ export interface ScheduleRecord {
   readonly crashes: number;
 }
 
-export const encodeRecord = ({ run, ...rest }: ScheduleRecord): string => JSON.stringify({ ...run, ...rest });
+export function encodeRecord({ run, ...rest }: ScheduleRecord): string {
+  if (run === undefined) return JSON.stringify(rest);
+  const { scheduledAt: slot, state: outcome, ...details } = run;
+  return JSON.stringify({ slot, outcome, ...details, ...rest });
+}
 
 /** Decodes a stored value. Unrelated data counts as an empty record, which the first leader overwrites. */
 export function decodeRecord(text: string | undefined): ScheduleRecord {
@@ -35,8 +39,8 @@ export function decodeRecord(text: string | undefined): ScheduleRecord {
   const slotDate = toDate(slot);
   return {
     run: slotDate && {
-      slot: slotDate,
-      outcome: outcome === "done" || outcome === "failed" || outcome === "interrupted" ? outcome : "running",
+      scheduledAt: slotDate,
+      state: outcome === "done" || outcome === "failed" || outcome === "interrupted" ? outcome : "running",
       startedAt: toDate(startedAt) ?? slotDate,
       finishedAt: toDate(finishedAt),
       by: String(by),

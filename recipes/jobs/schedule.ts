@@ -51,20 +51,7 @@ export interface ScheduleOptions extends SingletonOptions {
 /** The argument of the job passed to {@link startSchedule}. */
 export interface ScheduleContext extends SingletonContext {
   /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
-  readonly slot: Date;
-}
-
-/** Events of a {@link Schedule}. */
-export interface ScheduleEvents {
-  /** Emitted on every state transition. */
-  state: [state: SingletonState, previous: SingletonState];
-  /** Emitted after a run on this instance has finished and was recorded. */
-  run: [run: ScheduleRun];
-  /**
-   * A run threw, or the scheduler failed (`slot` is then `undefined`). Later slots still run. Without a listener, this
-   * becomes a process warning.
-   */
-  failure: [error: unknown, slot: Date | undefined];
+  readonly scheduledAt: Date;
 }
 
 /** Longest single sleep. Bounds the time to notice a clock change or a system suspend. */
@@ -75,7 +62,22 @@ const maxClockDifferenceMs = 60_000;
 const maxCrashes = 3;
 
 /** A scheduled job, returned by {@link startSchedule}. */
-export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDisposable {
+export class Schedule
+  extends EventEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: SingletonState, previous: SingletonState];
+    /** This instance has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */
+    close: [error: unknown];
+    /** Emitted after a run on this instance has finished and was recorded. */
+    run: [run: ScheduleRun];
+    /**
+     * A run threw, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
+     * becomes a process warning.
+     */
+    failure: [error: unknown, scheduledAt: Date | undefined];
+  }>
+  implements AsyncDisposable
+{
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
@@ -125,6 +127,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
     this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions);
     this.#singleton.on("state", (state, previous) => safeEmit(() => this.emit("state", state, previous)));
+    this.#singleton.on("close", (error) => safeEmit(() => this.emit("close", error)));
     this.#singleton.on("failure", (error) => this.#reportFailure(error, undefined));
   }
 
@@ -134,7 +137,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   }
 
   /** The time of the next slot; `undefined` if the pattern has no future match. */
-  get next(): Date | undefined {
+  get nextRunAt(): Date | undefined {
     return this.#cron.nextRun(this.#now()) ?? undefined;
   }
 
@@ -147,7 +150,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
    *
    * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
-  async last(options: CallOptions = {}): Promise<ScheduleRun | undefined> {
+  async lastRun(options: CallOptions = {}): Promise<ScheduleRun | undefined> {
     return (await this.#read(options)).run;
   }
 
@@ -189,12 +192,15 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     const last = stored.run;
     if (last !== undefined) {
       await this.#retryIfInterrupted(last, record, context);
-      if (last.slot.getTime() - this.#client.clock.wallMs() > maxClockDifferenceMs) {
-        const text = `clock skew detected: the last run, on ${last.by}, was for ${last.slot.toISOString()}, which is in the future`;
-        this.#reportFailure(new QuorateError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
+      if (last.scheduledAt.getTime() - this.#client.clock.wallMs() > maxClockDifferenceMs) {
+        const text = `clock skew detected: the last run, on ${last.by}, was for ${last.scheduledAt.toISOString()}, which is in the future`;
+        this.#reportFailure(
+          new QuorateError("CONFLICT", `${text}. No slot will run before that time`),
+          last.scheduledAt,
+        );
       }
     }
-    for (let after = last !== undefined && last.slot > since ? last.slot : since; !signal.aborted; ) {
+    for (let after = last !== undefined && last.scheduledAt > since ? last.scheduledAt : since; !signal.aborted; ) {
       const slot = this.#nextSlot(after);
       if (slot === undefined || this.#closing !== undefined) return new Promise((resolve) => onAbort(signal, resolve));
       while (slot.getTime() > this.#client.clock.wallMs() && !signal.aborted) {
@@ -214,15 +220,15 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   }
 
   async #retryIfInterrupted(last: ScheduleRun, record: ScheduleRecord, context: SingletonContext): Promise<void> {
-    if (!this.#retriesInterrupted || last.outcome === "done" || last.outcome === "failed") return;
-    const crashes = record.crashes + (last.outcome === "running" ? 1 : 0);
-    if (crashes < maxCrashes) return this.#start(last.slot, { ...record, crashes }, context);
+    if (!this.#retriesInterrupted || last.state === "done" || last.state === "failed") return;
+    const crashes = record.crashes + (last.state === "running" ? 1 : 0);
+    if (crashes < maxCrashes) return this.#start(last.scheduledAt, { ...record, crashes }, context);
     await this.#write(
-      { ...record, crashes, run: { ...last, outcome: "failed", finishedAt: this.#now() } },
+      { ...record, crashes, run: { ...last, state: "failed", finishedAt: this.#now() } },
       context.leadership,
     );
     const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
-    this.#reportFailure(new QuorateError("CONFLICT", text), last.slot);
+    this.#reportFailure(new QuorateError("CONFLICT", text), last.scheduledAt);
   }
 
   /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
@@ -246,8 +252,8 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   async #run(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<void> {
     const by = `${hostname()} ${process.pid}`;
     const run: ScheduleRun = {
-      slot,
-      outcome: "running",
+      scheduledAt: slot,
+      state: "running",
       startedAt: this.#now(),
       finishedAt: undefined,
       by,
@@ -255,13 +261,13 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     await this.#write({ ...record, run }, context.leadership);
     let failure: { readonly error: unknown } | undefined;
     try {
-      await this.#body({ ...context, slot });
+      await this.#body({ ...context, scheduledAt: slot });
     } catch (error) {
       failure = { error };
     }
     // A job may react to its signal by returning, so a normal return does not show that it has finished.
-    const outcome = context.signal.aborted ? "interrupted" : failure === undefined ? "done" : "failed";
-    const end: ScheduleRun = { ...run, outcome, finishedAt: this.#now() };
+    const state = context.signal.aborted ? "interrupted" : failure === undefined ? "done" : "failed";
+    const end: ScheduleRun = { ...run, state, finishedAt: this.#now() };
     await this.#write({ ...record, run: end }, context.leadership);
     safeEmit(() => this.emit("run", end));
     if (failure !== undefined && !isCausedByAbort(context.signal, failure.error))
@@ -322,8 +328,8 @@ function parsed(pattern: string, timeZone: string): Cron {
  * @throws {QuorateError} `CONFLICT` if the pattern or time zone is invalid.
  *
  * @example
- * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ slot, signal }) => {
- *   await fetch(`https://reports.example/${slot.toISOString()}`, { method: "POST", signal });
+ * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ scheduledAt, signal }) => {
+ *   await fetch(`https://reports.example/${scheduledAt.toISOString()}`, { method: "POST", signal });
  * }, { timeZone: "Europe/Berlin" });
  */
 export const startSchedule = (

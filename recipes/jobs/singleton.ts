@@ -8,10 +8,11 @@ import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
-import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
+import { Election, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
+import type { RecipeOptions } from "../options.ts";
 import { describeHolder } from "../ownership/contenders.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
@@ -26,7 +27,7 @@ import type { SessionInit } from "../session/session-source.ts";
 export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
 /** Options of {@link startSingleton}. */
-export interface SingletonOptions extends ElectionOptions {
+export interface SingletonOptions extends RecipeOptions {
   /** A label stored with this instance's host name and process ID, visible to other clients. */
   readonly label?: string;
   /**
@@ -47,19 +48,21 @@ export interface SingletonContext {
   readonly leadership: Leadership;
 }
 
-/** Events of a {@link Singleton}. */
-export interface SingletonEvents {
-  /** Emitted on every state transition. */
-  state: [state: SingletonState, previous: SingletonState];
-  /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a process warning. */
-  failure: [error: unknown];
-}
-
 const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
 /** A task that runs on one instance at a time, returned by {@link startSingleton}. */
-export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDisposable {
+export class Singleton
+  extends EventEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: SingletonState, previous: SingletonState];
+    /** This instance has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */
+    close: [error: unknown];
+    /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a process warning. */
+    failure: [error: unknown];
+  }>
+  implements AsyncDisposable
+{
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
@@ -115,6 +118,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
 
   async #run(): Promise<void> {
     const { signal } = this.#closing;
+    let lostSession: unknown;
     for (let failures = 0; !signal.aborted; ) {
       try {
         this.#report("waiting");
@@ -125,7 +129,10 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
         if ((signal.aborted || this.#client.isClosing) && !(error instanceof BodyFailure)) break;
         failures += 1;
         // A fixed session cannot be replaced, so retrying is pointless.
-        if (this.#session instanceof Session && this.#session.lost !== undefined) this.#closing.abort();
+        if (this.#session instanceof Session && this.#session.lost !== undefined) {
+          lostSession = this.#session.lost;
+          this.#closing.abort();
+        }
         this.#reportFailure(error instanceof BodyFailure ? error.cause : error);
       }
       if (signal.aborted) break;
@@ -135,6 +142,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
       );
     }
     this.#report("closed");
+    safeEmit(() => this.emit("close", lostSession));
   }
 
   /** Sleeps in short steps, so that the backoff ends soon after the client is closed. */

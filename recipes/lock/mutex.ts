@@ -2,6 +2,7 @@
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import type { RecipeOptions } from "../options.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
   describeHolder,
@@ -10,25 +11,13 @@ import {
   toLockContender,
   waiterSpecOf,
 } from "../ownership/contenders.ts";
-import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 
-/** Options of {@link Mutex}. */
-export interface MutexOptions {
-  /** The session that the lock is attached to. Default: the client's shared session. */
-  readonly session?: SessionInit | undefined;
+/** Options of {@link Mutex}, {@link ReadWriteLock} and the recipes that are built on locks. */
+export interface LockOptions extends RecipeOptions {
   /** A label stored with the holder's host name and process ID, returned by {@link Mutex.inspect}. */
   readonly label?: string | undefined;
-}
-
-/** Result of {@link Mutex.inspect}. */
-export interface LockInspection {
-  /** The store revision that this reflects. */
-  readonly revision: bigint;
-  /** The current holder; `undefined` if the lock is free. */
-  readonly holder: LockContender | undefined;
-  /** The waiters, in acquisition order. */
-  readonly waiters: readonly LockContender[];
 }
 
 /**
@@ -56,7 +45,7 @@ export class Mutex extends Lockable {
   readonly #label: string | undefined;
 
   /** Sends no requests. `name` must not be empty. */
-  constructor(client: Client, name: string, options: MutexOptions = {}) {
+  constructor(client: Client, name: string, options: LockOptions = {}) {
     super(name);
     checkOptions(options, ["session", "label"], "Mutex");
     this.#client = client;
@@ -65,12 +54,20 @@ export class Mutex extends Lockable {
   }
 
   /** Returns the holder and the waiters without joining the queue. */
-  async inspect(options: CallOptions = {}): Promise<LockInspection> {
+  async inspect(options: CallOptions = {}): Promise<{
+    /** The store revision that this reflects. */
+    readonly revision: bigint;
+    /** The current holder; `undefined` if the lock is free. */
+    readonly holder: LockContender | undefined;
+    /** The waiters, in acquisition order. */
+    readonly waiters: readonly LockContender[];
+  }> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [holder, ...waiters] = contenders.map(toLockContender);
     return { revision, holder, waiters };
   }
 
+  /** @internal */
   protected claim(): Claim {
     return {
       kind: "lock",

@@ -17,21 +17,9 @@ import {
 import type { KeyWithLease, WaiterSpec } from "../ownership/waiter-spec.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
-import type { MutexOptions } from "./mutex.ts";
+import type { LockOptions } from "./mutex.ts";
 
 type Side = "read" | "write";
-
-/** Result of {@link ReadWriteLock.inspect}. */
-export interface ReadWriteLockInspection {
-  /** The store revision that this reflects. */
-  readonly revision: bigint;
-  /** The current readers. */
-  readonly readers: readonly LockContender[];
-  /** The current writer, if any. */
-  readonly writer: LockContender | undefined;
-  /** The waiters, in arrival order. */
-  readonly waiters: readonly (LockContender & { readonly mode: Side })[];
-}
 
 /**
  * A distributed read-write lock: any number of readers, or one writer.
@@ -55,7 +43,7 @@ export class ReadWriteLock {
   readonly #client: Client;
 
   /** Sends no requests. `name` must not be empty. */
-  constructor(client: Client, name: string, options: MutexOptions = {}) {
+  constructor(client: Client, name: string, options: LockOptions = {}) {
     checkOptions(options, ["session", "label"], "ReadWriteLock");
     this.name = checkedName(name);
     this.#client = client;
@@ -65,7 +53,16 @@ export class ReadWriteLock {
   }
 
   /** Returns the holders and the waiters without joining the queue. */
-  async inspect(options: CallOptions = {}): Promise<ReadWriteLockInspection> {
+  async inspect(options: CallOptions = {}): Promise<{
+    /** The store revision that this reflects. */
+    readonly revision: bigint;
+    /** The current readers. */
+    readonly readers: readonly LockContender[];
+    /** The current writer, if any. */
+    readonly writer: LockContender | undefined;
+    /** The waiters, in arrival order. */
+    readonly waiters: readonly (LockContender & { readonly mode: "read" | "write" })[];
+  }> {
     const { revision, keys } = await listKeys(this.#client, `${this.name}/`, options);
     const contenders = keys.flatMap(({ info, contender }) => {
       const side = sideOf(this.name, info);

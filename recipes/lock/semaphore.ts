@@ -20,10 +20,10 @@ import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
-import type { MutexOptions } from "./mutex.ts";
+import type { LockOptions } from "./mutex.ts";
 
 /** Options of {@link Semaphore}. */
-export interface SemaphoreOptions extends MutexOptions {
+export interface SemaphoreOptions extends LockOptions {
   /** Maximum number of concurrent holders, from 1 to 2^31 - 1. Must be the same for all users of the semaphore. */
   readonly permits: number;
   /**
@@ -32,21 +32,6 @@ export interface SemaphoreOptions extends MutexOptions {
    * Default: none; a different stored count is rejected with `CONFLICT`.
    */
   readonly previousPermits?: number | undefined;
-}
-
-/** Result of {@link Semaphore.inspect}. */
-export interface SemaphoreInspection {
-  /** The store revision that this reflects. */
-  readonly revision: bigint;
-  /** Maximum number of concurrent holders. */
-  readonly permits: number;
-  /** The current holders, in acquisition order. */
-  readonly holders: readonly LockContender[];
-  /**
-   * The waiters, in acquisition order. One session has at most `permits` entries in `holders` and `waiters` combined;
-   * its further acquisitions wait in-process and are not listed.
-   */
-  readonly waiters: readonly LockContender[];
 }
 
 const maxPermits = 2 ** 31 - 1;
@@ -109,7 +94,19 @@ export class Semaphore extends Lockable {
   }
 
   /** Returns the holders and the waiters without joining the queue. */
-  async inspect(options: CallOptions = {}): Promise<SemaphoreInspection> {
+  async inspect(options: CallOptions = {}): Promise<{
+    /** The store revision that this reflects. */
+    readonly revision: bigint;
+    /** Maximum number of concurrent holders. */
+    readonly permits: number;
+    /** The current holders, in acquisition order. */
+    readonly holders: readonly LockContender[];
+    /**
+     * The waiters, in acquisition order. One session has at most `permits` entries in `holders` and `waiters` combined;
+     * its further acquisitions wait in-process and are not listed.
+     */
+    readonly waiters: readonly LockContender[];
+  }> {
     const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
     const contenders = keys.filter(({ info }) => this.#isContender(info)).map(({ contender }) => contender);
     const { permits } = this;
@@ -120,6 +117,7 @@ export class Semaphore extends Lockable {
     return isSessionKey(info) && isChildKey(holdersPrefix(this.name), info.key);
   }
 
+  /** @internal */
   protected claim(): Claim {
     const { name, permits } = this;
     return {

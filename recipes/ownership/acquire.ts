@@ -124,5 +124,12 @@ async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired 
 function publish(claim: Claim, event: "held" | "failed", token: bigint, startMs: number, error: unknown): void {
   if (!ownershipChannel.hasSubscribers) return;
   const { kind, name } = claim;
-  ownershipChannel.publish({ kind, event, name, token, ms: claim.sessions.client.clock.nowMs() - startMs, error });
+  ownershipChannel.publish({
+    kind,
+    event,
+    name,
+    token,
+    durationMs: claim.sessions.client.clock.nowMs() - startMs,
+    error,
+  });
 }

@@ -55,14 +55,7 @@ export function checkedName(name: string): string {
   return name;
 }
 
-/** Self-reported information about a lock holder or waiter. */
-export interface HolderInfo {
-  readonly host: string;
-  readonly pid: number;
-  /** Time at which the process requested the lock, in ISO 8601 by its own clock. Informational only. */
-  readonly since: string;
-  readonly label?: string;
-}
+export type HolderInfo = NonNullable<LockContender["info"]>;
 
 /** Returns the value of a lock key. Other clients store an empty value and ignore this one. */
 export const describeHolder = (client: Client, label: string | undefined): string =>
@@ -71,7 +64,7 @@ export const describeHolder = (client: Client, label: string | undefined): strin
     pid: process.pid,
     since: new Date(client.clock.wallMs()).toISOString(),
     ...(label === undefined ? {} : { label }),
-  } satisfies HolderInfo);
+  });
 
 /**
  * Parses the value of a lock key. Returns `undefined` if it is not a {@link HolderInfo}, as with other clients' locks.
@@ -87,7 +80,9 @@ export function parseHolder(value: string): HolderInfo | undefined {
   if (typeof parsed !== "object" || parsed === null) return undefined;
   const { host, pid, since, label } = parsed as { readonly [field: string]: unknown };
   if (typeof host !== "string" || typeof pid !== "number" || typeof since !== "string") return undefined;
-  return { host, pid, since, ...(typeof label === "string" ? { label } : {}) };
+  const requestedAt = new Date(since);
+  if (Number.isNaN(requestedAt.getTime())) return undefined;
+  return { host, pid, requestedAt, ...(typeof label === "string" ? { label } : {}) };
 }
 
 /** A key in a wait queue. */
@@ -152,7 +147,15 @@ export interface LockContender {
   /** The key's create revision: its position in the queue, and the holder's fencing token. */
   readonly token: bigint;
   /** Host, process and label; `undefined` for other client libraries, which do not store them. */
-  readonly info: HolderInfo | undefined;
+  readonly info:
+    | {
+        readonly host: string;
+        readonly pid: number;
+        /** When the process requested the lock, by its own clock. Informational only. */
+        readonly requestedAt: Date;
+        readonly label?: string;
+      }
+    | undefined;
 }
 
 export const toLockContender = ({ value, ...rest }: Contender): LockContender => ({

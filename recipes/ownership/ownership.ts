@@ -22,9 +22,6 @@ import { addLocalHolder } from "./local-holders.ts";
 import type { QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
 
-/** `held` and `suspended` mirror the {@link SessionState}. `lost` and `released` are final. */
-export type OwnershipState = SessionState | "released";
-
 type Ops = readonly Op<unknown>[];
 
 /** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
@@ -86,8 +83,11 @@ export abstract class Ownership implements AsyncDisposable {
     return this.#deadlineSignal.signal;
   }
 
-  /** The current state. It changes from `released` to `lost` if the release finds that the key was already gone. */
-  get state(): OwnershipState {
+  /**
+   * `held` and `suspended` mirror the session. The state changes from `released` to `lost` if the release finds
+   * that the key was already gone.
+   */
+  get state(): SessionState | "released" {
     this.#check();
     if (this.#lost !== undefined) return this.#lost.reason === "released" ? "released" : "lost";
     return this.session.state;
@@ -237,7 +237,14 @@ export abstract class Ownership implements AsyncDisposable {
 
   #publish(event: "released" | "lost"): void {
     if (!ownershipChannel.hasSubscribers) return;
-    const ms = this.client.clock.nowMs() - this.#sinceMs;
-    ownershipChannel.publish({ kind: this.#kind, event, name: this.name, token: this.token, ms, error: this.#lost });
+    const durationMs = this.client.clock.nowMs() - this.#sinceMs;
+    ownershipChannel.publish({
+      kind: this.#kind,
+      event,
+      name: this.name,
+      token: this.token,
+      durationMs,
+      error: this.#lost,
+    });
   }
 }

@@ -7,7 +7,7 @@ import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
-import { emitOrWarn } from "../internal/safe-emit.ts";
+import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { backoff, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
@@ -26,31 +26,33 @@ export interface ConsumerOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Events of a {@link Consumer}. */
-export interface ConsumerEvents<T> {
-  /**
-   * The handler threw, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
-   * this becomes a process warning.
-   */
-  failure: [error: unknown, item: QueueItem<T>];
-  /**
-   * Taking or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless the queue's
-   * fixed session was lost. Without a listener, this becomes a process warning.
-   */
-  warning: [error: unknown];
-}
-
 export interface ItemSource<T> {
   readonly timing: Timing;
   take(): Promise<QueueItem<T>>;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
-  /** Called once the consumer has stopped. */
-  onStopped(): void;
 }
 
 /** Delivers the items of a queue to a handler. Returned by {@link Queue.consume}. */
-export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implements AsyncDisposable {
+export class Consumer<T = string>
+  extends EventEmitter<{
+    /** The state has changed. */
+    state: [state: Consumer["state"], previous: Consumer["state"]];
+    /** The consumer has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */
+    close: [error: SessionLostError | undefined];
+    /**
+     * The handler threw, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
+     * this becomes a process warning.
+     */
+    failure: [error: unknown, item: QueueItem<T>];
+    /**
+     * Taking or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless the queue's
+     * fixed session was lost. Without a listener, this becomes a process warning.
+     */
+    warning: [error: unknown];
+  }>
+  implements AsyncDisposable
+{
   /** The queue name. */
   readonly name: string;
   readonly #source: ItemSource<T>;
@@ -62,6 +64,8 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
   readonly #stopped: Promise<void>;
   readonly #onStopped: () => void;
   #isInterrupted = false;
+  #state: Consumer["state"] = "running";
+  #lostSession: SessionLostError | undefined;
 
   /** @internal */
   constructor(name: string, source: ItemSource<T>, body: (item: QueueItem<T>) => unknown, options: ConsumerOptions) {
@@ -81,13 +85,19 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
     this.#onStopped = stopped.resolve;
     this.#stopped = stopped.promise.then(() => {
       stopListening();
-      source.onStopped();
+      this.#report("closed");
+      safeEmit(() => this.emit("close", this.#lostSession));
     });
     const stopListening = onAbort(signal, () => void this.close());
     const workers = Array.from({ length: concurrency }, () => this.#work());
     void Promise.all(workers)
       .then(() => source.close())
       .then(this.#onStopped);
+  }
+
+  /** `closing` while `close()` waits for the handlers in flight. `closed` is final. */
+  get state(): "running" | "closing" | "closed" {
+    return this.#state;
   }
 
   /** Number of items currently being processed. */
@@ -107,6 +117,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
     const { signal, timeout = this.#gracePeriodMs } = options;
     const deadline = new WaitDeadline(this.#source.timing, `the handlers of queue ${this.name}`, { signal, timeout });
     this.#closing.abort();
+    if (this.#state === "running") this.#report("closing");
     void this.#source.close();
     const hasStopped = (limit: AbortSignal): Promise<boolean> =>
       keepAliveDuring(raceAbort(this.#stopped, limit)).then(
@@ -124,6 +135,12 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
   /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  #report(state: Consumer["state"]): void {
+    const previous = this.#state;
+    this.#state = state;
+    safeEmit(() => this.emit("state", state, previous));
   }
 
   async #interrupt(): Promise<void> {
@@ -151,11 +168,14 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
         item = await this.#source.take();
         attempt = 1;
       } catch (error) {
-        // The consumer, queue or client was closed.
+        // The consumer or the client was closed.
         if (signal.aborted || error instanceof ClosedError) return;
         emitOrWarn(this, "warning", [error], `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
         // The queue was given a fixed session, which cannot be replaced.
-        if (error instanceof SessionLostError) return;
+        if (error instanceof SessionLostError) {
+          this.#lostSession = error;
+          return;
+        }
         // `take` retries outages itself, so this error, such as a missing permission, lasts until an operator acts.
         await backoff(this.#source.timing, attempt++ + 3, signal, { maxMs: maxTakeBackoffMs });
         continue;

@@ -8,26 +8,6 @@ import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
 import { removeItem, type StoredItem } from "./lookup.ts";
 
-/** An item in the {@link DeadLetterQueue}. */
-export interface DeadLetter<T> {
-  /** The item ID, accepted by `retry` and `discard`. */
-  readonly id: string;
-  /** The item's value; `undefined` if the codec cannot decode it. */
-  readonly value: T | undefined;
-  /** The item's priority; lower values are delivered first. */
-  readonly priority: number;
-  /** Number of failed deliveries. */
-  readonly failures: number;
-  /** The reason for the last failure. */
-  readonly reason: string;
-}
-
-/** Options of {@link DeadLetterQueue.list}. */
-export interface DeadLetterListOptions extends CallOptions {
-  /** Maximum number of dead letters, a positive integer. Default: 100. */
-  readonly limit?: number | undefined;
-}
-
 export interface StoredDeadLetter {
   readonly record: ItemRecord;
   readonly value: Uint8Array;
@@ -80,7 +60,25 @@ export class DeadLetterQueue<T> {
   }
 
   /** Lists up to `limit` dead letters. */
-  async list(options: DeadLetterListOptions = {}): Promise<readonly DeadLetter<T>[]> {
+  async list(
+    options: {
+      /** Maximum number of dead letters, a positive integer. Default: 100. */
+      readonly limit?: number | undefined;
+    } & CallOptions = {},
+  ): Promise<
+    readonly {
+      /** The item ID, accepted by `retry` and `discard`. */
+      readonly id: string;
+      /** The item's value; `undefined` if the codec cannot decode it. */
+      readonly value: T | undefined;
+      /** The item's priority; lower values are delivered first. */
+      readonly priority: number;
+      /** Number of failed deliveries. */
+      readonly failures: number;
+      /** The reason for the last failure. */
+      readonly reason: string;
+    }[]
+  > {
     const waitOptions = checkCallOptions(options, ["limit"]);
     const { limit = 100 } = options;
     if (!Number.isInteger(limit) || limit < 1) {

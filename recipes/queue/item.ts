@@ -4,6 +4,7 @@ import {
   type CallOptions,
   type Compare,
   compare,
+  type Duration,
   IndeterminateError,
   type Op,
   op,
@@ -11,7 +12,7 @@ import {
   type Txn,
 } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
-import { createDeadlineSignal, type DeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
+import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { anySignal, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
@@ -27,12 +28,6 @@ export interface Claim {
   readonly token: bigint;
   /** Reports that the item is no longer held. Idempotent. */
   readonly end: () => void;
-}
-
-/** Options of {@link QueueItem.fail}. */
-export interface FailOptions extends CallOptions {
-  /** Delay before the redelivery in milliseconds, from 0 to ten years. Default: the queue's backoff. */
-  readonly delayMs?: number | undefined;
 }
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
@@ -150,17 +145,23 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /**
-   * Reports a failed attempt. The item is redelivered with exponential backoff, or dead-lettered after `maxAttempts`.
+   * Reports a failed attempt. The item is redelivered with exponential backoff, or dead-lettered after `retry.maxAttempts`.
    *
    * @param reason Stored with the item, truncated to 1000 characters.
    * @throws {OwnershipLostError} The claim was lost.
    */
-  async fail(reason: unknown, options: FailOptions = {}): Promise<void> {
-    const waitOptions = checkCallOptions(options, ["delayMs"]);
+  async fail(
+    reason: unknown,
+    options: {
+      /** Delay before the redelivery, at most ten years. Default: the queue's backoff. */
+      readonly delay?: Duration | undefined;
+    } & CallOptions = {},
+  ): Promise<void> {
+    const waitOptions = checkCallOptions(options, ["delay"]);
     const { maxAttempts, retryMs } = this.#context;
-    const delayMs = options.delayMs ?? retryMs(this.attempt);
-    if (!(delayMs >= 0 && delayMs <= maxDelayMs)) {
-      throw new RangeError(`invalid delayMs: expected a number from 0 to ${maxDelayMs}, got ${delayMs}`);
+    const delayMs = toMs(options.delay ?? retryMs(this.attempt), "delay");
+    if (delayMs > maxDelayMs) {
+      throw new RangeError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
     }
     await this.#fail(
       reason,

@@ -7,8 +7,10 @@ import {
   type Client,
   type Codec,
   type Duration,
+  type DurationString,
   InvalidArgumentError,
   op,
+  type RetryOptions,
   stringCodec,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
@@ -26,10 +28,10 @@ import type { QueueContext } from "./context.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { Fetcher } from "./fetcher.ts";
 import { type Claim, maxDelayMs, QueueItem } from "./item.ts";
-import { defaultPriority, generateId, maxPriority, type QueueKeyLayout, QueueLayout } from "./layout.ts";
+import { defaultPriority, generateId, maxPriority, QueueLayout } from "./layout.ts";
 import { LayoutMarker } from "./layout-marker.ts";
 import { removeItem } from "./lookup.ts";
-import { type AddResult, Producer } from "./producer.ts";
+import { Producer } from "./producer.ts";
 
 const producers = new SharedWriters<Producer>("queue-producers");
 
@@ -38,12 +40,11 @@ export interface QueueOptions<T> {
   /** Codec for item values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
   /**
-   * Number of deliveries after which an item is dead-lettered. If the last one ends in a crash that other items may
-   * have caused, the item gets one more delivery, in isolation. Default: 5.
+   * Redelivery of failed items. After `maxAttempts` deliveries (default: 5) an item is dead-lettered. If the last one ends
+   * in a crash that other items may have caused, the item gets one more delivery, in isolation. `backoff` (default:
+   * `"1s"`) grows to at most 1 hour.
    */
-  readonly maxAttempts?: number;
-  /** Delay before a failed item is redelivered. Doubles with each further failure, up to 1 hour. Default: `"1s"`. */
-  readonly retryDelay?: Duration;
+  readonly retry?: Pick<RetryOptions, "maxAttempts" | "backoff">;
   /**
    * The session that claims are attached to. When it ends, its items are redelivered. Default: the client's shared
    * session.
@@ -53,12 +54,12 @@ export interface QueueOptions<T> {
    * How long a custom ID stays in use after this queue's consumers have acknowledged its item, at least 10 s. It may be
    * kept up to 25% longer. Default: the ID is free immediately.
    */
-  readonly idRetention?: Duration | undefined;
+  readonly idRetention?: DurationString | undefined;
   /**
    * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. All processes must use the
    * same value; a call with another one than the queue's fails with `CONFLICT`. Default: `"prefix"`.
    */
-  readonly keyLayout?: QueueKeyLayout | undefined;
+  readonly keyLayout?: "prefix" | "go" | undefined;
 }
 
 /** Options of {@link Queue.add}. */
@@ -72,35 +73,6 @@ export interface AddOptions extends CallOptions {
   readonly priority?: number;
   /** Minimum time before delivery, measured by the producer's and consumers' clocks. Default: none. */
   readonly delay?: Duration;
-}
-
-/** Options of {@link Queue.addAll}. */
-export interface AddAllOptions<T> extends Omit<AddOptions, "id"> {
-  /** Returns the custom ID of a value; see {@link AddOptions.id}. Default: generated IDs. */
-  readonly id?: ((value: T, index: number) => string) | undefined;
-}
-
-/**
- * The result of {@link Queue.cancel}.
- * - `canceled`: the item was removed and will not be delivered.
- * - `inFlight`: a consumer holds the item, so it was not removed.
- * - `notFound`: the item was already acknowledged or removed, or never existed.
- */
-export type CancelResult = "canceled" | "inFlight" | "notFound";
-
-/** Number of items in a queue, by state. */
-export interface QueueInspection {
-  /**
-   * Items ready for delivery. Includes keys of nested queues whose next name segment starts with a digit, such as
-   * `jobs/2`.
-   */
-  readonly ready: number;
-  /** Items that were added with a delay or are waiting for redelivery. */
-  readonly delayed: number;
-  /** Items that are being processed. */
-  readonly claimed: number;
-  /** Items in the dead-letter queue. */
-  readonly deadLetters: number;
 }
 
 const maxRetryDelayMs = 3_600_000;
@@ -127,34 +99,34 @@ const addOptionNames = ["id", "priority", "delay"];
  *   await fetch("https://mail.example/send", { method: "POST", body: item.value.to, signal: item.signal });
  * }, { concurrency: 4 });
  */
-export class Queue<T = string> implements AsyncDisposable {
+export class Queue<T = string> {
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
-  /** Items that reached `maxAttempts` or could not be decoded. They can be listed, retried or discarded. */
+  /** Items that reached `retry.maxAttempts` or could not be decoded. They can be listed, retried or discarded. */
   readonly deadLetters: DeadLetterQueue<T>;
   readonly #codec: Codec<T>;
   readonly #context: QueueContext;
   readonly #producer: Producer;
   readonly #producerName: string;
   readonly #fetcher: Fetcher;
-  readonly #consumers = new Set<Consumer<T>>();
-  #isClosed = false;
 
   /**
    * Sends no requests.
    *
-   * @throws {RangeError} `maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
+   * @throws {RangeError} `retry.maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
    */
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
-    checkOptions(options, ["codec", "maxAttempts", "retryDelay", "session", "idRetention", "keyLayout"], "Queue");
+    checkOptions(options, ["codec", "retry", "session", "idRetention", "keyLayout"], "Queue");
     checkChoice(options.keyLayout, ["prefix", "go"], "keyLayout");
-    const { maxAttempts = 5, retryDelay = "1s", idRetention } = options;
+    checkOptions(options.retry, ["maxAttempts", "backoff"], "retry");
+    const { maxAttempts = 5, backoff = "1s" } = options.retry ?? {};
+    const { idRetention } = options;
     if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
-      throw new RangeError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
+      throw new RangeError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
     }
     this.name = checkedName(name);
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
-    const firstMs = toMs(retryDelay, "retryDelay");
+    const firstMs = toMs(backoff, "retry.backoff");
     const retryMs = (failures: number): number =>
       backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
     const sessions = sessionsOf(client, options.session);
@@ -173,13 +145,14 @@ export class Queue<T = string> implements AsyncDisposable {
    * Adds an item and resolves once it is stored. The item is added exactly once, even if a response is lost. Retries
    * while the cluster is unavailable, for `timeout` (default: 30 s).
    *
+   * @returns The given or generated ID. `isDuplicate` is `true` if nothing was added, because the ID is in use.
    * @throws {CodecError} The codec rejected the value.
    * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB, or `id` is invalid.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added.
    * @throws {IndeterminateError} The wait or the session ended while the outcome was unknown. With an `id`, the call can
    *   be repeated safely.
    */
-  async add(value: T, options: AddOptions = {}): Promise<AddResult> {
+  async add(value: T, options: AddOptions = {}): Promise<{ readonly id: string; readonly isDuplicate: boolean }> {
     checkCallOptions(options, addOptionNames);
     const { id } = options;
     const [result] = await this.addAll([value], { ...options, id: id === undefined ? undefined : () => id });
@@ -190,7 +163,13 @@ export class Queue<T = string> implements AsyncDisposable {
    * Adds several items in order, up to 100 per transaction, and returns a result for each. If any value or ID is
    * invalid, none is added. Throws like {@link add}; if only some items were stored, the error is `IndeterminateError`.
    */
-  async addAll(values: Iterable<T>, options: AddAllOptions<T> = {}): Promise<readonly AddResult[]> {
+  async addAll(
+    values: Iterable<T>,
+    options: {
+      /** Returns the custom ID of a value; see {@link AddOptions.id}. Default: generated IDs. */
+      readonly id?: ((value: T, index: number) => string) | undefined;
+    } & Omit<AddOptions, "id"> = {},
+  ): Promise<readonly { readonly id: string; readonly isDuplicate: boolean }[]> {
     const waitOptions = checkCallOptions(options, addOptionNames);
     const { priority = defaultPriority, delay = 0, id: idOf } = options;
     if (!Number.isInteger(priority) || priority < 0 || priority > maxPriority) {
@@ -216,10 +195,12 @@ export class Queue<T = string> implements AsyncDisposable {
    * Removes an item that no live consumer holds, and frees its ID. A custom ID is found through an index.
    * A generated ID is found by scanning the queue's keys, which takes longer with a large backlog.
    *
+   * @returns `canceled` if the item was removed, `inFlight` if a consumer holds it, and `notFound` if it was already
+   *   acknowledged or removed, or never existed.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
    * @throws {IndeterminateError} The wait or the session ended while the outcome was unknown.
    */
-  async cancel(id: string, options: CallOptions = {}): Promise<CancelResult> {
+  async cancel(id: string, options: CallOptions = {}): Promise<"canceled" | "inFlight" | "notFound"> {
     const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
     const result = await removeItem(this.#context, query, options, async ({ record }) =>
       this.#context.layout.forget(record),
@@ -232,7 +213,7 @@ export class Queue<T = string> implements AsyncDisposable {
    * `timeout: 0`, only an item that is already available is returned.
    *
    * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
-   * @throws {ClosedError} The queue or the client is closed.
+   * @throws {ClosedError} The client is closed.
    */
   take(options: CallOptions = {}): Promise<QueueItem<T>> {
     return this.#take(this.#fetcher, options);
@@ -244,16 +225,12 @@ export class Queue<T = string> implements AsyncDisposable {
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
     const fetcher = new Fetcher(this.#context, { isolatesSuspects: true });
-    if (this.#isClosed) void fetcher.close();
     const source = {
       timing: this.#context.client,
       take: () => this.#take(fetcher, {}),
       close: () => fetcher.close(),
-      onStopped: () => void this.#consumers.delete(consumer),
     };
-    const consumer: Consumer<T> = new Consumer(this.name, source, body, options);
-    this.#consumers.add(consumer);
-    return consumer;
+    return new Consumer(this.name, source, body, options);
   }
 
   /**
@@ -261,7 +238,19 @@ export class Queue<T = string> implements AsyncDisposable {
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
    */
-  async inspect(options: CallOptions = {}): Promise<QueueInspection> {
+  async inspect(options: CallOptions = {}): Promise<{
+    /**
+     * Items ready for delivery. Includes keys of nested queues whose next name segment starts with a digit, such as
+     * `jobs/2`.
+     */
+    readonly ready: number;
+    /** Items that were added with a delay or are waiting for redelivery. */
+    readonly delayed: number;
+    /** Items that are being processed. */
+    readonly claimed: number;
+    /** Items in the dead-letter queue. */
+    readonly deadLetters: number;
+  }> {
     const { client, layout, marker } = this.#context;
     const read = client
       .txn()
@@ -277,29 +266,6 @@ export class Queue<T = string> implements AsyncDisposable {
       const [ready = 0, delayed = 0, claimed = 0, deadLetters = 0] = responses;
       return { ready, delayed, claimed, deadLetters };
     });
-  }
-
-  /**
-   * Rejects pending {@link take} calls and closes this object's consumers with `options`; see {@link Consumer.close}.
-   * Items that `take` has returned stay claimed, and items can still be added. Idempotent.
-   */
-  async close(options: CallOptions = {}): Promise<void> {
-    this.#isClosed = true;
-    const closeFetcher = async ({ signal, cleanupSignal }: WaitDeadline): Promise<void> => {
-      // A claim in flight is released in the background if the wait ends first.
-      await raceAbort(this.#fetcher.close(), cleanupSignal).catch((error) => {
-        if (!signal.aborted) throw error;
-      });
-    };
-    await Promise.all([
-      waitForCluster(this.#context.client, `queue ${this.name}`, options, closeFetcher),
-      ...[...this.#consumers].map((consumer) => consumer.close(options)),
-    ]);
-  }
-
-  /** Calls `close()` at the end of an `await using` block. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
   }
 
   #take(fetcher: Fetcher, options: CallOptions): Promise<QueueItem<T>> {

@@ -40,20 +40,6 @@ export interface PrometheusModule {
   ) => { observe(labels: Labels, value: number): void };
 }
 
-/** Options of {@link collectMetrics}. */
-export interface MetricsOptions {
-  /** Prefix of all metric names. Default: `quorate_`. */
-  readonly prefix?: string;
-  /** The prom-client registry to use. Default: its global registry. */
-  readonly registry?: Registry;
-  /**
-   * Maps a lock or service name to the value of a `name` label on the lock, registration, resolution and service
-   * request metrics. Every distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
-   * `orders`. Default: no `name` label.
-   */
-  readonly groupOf?: (name: string) => string;
-}
-
 /** Buckets from a loopback call to the default request timeout. */
 const callSeconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 /** Buckets from an uncontended lock to a one-hour job. */
@@ -68,28 +54,44 @@ const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeM
  * connects; the gauges do not include anything opened earlier. Without this call, nothing is measured.
  *
  * @param prometheus The `prom-client` module, version 15.
- * @returns A function that stops collecting and removes the metrics from the registry.
+ * @returns A subscription. Disposing of it stops collecting and removes the metrics from the registry.
  *
  * @example
  * import * as prometheus from "prom-client";
  * import { collectMetrics } from "quorate-client";
- * const stop = collectMetrics(prometheus, { prefix: "quorate_" });
+ * using subscription = collectMetrics(prometheus, { prefix: "quorate_" });
  * console.log(await prometheus.register.metrics());
  */
-export function collectMetrics(prometheus: PrometheusModule, options: MetricsOptions = {}): () => void {
+export function collectMetrics(
+  prometheus: PrometheusModule,
+  options: {
+    /** Prefix of all metric names. Default: `quorate_`. */
+    readonly prefix?: string;
+    /** The prom-client registry to use. Default: its global registry. */
+    readonly registry?: Registry;
+    /**
+     * Maps a lock or service name to the value of a `name` label on the lock, registration, resolution and service
+     * request metrics. Every distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
+     * `orders`. Default: no `name` label.
+     */
+    readonly groupOf?: (name: string) => string;
+  } = {},
+): Disposable {
   checkOptions(options, ["prefix", "registry", "groupOf"], "collectMetrics");
   const instruments = createInstruments(prometheus, options);
   const stop = listen({ ...clientListeners(instruments), ...recipeListeners(instruments) });
-  return () => {
-    stop();
-    instruments.removeAll();
+  return {
+    [Symbol.dispose]() {
+      stop();
+      instruments.removeAll();
+    },
   };
 }
 
 type Instruments = ReturnType<typeof createInstruments>;
 
 /** Returns functions that each register a metric and return the function that updates it. */
-function createInstruments(prometheus: PrometheusModule, options: MetricsOptions) {
+function createInstruments(prometheus: PrometheusModule, options: NonNullable<Parameters<typeof collectMetrics>[1]>) {
   const { prefix = "quorate_", registry = prometheus.register, groupOf } = options;
   const names: string[] = [];
   const describe = (name: string, help: string, labelNames: readonly string[]): MetricConfiguration => {
@@ -241,10 +243,10 @@ function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Ins
 
   const states = new Map<string, Labels>();
   return {
-    ownership: ({ kind, event, name, ms }) => {
+    ownership: ({ kind, event, name, durationMs }) => {
       const labels = { kind, ...groupLabel(name) };
-      if (event === "held" || event === "failed") onWaited({ ...labels, result: event }, ms);
-      else onHeld(labels, ms);
+      if (event === "held" || event === "failed") onWaited({ ...labels, result: event }, durationMs);
+      else onHeld(labels, durationMs);
       if (event === "held") {
         locks(1, labels);
         onLockLoss(labels, 0);

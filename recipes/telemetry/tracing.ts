@@ -38,25 +38,25 @@ export interface OpenTelemetryModule {
   readonly SpanStatusCode: { readonly ERROR: number };
 }
 
-/** Options of {@link traceSpans}. */
-export interface TracingOptions {
-  /** Create spans only inside an active span, which omits background activity such as lock checks. Default: `false`. */
-  readonly requireParentSpan?: boolean;
-}
-
 /**
  * Creates spans for calls to the cluster and to services, for waiting on locks and for holding them. Spans contain lock
  * and service names, but no keys, values or URLs.
  *
  * @param openTelemetry The `@opentelemetry/api` module, version 1.
- * @returns A function that stops tracing and ends the spans of locks that are still held.
+ * @returns A subscription. Disposing of it stops tracing and ends the spans of locks that are still held.
  *
  * @example
  * import * as openTelemetry from "@opentelemetry/api";
  * import { traceSpans } from "quorate-client";
- * const stop = traceSpans(openTelemetry);
+ * using subscription = traceSpans(openTelemetry);
  */
-export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingOptions = {}): () => void {
+export function traceSpans(
+  openTelemetry: OpenTelemetryModule,
+  options: {
+    /** Create spans only inside an active span, which omits background activity such as lock checks. Default: `false`. */
+    readonly requireParentSpan?: boolean;
+  } = {},
+): Disposable {
   checkOptions(options, ["requireParentSpan"], "traceSpans");
   const { trace, context, SpanKind, SpanStatusCode } = openTelemetry;
   const tracer = trace.getTracer("quorate");
@@ -94,12 +94,12 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
     span?.end(endMs);
   };
 
-  const onOwnership = ({ kind, event, name, token, ms, error }: OwnershipDiagnostics): void => {
+  const onOwnership = ({ kind, event, name, token, durationMs, error }: OwnershipDiagnostics): void => {
     const nowMs = systemClock.wallMs();
     const attributes = { "quorate.kind": kind, "quorate.name": name, "quorate.token": String(token) };
     const id = `${kind} ${token} ${name}`;
     if (event === "held" || event === "failed") {
-      const waiting = start(`wait for ${kind}`, SpanKind.INTERNAL, nowMs - ms, attributes);
+      const waiting = start(`wait for ${kind}`, SpanKind.INTERNAL, nowMs - durationMs, attributes);
       if (event === "failed") fail(waiting, error);
       waiting?.end(nowMs);
     }
@@ -115,10 +115,12 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
   };
 
   const stop = listen({ call: onCall, request: onRequest, ownership: onOwnership });
-  return () => {
-    stop();
-    for (const span of held.values()) span.end();
-    held.clear();
+  return {
+    [Symbol.dispose]() {
+      stop();
+      for (const span of held.values()) span.end();
+      held.clear();
+    },
   };
 }
 

@@ -1,10 +1,10 @@
 // The leases that expire topic messages and the IDs of finished queue items. They are never renewed. Each lease is reused for a quarter of the retention
 // period, across topics, so messages are retained up to 25% longer than requested.
 
-import type { Client, Duration } from "../../sdk/index.ts";
+import type { Client, DurationString } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { toMs } from "../../sdk/internal.ts";
+import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {
@@ -16,8 +16,8 @@ interface Opened {
 const minRetentionMs = 10_000;
 
 /** Converts and validates the retention period in the option `name`. */
-export function toRetentionMs(retention: Duration, name: string): number {
-  const ms = toMs(retention, name);
+export function toRetentionMs(retention: DurationString, name: string): number {
+  const ms = ttlToMs(retention, name);
   if (ms >= minRetentionMs && Number.isFinite(ms)) return ms;
   throw new RangeError(`invalid ${name}: expected a finite duration of at least ${minRetentionMs} ms, got ${ms} ms`);
 }

@@ -31,7 +31,7 @@ import {
 import { isChildKey, lenientText } from "../ownership/contenders.ts";
 
 /** Options of {@link Topic.read}. */
-export interface ReadOptions {
+export interface TopicReadOptions {
   /**
    * Makes the reader durable: its position is stored under this name, and reading resumes from there. Use a name in one
    * process at a time; concurrent readers would each receive every message. Default: the position is not stored.
@@ -98,7 +98,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   readonly #client: Client;
   readonly #name: string;
   readonly #codec: Codec<T>;
-  readonly #options: ReadOptions;
+  readonly #options: TopicReadOptions;
   readonly #ending = new AbortController();
   readonly #deadline: WaitDeadline;
   /** Aborts once the reader no longer tries to save its position. */
@@ -126,7 +126,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   #saving: Promise<void> | undefined;
 
   /** @internal */
-  constructor(client: Client, name: string, codec: Codec<T>, options: ReadOptions) {
+  constructor(client: Client, name: string, codec: Codec<T>, options: TopicReadOptions) {
     this.#client = client;
     this.#name = name;
     this.#codec = codec;

@@ -10,7 +10,7 @@ import {
   type Client,
   type Codec,
   compare,
-  type Duration,
+  type DurationString,
   op,
   QuorateError,
   stringCodec,
@@ -20,14 +20,14 @@ import { encodeValue } from "../../sdk/internal.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
-import { messageKeyPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
+import { messageKeyPrefix, publishedKey, TopicReader, type TopicReadOptions } from "./topic-reader.ts";
 
 /** Options of {@link Topic}. */
 export interface TopicOptions<T> {
   /** Codec for message values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
   /** How long published messages are retained, at least 10 s. They may be kept up to 25% longer. Default: `"1h"`. */
-  readonly retention?: Duration;
+  readonly retention?: DurationString;
 }
 
 /**
@@ -78,7 +78,7 @@ export class Topic<T = string> {
   }
 
   /** Starts reading new messages, or resumes a named reader. See {@link TopicReader}. */
-  read(options: ReadOptions = {}): TopicReader<T> {
+  read(options: TopicReadOptions = {}): TopicReader<T> {
     checkOptions(options, ["name", "from", "signal", "timeout", "onInvalid", "onMissed"], "read");
     checkChoice(options.from, ["now", "oldest"], "from");
     if (options.name !== undefined) checkedName(options.name);

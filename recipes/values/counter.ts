@@ -3,14 +3,9 @@
 import { type CallOptions, type Client, CodecError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { type Batch, Batcher, SharedWriters } from "../internal/batcher.ts";
-import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
+import type { RecipeOptions } from "../options.ts";
+import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
-
-/** Options of {@link Counter}. */
-export interface ValueOptions {
-  /** The session that idempotency keys are attached to. Default: the client's shared session. */
-  readonly session?: SessionInit | undefined;
-}
 
 const batchers = new SharedWriters<Batcher<bigint, bigint>>("counter-batchers");
 const decoder = new TextDecoder();
@@ -36,7 +31,7 @@ export class Counter {
   readonly #batcher: Batcher<bigint, bigint>;
 
   /** Sends no requests. `name` is the counter's key and must not be empty. */
-  constructor(client: Client, name: string, options: ValueOptions = {}) {
+  constructor(client: Client, name: string, options: RecipeOptions = {}) {
     checkOptions(options, ["session"], "Counter");
     this.#sessions = sessionsOf(client, options.session);
     this.#value = new AtomicValue(client, name, this.#sessions);

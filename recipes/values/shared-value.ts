@@ -6,22 +6,22 @@ import { decodeValue, encodeValue } from "../../sdk/internal.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
+import type { RecipeOptions } from "../options.ts";
 import { sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
-import type { ValueOptions } from "./counter.ts";
 
 /** Options of {@link SharedValue}. */
-export interface SharedValueOptions<T> extends ValueOptions {
+export interface SharedValueOptions<T> extends RecipeOptions {
   /** Codec for the value. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
 }
 
 /** A snapshot of a {@link SharedValue}. */
-export interface SharedState<T> {
+export interface ValueSnapshot<T> {
   /** The value; `undefined` if the key does not exist. */
   readonly value: T | undefined;
   /** Mod revision of the key, which increases with every change; `0n` if the key does not exist. */
-  readonly version: bigint;
+  readonly modRevision: bigint;
 }
 
 /**
@@ -54,40 +54,45 @@ export class SharedValue<T = string> {
     return this.#value.name;
   }
 
-  /** Returns the current value and version. */
-  async get(options: CallOptions = {}): Promise<SharedState<T>> {
+  /** Returns the current value and its mod revision. */
+  async get(options: CallOptions = {}): Promise<ValueSnapshot<T>> {
     return this.#read(await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)));
   }
 
-  /** Replaces the value unconditionally and returns the new state. */
-  async set(value: T, options: CallOptions = {}): Promise<SharedState<T>> {
+  /** Replaces the value unconditionally and returns the new snapshot. */
+  async set(value: T, options: CallOptions = {}): Promise<ValueSnapshot<T>> {
     return this.update(() => value, options);
   }
 
   /**
-   * Replaces the value if its version is still `version`, as returned by {@link get}. Returns the new state, or
-   * `undefined` if the version has changed.
+   * Replaces the value if its mod revision is still `modRevision`, as returned by {@link get}. Returns the new snapshot, or
+   * `undefined` if the key has changed.
    */
-  async compareAndSet(version: bigint, value: T, options: CallOptions = {}): Promise<SharedState<T> | undefined> {
+  async compareAndSet(modRevision: bigint, value: T, options: CallOptions = {}): Promise<ValueSnapshot<T> | undefined> {
     const encoded = encodeValue(this.#codec, value, this.name);
-    const changed = await this.#value.withDeadline(options, (deadline) => this.#replace(version, encoded, deadline));
-    return changed === undefined ? undefined : { value, version: changed };
+    const changed = await this.#value.withDeadline(options, (deadline) =>
+      this.#replace(modRevision, encoded, deadline),
+    );
+    return changed === undefined ? undefined : { value, modRevision: changed };
   }
 
   /**
-   * Replaces the value with the result of `change` and returns the new state. On a conflict, `change` is called again
+   * Replaces the value with the result of `change` and returns the new snapshot. On a conflict, `change` is called again
    * with the newer value. It may mutate and return its argument. An unchanged value is not written.
    */
-  async update(change: (current: T | undefined) => T | Promise<T>, options: CallOptions = {}): Promise<SharedState<T>> {
+  async update(
+    change: (current: T | undefined) => T | Promise<T>,
+    options: CallOptions = {},
+  ): Promise<ValueSnapshot<T>> {
     return this.#value.withDeadline(options, async (deadline) => {
       for (;;) {
         const stored = await this.#value.read(deadline);
-        const { value: current, version } = await this.#read(stored);
+        const { value: current, modRevision } = await this.#read(stored);
         const value = await change(current);
         const encoded = encodeValue(this.#codec, value, this.name);
         const isStored = stored !== undefined && Buffer.compare(encoded, stored.value) === 0;
-        const changed = isStored ? version : await this.#replace(version, encoded, deadline);
-        if (changed !== undefined) return { value, version: changed };
+        const changed = isStored ? modRevision : await this.#replace(modRevision, encoded, deadline);
+        if (changed !== undefined) return { value, modRevision: changed };
       }
     });
   }
@@ -96,9 +101,9 @@ export class SharedValue<T = string> {
    * Yields the current value and then each new one, until the loop exits or `signal` aborts. A slow reader skips to the
    * latest. Values that the codec rejects are skipped. Throws on permanent errors, such as permission denied.
    */
-  changes(options: { readonly signal?: AbortSignal } = {}): AsyncIterableIterator<SharedState<T>> {
+  changes(options: { readonly signal?: AbortSignal } = {}): AsyncIterableIterator<ValueSnapshot<T>> {
     const ending = new AbortController();
-    const queue = new LatestQueue<SharedState<T>>(() => ending.abort());
+    const queue = new LatestQueue<ValueSnapshot<T>>(() => ending.abort());
     const onAbort = (): void => queue.end();
     options.signal?.addEventListener("abort", onAbort, { once: true });
     ending.signal.addEventListener("abort", () => options.signal?.removeEventListener("abort", onAbort), {
@@ -109,30 +114,30 @@ export class SharedValue<T = string> {
     return queue;
   }
 
-  async #read(stored: KeyValue<Uint8Array> | undefined): Promise<SharedState<T>> {
-    if (stored === undefined) return { value: undefined, version: 0n };
-    return { value: await decodeValue(this.#codec, stored.value, this.name), version: stored.modRevision };
+  async #read(stored: KeyValue<Uint8Array> | undefined): Promise<ValueSnapshot<T>> {
+    if (stored === undefined) return { value: undefined, modRevision: 0n };
+    return { value: await decodeValue(this.#codec, stored.value, this.name), modRevision: stored.modRevision };
   }
 
-  /** Returns the revision of the write, or `undefined` if the version has changed. */
-  async #replace(version: bigint, encoded: Uint8Array, deadline: WaitDeadline): Promise<bigint | undefined> {
+  /** Returns the revision of the write, or `undefined` if the key has changed. */
+  async #replace(modRevision: bigint, encoded: Uint8Array, deadline: WaitDeadline): Promise<bigint | undefined> {
     let isSame = true;
     const changed = await this.#value.change((stored) => {
-      isSame = (stored?.modRevision ?? 0n) === version;
+      isSame = (stored?.modRevision ?? 0n) === modRevision;
       return isSame ? encoded : undefined;
     }, deadline);
     return isSame ? changed : undefined;
   }
 
-  #watch(queue: LatestQueue<SharedState<T>>, signal: AbortSignal): void {
+  #watch(queue: LatestQueue<ValueSnapshot<T>>, signal: AbortSignal): void {
     const watch = new ListWatch<T>(this.#client, {
       range: this.name,
       codec: this.#codec,
       onBatch: ({ events, isFullState }) => {
         const last = events.at(-1);
-        if (last?.type === "put") queue.offer({ value: last.kv.value, version: last.kv.modRevision });
+        if (last?.type === "put") queue.offer({ value: last.kv.value, modRevision: last.kv.modRevision });
         else if (last === undefined ? isFullState : last.type === "delete")
-          queue.offer({ value: undefined, version: 0n });
+          queue.offer({ value: undefined, modRevision: 0n });
       },
       onError: (error) => {
         if (!isRetryable(error)) queue.fail(error);

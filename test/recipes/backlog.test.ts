@@ -17,7 +17,7 @@ eachTarget(
     ] as const) {
       test(`a backlog with delay ${delay} is delivered in order after a compaction, and urgent items overtake it`, async () => {
         const client = await world.connect();
-        await using queue = new Queue(client, `${world.prefix()}mails`);
+        const queue = new Queue(client, `${world.prefix()}mails`);
         const values = numbers(iterations(short, 100_000));
         const added = await queue.addAll(values, { delay, timeout: "10m" });
         assert.equal(await queue.cancel(added.at(-1)!.id), "canceled");

@@ -17,7 +17,8 @@ eachTarget((world) => {
     const barrier = new Barrier(client, name);
     await barrier.wait();
     assert.equal(await barrier.isHeld(), false);
-    assert.equal(await barrier.release(), false);
+    await barrier.release();
+    assert.equal(await barrier.isHeld(), false);
     assert.equal(await barrier.hold(), true);
     assert.equal(await barrier.hold(), false);
     const other = await world.connect();
@@ -25,7 +26,8 @@ eachTarget((world) => {
     await waitFor("both wait", () => [client, other].every((each) => each.inspect().watches.length > 0));
     for (const one of waiting) assert(!(await isSettled(one)));
     assert((await rejection(barrier.wait({ timeout: 50 }))) instanceof TimeoutError);
-    assert.equal(await barrier.release(), true);
+    await barrier.release();
+    assert.equal(await barrier.isHeld(), false);
     // Waiters pass even if the barrier is held again immediately.
     await barrier.hold();
     await Promise.all(waiting);
@@ -54,7 +56,8 @@ eachTarget((world) => {
     assert.equal(await barrier.hold({ timeout: "30s" }), true);
     assert.equal(await barrier.hold(), false);
     faulty.faults.holdResponse("KV/Txn").drop();
-    assert.equal(await barrier.release({ timeout: "30s" }), true);
+    await barrier.release({ timeout: "30s" });
+    assert.equal(await barrier.isHeld(), false);
     assert.equal(await barrier.isHeld(), false);
   });
 
@@ -177,7 +180,8 @@ simulate("a delayed request of hold() does not hold the barrier again after its 
   const late = delayWrite(faults);
   assert.equal(await barrier.hold(), true);
   await sleep(1000);
-  assert.equal(await barrier.release(), true);
+  await barrier.release();
+  assert.equal(await barrier.isHeld(), false);
   await late.release();
   await barrier.wait({ timeout: "10s" });
 });

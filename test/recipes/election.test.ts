@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Election, type LeaderChange, OwnershipLostError, openSession } from "../../recipes/index.ts";
+import { Election, type Leader, OwnershipLostError, openSession } from "../../recipes/index.ts";
 import { op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -109,7 +109,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}election`;
     const election = new Election(client, name);
     const before = await election.campaign("before");
-    const seen: LeaderChange[] = [];
+    const seen: { readonly revision: bigint; readonly leader: Leader | undefined }[] = [];
     const observing = (async () => {
       for await (const change of new Election(observer, name).observe()) {
         seen.push(change);

@@ -110,7 +110,7 @@ eachTarget((world) => {
     const lease = await a.lease.grant({ ttl: "1m" });
     for (const last of "123")
       await a.kv.put(`${name}/00001/${last.padStart(16, "0")}`, '"other"', { leaseId: lease.id });
-    await using queue = new Queue(a, name);
+    const queue = new Queue(a, name);
     await queue.add("item");
     assert.equal((await queue.take()).value, "item");
   });

@@ -1,11 +1,13 @@
 // Calls a service by name with default options and RBAC while one of its three processes is stopped, killed or frozen.
 // No idempotent call may fail, and no other call may be executed twice.
+
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import * as grpc from "@grpc/grpc-js";
-import { Registry, type RequestDiagnostics } from "../../recipes/index.ts";
+import { Registry } from "../../recipes/index.ts";
+import type { RequestDiagnostics } from "../../recipes/internal.ts";
 import type { Client } from "../../sdk/index.ts";
 import type { World } from "../sdk/harness.ts";
 import { iterations } from "../support/iterations.ts";

@@ -35,20 +35,20 @@ eachTarget((world) => {
     const b = await new Group(client, name, { session }).join({ id: "b" });
     await waitFor("both are there", () => ids(list.members) === "a b");
     assert.deepEqual([list.get("a")?.data, list.get("b")?.data], [{ slots: 4 }, undefined]);
-    assert(Math.abs(Date.now() - list.get("a")!.since!.getTime()) < 3_600_000);
+    assert(Math.abs(Date.now() - list.get("a")!.joinedAt!.getTime()) < 3_600_000);
     assert(list.get("a")!.joinRevision < list.get("b")!.joinRevision);
     const { incarnation } = list.get("a")!;
     await a.update({ slots: 5 });
     await waitFor("the change", () => seen.length === 3);
     assert.deepEqual([list.get("a")?.data, list.get("a")?.incarnation], [{ slots: 5 }, incarnation]);
-    assert.deepEqual(await a.leave(), { removed: true });
+    await a.close();
     // Simulate a crash: no graceful leave and no rejoin.
     await client.lease.revoke(session.id);
     await waitFor("nobody is left", () => list.members.length === 0);
     assert.deepEqual(seen.slice(0, 5), ["joined a", "joined b", "updated a", "left a", "lost b"]);
-    assert.equal(a.state, "left");
-    await b.leave();
-    await a.leave();
+    assert.equal(a.state, "closed");
+    await b.close();
+    await a.close();
   });
 
   test("a deleted membership is recreated, and a join with the same ID replaces it", async () => {
@@ -59,10 +59,10 @@ eachTarget((world) => {
     await waitFor("it is back", () => first.epoch === 2 && first.state === "joined");
     const second = await new Group(two, name).join({ id: "a", data: "second" });
     await waitFor("the first member is replaced", () => first.state === "replaced");
-    await first.leave();
+    await first.close();
     await using list = await new Group(one, name).members();
     assert.deepEqual([ids(list.members), list.get("a")?.data], ["a", "second"]);
-    await second.leave();
+    await second.close();
   });
 
   test("member data is validated, and nested groups are ignored", async () => {
@@ -85,19 +85,17 @@ eachTarget((world) => {
     const ports: number[] = list.members.map(({ data }) => data.port);
     assert.deepEqual(ports.sort(), [80, 81]);
     assert.deepEqual(invalid, [`${name}/bad`]);
-    await membership.leave();
+    await membership.close();
   });
 
-  test("leave() returns during an outage and completes later", async () => {
+  test("close() rejects during an outage and completes later", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}g`;
     const session = await openSession(cut.client, { ttl: "60s" });
     const membership = await new Group(cut.client, name, { session }).join();
     await cut.proxy.refuse();
-    const result = await membership.leave();
-    assert(!result.removed);
-    assert.match(result.error.message, /retrying in the background/);
+    await assert.rejects(membership.close(), { name: "IndeterminateError", message: /retrying in the background/ });
     await cut.proxy.accept();
     await waitFor("it is gone", async () => (await direct.kv.count({ prefix: name })) === 0);
   });
@@ -126,6 +124,6 @@ simulate("a member rejoins after losing its session in a partition", async (worl
   assert(membership.epoch >= 2);
   assert.equal(list.get("a")?.data, 1);
   assert(states.includes("joining"), states.join());
-  await membership.leave();
+  await membership.close();
   await waitFor("it left", () => seen.at(-1) === "left a");
 });

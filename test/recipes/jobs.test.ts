@@ -122,7 +122,7 @@ eachTarget((world) => {
       await waitFor("the leader's first write", async () => (await client.kv.get(prefix + name))!.version > 1n);
       await job.close();
       assert.equal(runs, 0, name);
-      assert.deepEqual((await job.last())?.slot, slot, name);
+      assert.deepEqual((await job.lastRun())?.scheduledAt, slot, name);
     }
   });
 
@@ -134,13 +134,13 @@ eachTarget((world) => {
     await using first = startSchedule(client, name, pattern, () => assert.fail("no slot is due"));
     await waitFor("the record", async () => (await client.kv.get(name)) !== undefined);
     await first.close();
-    assert.equal(await first.last(), undefined);
+    assert.equal(await first.lastRun(), undefined);
     // Move the first deploy one day into the past.
     const record = JSON.parse((await client.kv.get(name))!.value);
     await client.kv.put(name, JSON.stringify({ ...record, since: new Date(Date.parse(record.since) - 86_400_000) }));
     await using second = startSchedule(client, name, pattern, () => undefined);
     const [run] = await nextEvent(second, "run");
-    assert.equal(run.slot.getTime(), slot.getTime() - 86_400_000);
+    assert.equal(run.scheduledAt.getTime(), slot.getTime() - 86_400_000);
   });
 
   test("close() lets a run finish within the grace period and starts no further slot", async () => {
@@ -161,7 +161,7 @@ eachTarget((world) => {
     finish();
     await job.close();
     assert.equal(signals.length, 1);
-    assert.equal((await job.last())?.outcome, "done");
+    assert.equal((await job.lastRun())?.state, "done");
   });
 
   for (const reaction of ["throws", "returns"]) {
@@ -171,7 +171,7 @@ eachTarget((world) => {
       const options = { gracePeriod: 10, retryInterrupted: true, missed: "none" } as const;
       const slots: Date[] = [];
       const body = async (context: ScheduleContext): Promise<void> => {
-        slots.push(context.slot);
+        slots.push(context.scheduledAt);
         await untilAborted(context);
         if (reaction === "throws") context.signal.throwIfAborted();
       };
@@ -180,11 +180,11 @@ eachTarget((world) => {
       first.on("failure", (error) => failures.push(error));
       await waitFor("a run", () => slots.length > 0);
       await first.close();
-      assert.equal((await first.last())?.outcome, "interrupted");
+      assert.equal((await first.lastRun())?.state, "interrupted");
       assert.deepEqual(failures, []);
       await using second = startSchedule(client, name, "* * * * * *", () => undefined, options);
       const [run] = await nextEvent(second, "run");
-      assert.deepEqual([run.slot, run.outcome], [slots[0], "done"]);
+      assert.deepEqual([run.scheduledAt, run.state], [slots[0], "done"]);
     });
   }
 
@@ -203,7 +203,7 @@ eachTarget((world) => {
     const [error] = await nextEvent(job, "failure");
     assert.match(String(error), /crashed or lost leadership 3 times/);
     assert.equal(runs, 2);
-    assert.equal((await job.last())?.outcome, "failed");
+    assert.equal((await job.lastRun())?.state, "failed");
   });
 
   test("a failed run is reported and recorded, and an invalid pattern is rejected", async () => {
@@ -297,7 +297,7 @@ simulate("a schedule runs each slot once in the cluster", async (world) => {
   const slots: number[] = [];
   const clients = [await world.connect(), await world.connect(), await world.connect()];
   const jobs = clients.map((client) => {
-    const body = ({ slot }: { readonly slot: Date }): unknown => slots.push(slot.getTime());
+    const body = ({ scheduledAt: slot }: { readonly scheduledAt: Date }): unknown => slots.push(slot.getTime());
     return startSchedule(client, name, "* * * * * *", body, {
       restartDelay: 10,
       missed: "all",
@@ -315,8 +315,8 @@ simulate("a schedule runs each slot once in the cluster", async (world) => {
   // Every second exactly once.
   const expected = slots.map((_, index) => slots[0]! + index * 1000);
   assert.deepEqual(slots, expected);
-  const last = await jobs[0]!.last();
-  assert.deepEqual([last?.outcome, last?.slot.getTime()], ["done", slots.at(-1)]);
+  const last = await jobs[0]!.lastRun();
+  assert.deepEqual([last?.state, last?.scheduledAt.getTime()], ["done", slots.at(-1)]);
 });
 
 simulate("missed slots are handled according to the missed option", async (world) => {
@@ -335,7 +335,7 @@ simulate("missed slots are handled according to the missed option", async (world
       client,
       prefix + name,
       "0 0 * * *",
-      ({ slot }) => runs.push(slot.getTime()),
+      ({ scheduledAt: slot }) => runs.push(slot.getTime()),
       options,
     );
     await waitFor("it is ready", () => job.state === "running");
@@ -355,7 +355,9 @@ simulate("a delayed write of a schedule's record does not make the next leader r
   const { client, faults } = await world.start();
   const slots: number[] = [];
   const start = () =>
-    startSchedule(client, "tick", "* * * * * *", ({ slot }) => slots.push(slot.getTime()), { missed: "all" });
+    startSchedule(client, "tick", "* * * * * *", ({ scheduledAt: slot }) => slots.push(slot.getTime()), {
+      missed: "all",
+    });
   const job = start();
   await nextEvent(job, "run");
   const late = delayWrite(faults);

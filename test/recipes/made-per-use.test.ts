@@ -73,7 +73,7 @@ simulate("an idempotency key is kept while a delayed request may arrive", async 
   const session = { ttl: "60s" } as const;
   const add = (queue: string) => new Queue(client, name + queue, { session }).add("mail", { delay: 1 });
   // Select the layout beforehand, under another session, so that the request that gets delayed is the write.
-  await using queue = new Queue(direct, `${name}a`);
+  const queue = new Queue(direct, `${name}a`);
   await new Queue(client, `${name}a`, { session: { ttl: "61s" } }).add("first");
   await (await queue.take()).done();
   // Open the session beforehand too.

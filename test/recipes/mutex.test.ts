@@ -379,7 +379,7 @@ eachTarget((world) => {
       [holder?.info?.host, holder?.info?.pid, holder?.info?.label],
       [hostname(), process.pid, "the first"],
     );
-    assert(Date.parse(holder?.info?.since ?? "") > 0);
+    assert(holder!.info!.requestedAt.getTime() > 0);
     assert.deepEqual(
       waiters.map(({ info }) => info?.label),
       ["the second", undefined],

@@ -24,7 +24,7 @@ eachTarget((world) => {
     const lock = await new Mutex(client, name).acquire();
     const others = ["0", "00100", "delayed", "poison", "claimed"].map((part) => new Queue(client, `${name}/${part}`));
     for (const other of others) await other.addAll(["theirs", "theirs too"]);
-    await using queue = new Queue(client, name);
+    const queue = new Queue(client, name);
     await queue.addAll(["a", "b"]);
     await queue.add("later", { delay: 1 });
     const seen: string[] = [];
@@ -45,7 +45,6 @@ eachTarget((world) => {
       await other.add("more");
       assert.deepEqual(await other.inspect(), { ready: 3, delayed: 0, claimed: 0, deadLetters: 0 });
       await (await other.take()).done();
-      await other.close();
     }
     assert(ready >= 0);
   });
@@ -60,7 +59,7 @@ eachTarget((world) => {
       .txn()
       .then(...foreign)
       .commit();
-    await using queue = new Queue(client, name);
+    const queue = new Queue(client, name);
     await queue.add("a", { priority: 99_999 });
     await queue.inspect();
     const calls = await countCalls(proxy.endpoint, async () => (await queue.take({ timeout: 0 })).done());

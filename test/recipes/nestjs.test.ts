@@ -119,7 +119,7 @@ eachTarget((world) => {
       readonly events: string[] = [];
       @WithLock(`${name}-lock`)
       @ClusterCron(name, "* * * * * *")
-      async run({ slot }: ScheduleContext): Promise<void> {
+      async run({ scheduledAt: slot }: ScheduleContext): Promise<void> {
         if (runs.push({ slot: slot.getTime(), by: this }) === 1) await once(finish, "finish");
         this.events.push("ran");
       }

@@ -30,7 +30,7 @@ const recipes: readonly (readonly [string, readonly Range[], (client: Client, na
     ["prefix"],
     async (client, name) => (await new DoubleBarrier(client, name, { count: 1 }).enter()).leave(),
   ],
-  ["Group", ["prefix"], async (client, name) => (await new Group(client, name).join()).leave()],
+  ["Group", ["prefix"], async (client, name) => (await new Group(client, name).join()).close()],
   [
     "Barrier",
     ["key"],

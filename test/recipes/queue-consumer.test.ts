@@ -28,19 +28,19 @@ class Handlers {
 /** Claims `count` items and lets their session expire. */
 async function crash(client: Client, name: string, count: number): Promise<void> {
   const session = await openSession(client, { ttl: "60s" });
-  await using queue = new Queue(client, name, { session });
+  const queue = new Queue(client, name, { session });
   for (let taken = 0; taken < count; taken++) await queue.take();
   await client.lease.revoke(session.id);
 }
 
 eachTarget((world) => {
   test("close stops taking items and waits for the handlers in flight", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`);
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`);
     await queue.addAll(["a", "b", "c"]);
     const handlers = new Handlers();
-    queue.consume(handlers.handle, { concurrency: 2, gracePeriod: "10m" });
+    const consumer = queue.consume(handlers.handle, { concurrency: 2, gracePeriod: "10m" });
     await handlers.waitFor("a", "b");
-    const closing = queue.close();
+    const closing = consumer.close();
     handlers.finish("a");
     await waitFor("the first item is done", async () => (await queue.inspect()).claimed === 1);
     assert.equal(await isSettled(closing), false);
@@ -50,7 +50,7 @@ eachTarget((world) => {
   });
 
   test("a bounded close releases unfinished items without counting an attempt", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`, { maxAttempts: 1 });
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`, { retry: { maxAttempts: 1 } });
     for (const options of [{ timeout: 1 }, { signal: AbortSignal.abort() }]) {
       await queue.addAll(["ignores its signal", "throws"]);
       const signals: AbortSignal[] = [];
@@ -81,7 +81,7 @@ eachTarget((world) => {
   test("close waits for the release of an item that was being claimed", async () => {
     await using proxied = await connectThroughProxy(world);
     const name = `${world.prefix()}mails`;
-    await using direct = new Queue(await world.connect(), name);
+    const direct = new Queue(await world.connect(), name);
     const stop = new AbortController();
     const seen: string[] = [];
     const consumer = new Queue(proxied.client, name).consume(({ value }) => seen.push(value), { signal: stop.signal });
@@ -97,7 +97,7 @@ eachTarget((world) => {
   });
 
   test("an item is redelivered if its handler lost an unrelated lock", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`, { retryDelay: 0 });
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`, { retry: { backoff: 0 } });
     await queue.add("a");
     const attempts: number[] = [];
     await using consumer = queue.consume(({ attempt }) => {
@@ -109,7 +109,7 @@ eachTarget((world) => {
   });
 
   test("an item can fail with a reason that is truncated within a surrogate pair", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`, { maxAttempts: 1 });
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`, { retry: { maxAttempts: 1 } });
     await queue.add("a");
     const start = "x".repeat(999);
     await (await queue.take()).fail(`${start}\u{1f600}`);
@@ -118,7 +118,7 @@ eachTarget((world) => {
 
   test("after an absence, the items of expired sessions are delivered first and in order", async () => {
     const client = await world.connect();
-    await using queue = new Queue(client, `${world.prefix()}mails`);
+    const queue = new Queue(client, `${world.prefix()}mails`);
     const values = ["1", "2", "3", "4", "5"];
     await queue.addAll(values);
     await crash(client, queue.name, values.length - 1);
@@ -129,12 +129,12 @@ eachTarget((world) => {
 simulate("a suspect runs alone in its consumer, and one at a time across queues", async (world) => {
   const client = await world.connect();
   const [name, otherName] = ["mails", "sms"];
-  await using queue = new Queue(client, name, { maxAttempts: 1 });
-  await using other = new Queue(client, otherName, { maxAttempts: 1 });
+  const queue = new Queue(client, name, { retry: { maxAttempts: 1 } });
+  const other = new Queue(client, otherName, { retry: { maxAttempts: 1 } });
   const handlers = new Handlers();
   const session = await openSession(client, { ttl: "60s" });
   await queue.addAll(["suspect 1", "suspect 2", "running"]);
-  await using crashing = new Queue(client, name, { session });
+  const crashing = new Queue(client, name, { session });
   for (let count = 0; count < 2; count++) await crashing.take();
   queue.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
   await handlers.waitFor("running");

@@ -14,7 +14,7 @@ eachTarget((world) => {
     test(`an ID is in use in every state of its item, and free afterwards (${keyLayout} layout)`, async () => {
       const client = await world.connect();
       const prefix = world.prefix();
-      await using queue = new Queue(client, `${prefix}mails`, { keyLayout, maxAttempts: 2 });
+      const queue = new Queue(client, `${prefix}mails`, { keyLayout, retry: { maxAttempts: 2 } });
       const id = "order/7 ü=%-1";
       const assertInUse = async () => assert.deepEqual(await queue.add("again", { id }), { id, isDuplicate: true });
       assert.deepEqual(await queue.add("first", { id }), { id, isDuplicate: false });
@@ -24,7 +24,7 @@ eachTarget((world) => {
       await assertInUse();
       await item.release();
       await assertInUse();
-      await (await queue.take()).fail("once", { delayMs: 0 });
+      await (await queue.take()).fail("once", { delay: 0 });
       await assertInUse();
       await (await queue.take()).fail("twice");
       await assertInUse();
@@ -46,7 +46,10 @@ eachTarget((world) => {
     });
 
     test(`cancel removes an item unless it is in flight (${keyLayout} layout)`, async () => {
-      await using queue = new Queue(await world.connect(), `${world.prefix()}mails`, { keyLayout, maxAttempts: 1 });
+      const queue = new Queue(await world.connect(), `${world.prefix()}mails`, {
+        keyLayout,
+        retry: { maxAttempts: 1 },
+      });
       for (const isCustom of [true, false]) {
         const add = async (value: string, delay = 0) =>
           (await queue.add(value, { delay, id: isCustom ? value : undefined })).id;
@@ -71,11 +74,10 @@ eachTarget((world) => {
   test("cancel removes an item whose consumer has crashed, although no consumer has requeued it", async () => {
     const client = await world.connect();
     const session = await openSession(client, { ttl: "60s" });
-    await using queue = new Queue(client, `${world.prefix()}mails`);
+    const queue = new Queue(client, `${world.prefix()}mails`);
     const ids = [(await queue.add("a")).id, (await queue.add("b", { id: "b" })).id];
     const crashing = new Queue(client, queue.name, { session });
     for (const id of ids) assert.equal((await crashing.take()).id, id);
-    await crashing.close();
     await client.lease.revoke(session.id);
     for (const id of ids) assert.equal(await queue.cancel(id), "canceled");
     assert.deepEqual(await queue.inspect(), emptyCounts);
@@ -83,7 +85,7 @@ eachTarget((world) => {
 
   test("a steady stream of duplicates does not hold up the first of them", async () => {
     const client = await world.connect();
-    await using queue = new Queue(client, `${world.prefix()}mails`);
+    const queue = new Queue(client, `${world.prefix()}mails`);
     const ids = Array.from({ length: 8 }, (_, index) => String(index));
     await queue.addAll(ids, { id: (value) => value });
     const adding: Promise<unknown>[] = [];
@@ -112,7 +114,7 @@ eachTarget((world) => {
     const adding = [...queues, ...queues].map((queue) => queue.addAll(["0", ...values], { id: (value) => value }));
     const added = (await Promise.all(adding)).flat().filter(({ isDuplicate }) => !isDuplicate);
     assert.deepEqual(added.map(({ id }) => id).sort(), [...values].sort());
-    await using queue = queues[0]!;
+    const queue = queues[0]!;
     await assertDelivers(queue, values);
   });
 
@@ -120,7 +122,7 @@ eachTarget((world) => {
     await using faulty = await connectWithFaults(world);
     const direct = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(faulty.client, name, { session: { ttl: "60s" } });
+    const queue = new Queue(faulty.client, name, { session: { ttl: "60s" } });
     await queue.add("first");
     faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await queue.add("a", { id: "a" })).isDuplicate, false);
@@ -130,7 +132,7 @@ eachTarget((world) => {
   test("idRetention keeps the ID of an acknowledged item until its lease expires", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { idRetention: "1h" });
+    const queue = new Queue(client, name, { idRetention: "1h" });
     for (const value of ["first", "after the expiry"]) {
       assert.equal((await queue.add(value, { id: "a" })).isDuplicate, false);
       await assertDelivers(queue, [value]);
@@ -143,7 +145,7 @@ eachTarget((world) => {
   test("the ID of an item that another client deleted is free", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { keyLayout: "go" });
+    const queue = new Queue(client, name, { keyLayout: "go" });
     await queue.add("first", { id: "a" });
     await client.kv.delete({ prefix: `${name}/` });
     assert.equal(await queue.cancel("a"), "notFound");
@@ -152,7 +154,7 @@ eachTarget((world) => {
   });
 
   test("the longest ID can be used, and an invalid ID adds nothing", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`);
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`);
     for (const id of ["", "x".repeat(257), "\ud800", 7 as never]) {
       await assert.rejects(queue.addAll(["a", "b"], { id: (value) => (value === "a" ? "a" : id) }), /invalid id/);
     }
@@ -168,8 +170,8 @@ eachTarget((world) => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     // The first queue has a retention lease when the alarm is raised, and the second cannot be granted one.
-    await using first = new Queue(client, name, { idRetention: "1m" });
-    await using second = new Queue(client, name, { idRetention: "2m" });
+    const first = new Queue(client, name, { idRetention: "1m" });
+    const second = new Queue(client, name, { idRetention: "2m" });
     for (const id of ["a", "b", "c"]) await first.add(id, { id });
     await (await first.take()).done();
     const items = [await first.take(), await second.take()];
@@ -192,7 +194,7 @@ eachTarget((world) => {
 eachTarget((world) => {
   test("items can be discarded and canceled while the store is out of space", async () => {
     const client = await world.connect();
-    await using queue = new Queue(client, `${world.prefix()}mails`, { maxAttempts: 1 });
+    const queue = new Queue(client, `${world.prefix()}mails`, { retry: { maxAttempts: 1 } });
     const [first, second, third] = (await queue.addAll(["a", "b", "c"])).map(({ id }) => id);
     for (let count = 0; count < 2; count++) await (await queue.take()).fail("no");
     // Without the marker, the next write would have to create it.

@@ -49,7 +49,7 @@ eachTarget((world) => {
   test("a new queue keeps all keys under its name, and Go producers cannot overwrite its items", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { maxAttempts: 1 });
+    const queue = new Queue(client, name, { retry: { maxAttempts: 1 } });
     await queue.add("ours");
     assert.deepEqual(await keysBelow(client, `__${name}`), []);
     // A Go producer that found the queue empty writes the same sequence number.
@@ -57,7 +57,7 @@ eachTarget((world) => {
       .txn()
       .then(op.put(`__${name}/00100`, ""), op.put(`${name}/00100/0000000000000000`, "theirs"))
       .commit();
-    await using other = new Queue(await world.connect(), name, { maxAttempts: 1 });
+    const other = new Queue(await world.connect(), name, { retry: { maxAttempts: 1 } });
     await other.add("last");
     await assertDelivers(other, ["theirs", "ours", "last"]);
     await useQueue(other);
@@ -68,7 +68,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     const leaseId = await writeGoQueue(client, name);
-    await using queue = new Queue(client, name, { keyLayout: "go" });
+    const queue = new Queue(client, name, { keyLayout: "go" });
     assert.deepEqual(await queue.inspect(), { ready: 1, delayed: 2, claimed: 2, deadLetters: 1 });
     const letter = { id: "8.0a1b2c3d", value: "dead", priority: 100, failures: 5, reason: "Error: no" };
     assert.deepEqual(await queue.deadLetters.list(), [letter]);
@@ -94,8 +94,8 @@ eachTarget((world) => {
     test(`a queue in the ${keyLayout} layout rejects every call with the other layout`, async () => {
       const client = await world.connect();
       const name = `${world.prefix()}mails`;
-      await using queue = new Queue(client, name, { keyLayout });
-      await using other = new Queue(client, name, { keyLayout: otherLayout });
+      const queue = new Queue(client, name, { keyLayout });
+      const other = new Queue(client, name, { keyLayout: otherLayout });
       // Reading does not decide the layout.
       assert.deepEqual(await other.inspect(), emptyCounts);
       await queue.add("a", { id: "a" });
@@ -111,8 +111,8 @@ eachTarget((world) => {
 
   test("of two first producers with different layouts, one is rejected", async () => {
     const name = `${world.prefix()}mails`;
-    await using go = new Queue(await world.connect(), name, { keyLayout: "go" });
-    await using prefix = new Queue(await world.connect(), name);
+    const go = new Queue(await world.connect(), name, { keyLayout: "go" });
+    const prefix = new Queue(await world.connect(), name);
     const results = await Promise.allSettled([go.add("a"), prefix.add("b")]);
     assert.deepEqual(results.map(({ status }) => status).sort(), ["fulfilled", "rejected"]);
   });
@@ -145,7 +145,7 @@ eachTarget(
         ["narrow", "narrow/q/"],
       ] as const) {
         const client = await connectAs(app, [prefix]);
-        await using queue = new Queue(client, `${app}/q`, { maxAttempts: 1, idRetention: "1h" });
+        const queue = new Queue(client, `${app}/q`, { retry: { maxAttempts: 1 }, idRetention: "1h" });
         await useQueue(queue);
         assert.deepEqual(await queue.inspect(), emptyCounts);
         const topic = new Topic(client, `${app}/q`);

@@ -37,8 +37,8 @@ eachTarget((world) => {
     // The most urgent items are the last to become due, and the others are spread over the backlog.
     const priorities = Array.from({ length: 800 }, (_, index) => (index > 795 ? 1 : index % 90 === 7 ? 5 : 100));
     const values = await storeDue(client, name, priorities);
-    await using first = new Queue(client, name);
-    await using second = new Queue(await world.connect(), name);
+    const first = new Queue(client, name);
+    const second = new Queue(await world.connect(), name);
     const seen: string[] = [];
     while (seen.length < 20) seen.push(await takeValue(seen.length % 3 === 0 ? second : first));
     // Other consumers have taken most of what was scanned.
@@ -56,7 +56,7 @@ eachTarget((world) => {
   test("a worker whose items take longer than the idle time does not scan the backlog for each", async (t) => {
     const [client, name] = [await world.connect(), `${world.prefix()}mails`];
     await storeDue(client, name, Array(600).fill(100));
-    await using queue = new Queue(client, name);
+    const queue = new Queue(client, name);
     const reads = t.mock.method(client.kv, "keys");
     const timers = t.mock.method(globalThis, "setTimeout");
     /** Takes an item, lets the idle time pass while it is held, and returns whether the backlog was scanned for it. */
@@ -78,7 +78,7 @@ eachTarget((world) => {
   test("an urgent item that is written into a backlog after its scan overtakes it", async () => {
     const [client, name] = [await world.connect(), `${world.prefix()}mails`];
     await storeDue(client, name, Array(1100).fill(100));
-    await using queue = new Queue(client, name);
+    const queue = new Queue(client, name);
     // The first searches can precede the start of the watch.
     for (let index = 0; index < 5; index++) assert.equal(await takeValue(queue), `100/${index}`);
     // As from a producer whose clock is behind.

@@ -13,7 +13,7 @@ const program = fileURLToPath(new URL("queue-worker.js", import.meta.url));
 eachTarget((world) => {
   test("an item that kills its worker is the only dead letter at concurrency 4", async () => {
     const client = await world.connect();
-    await using queue = new Queue(client, `${world.prefix()}mails`);
+    const queue = new Queue(client, `${world.prefix()}mails`);
     await queue.addAll(["a", "kill", "b", "c"]);
     const isIdle = async (): Promise<boolean> => {
       const { ready, delayed, claimed } = await queue.inspect();
@@ -30,7 +30,7 @@ eachTarget((world) => {
       await client.lease.revoke(BigInt(/session (\d+)/.exec(worker.stdout)![1]!));
       // Requeue the items now, so that the next worker can take all of them at once. A new `Queue` requeues before its
       // first read, whereas one that is already watching does so after a random delay, and only for a pending `take`.
-      await using sweeper = new Queue(client, queue.name);
+      const sweeper = new Queue(client, queue.name);
       await sweeper.take({ timeout: 0 }).then(
         (item) => item.release(),
         (error) => assert.equal(error.code, "TIMEOUT"),
@@ -46,7 +46,7 @@ eachTarget((world) => {
   });
 
   test("gracefulShutdown releases an item that outlasts the grace period, and exits with 0", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`);
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`);
     await queue.add("hang");
     await using worker = launchNode([program, world.server.endpoint, queue.name, "1"]);
     await worker.waitForOutput("hang 1", 120_000);

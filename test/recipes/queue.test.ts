@@ -40,7 +40,7 @@ eachTarget((world) => {
   test("items come in the order in which they were added, lower priorities first, delayed ones when they are due", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name);
+    const queue = new Queue(client, name);
     await queue.addAll(["a", "b", "c"]);
     await queue.add("urgent", { priority: 1 });
     await queue.add("later", { priority: 0, delay: 300 });
@@ -66,7 +66,7 @@ eachTarget((world) => {
   });
 
   test("items with one delay are delivered in FIFO order", async () => {
-    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`);
+    const queue = new Queue(await world.connect(), `${world.prefix()}mails`);
     const values = ["1", "2", "3", "4", "5", "6", "7", "8"];
     await queue.addAll(values, { delay: 20 });
     await Promise.all(values.map((value) => queue.add(value, { delay: 20 })));
@@ -83,7 +83,7 @@ eachTarget((world) => {
   test("producers with stale sequence numbers keep the FIFO order", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using one = new Queue(client, name);
+    const one = new Queue(client, name);
     await one.add("a");
     await new Queue(client, name).addAll(["b", "c", "d"]);
     for (let count = 0; count < 3; count++) await (await one.take()).done();
@@ -95,7 +95,7 @@ eachTarget((world) => {
   test("calls that time out during an outage report their outcome and can be repeated", async () => {
     await using proxied = await connectThroughProxy(world);
     const { client, proxy } = proxied;
-    await using queue = new Queue(client, `${world.prefix()}mails`, { session: { ttl: "120s" } });
+    const queue = new Queue(client, `${world.prefix()}mails`, { session: { ttl: "120s" } });
     await queue.add("a");
     const item = await queue.take();
     proxy.blackhole("toClient");
@@ -132,7 +132,7 @@ eachTarget((world) => {
   test("ready items use the layout of Go's priority queue", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { keyLayout: "go" });
+    const queue = new Queue(client, name, { keyLayout: "go" });
     await queue.addAll(["a", "b"], { priority: 7 });
     assert.deepEqual(await keysBelow(client, `${name}/`), [
       `${name}/00007/0000000000000000`,
@@ -167,13 +167,12 @@ eachTarget((world) => {
     await Promise.all(consumers.map((consumer) => consumer.close()));
     assert.deepEqual([...done].sort(), [...expected].sort());
     assert.deepEqual(await queues[0]!.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
-    await Promise.all(queues.map((queue) => queue.close()));
   });
 
   test("a failing item is redelivered, then dead-lettered, and can be retried or discarded", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { maxAttempts: 3, retryDelay: 10 });
+    const queue = new Queue(client, name, { retry: { maxAttempts: 3, backoff: 10 } });
     await queue.addAll(["bad", "good"]);
     const attempts: number[] = [];
     let isMended = false;
@@ -202,7 +201,7 @@ eachTarget((world) => {
     await using faulty = await connectWithFaults(world);
     const { client } = faulty;
     const prefix = world.prefix();
-    await using queue = new Queue(client, `${prefix}mails`, { session: { ttl: "60s" } });
+    const queue = new Queue(client, `${prefix}mails`, { session: { ttl: "60s" } });
     await queue.add("a");
     const item = await queue.take();
     const refused = item.done(
@@ -222,7 +221,7 @@ eachTarget((world) => {
 
   test("adding and taking with lost answers neither loses nor doubles an item", async () => {
     await using faulty = await connectWithFaults(world);
-    await using queue = new Queue(faulty.client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
+    const queue = new Queue(faulty.client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
     await queue.add("first");
     for (const value of ["a", "b", "c"]) {
       faulty.faults.holdResponse("KV/Txn").drop();
@@ -245,7 +244,7 @@ eachTarget((world) => {
     const { client, faults } = faulty;
     const direct = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { session: { ttl: "60s" } });
+    const queue = new Queue(client, name, { session: { ttl: "60s" } });
     await queue.add("first", { delay: "1h" });
     const late = delayWrite(faults);
     await queue.add("second", { delay: 1 });
@@ -258,7 +257,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     const codec = jsonCodec(z.object({ to: z.string() }));
-    await using queue = new Queue(client, name, { codec, maxAttempts: 1 });
+    const queue = new Queue(client, name, { codec, retry: { maxAttempts: 1 } });
     await client.kv.put(`${name}/00100/0000000000000000`, "not json");
     const taking = queue.take({ timeout: "30s" });
     await waitFor("it is put aside", async () => (await queue.inspect()).deadLetters === 1);
@@ -273,36 +272,32 @@ eachTarget((world) => {
     const again = await queue.take();
     assert.deepEqual([again.id, again.attempt], [item.id, 1]);
     await again.done();
-    await using numbers = new Queue(client, `${name}2`, { codec: jsonCodec() });
+    const numbers = new Queue(client, `${name}2`, { codec: jsonCodec() });
     assert((await rejection(numbers.add(undefined))) instanceof CodecError);
   });
 
   test("a rejected settle keeps the claim, and an unclaimable item does not block the queue", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { maxAttempts: 1 });
+    const queue = new Queue(client, name, { retry: { maxAttempts: 1 } });
     await queue.add("a");
     const item = await queue.take();
     const tooMany = Array.from({ length: 200 }, (_, index) => op.put(`${name}-x/${index}`, ""));
     await assert.rejects(item.done(client.txn().then(...tooMany)), /too many/);
     assert.equal(item.isSettled, false);
-    await assert.rejects(item.fail("late", { delayMs: Number.NaN }), RangeError);
+    await assert.rejects(item.fail("late", { delay: Number.NaN }), /invalid delay/);
+    await assert.rejects(item.fail("late", { delayMs: 1 } as never), /did you mean "delay"/);
     await item.fail("cannot be done");
     assert.equal((await queue.inspect()).deadLetters, 1);
     const other = new Queue(client, `${name}/of-others`);
     await other.add("theirs");
     assert((await rejection(queue.take({ timeout: 100 }))) instanceof TimeoutError);
-    const waiting = queue.take();
-    await queue.close();
-    await assert.rejects(waiting, /closed/);
-    await assert.rejects(queue.take(), /closed/);
     await (await other.take()).done();
-    await other.close();
   });
 
   test("an item of the maximum size can be processed, and a larger one is rejected", async () => {
     const client = await world.connect();
-    await using queue = new Queue(client, `${world.prefix()}mails`, { retryDelay: 0 });
+    const queue = new Queue(client, `${world.prefix()}mails`, { retry: { backoff: 0 } });
     const largest = "x".repeat(2 ** 20);
     await assert.rejects(queue.add(`${largest}x`), /got 1048577; store the payload elsewhere/);
     await queue.add(largest);
@@ -341,7 +336,7 @@ eachTarget((world) => {
   test("an available item is taken with timeout 0, and waiting survives a lost session", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { session: { ttl: "59s" } });
+    const queue = new Queue(client, name, { session: { ttl: "59s" } });
     await queue.add("a");
     const item = await queue.take({ timeout: 0 });
     const waiting = queue.take({ timeout: "60s" });
@@ -357,7 +352,7 @@ eachTarget((world) => {
 
   test("an item is redelivered whatever value the handler throws", async () => {
     const client = await world.connect();
-    await using queue = new Queue(client, `${world.prefix()}mails`, { retryDelay: 0 });
+    const queue = new Queue(client, `${world.prefix()}mails`, { retry: { backoff: 0 } });
     await queue.add("a");
     const failures: unknown[] = [];
     await using consumer = queue.consume(({ attempt }) => {
@@ -373,8 +368,8 @@ simulate("a partitioned consumer's items are redelivered, and its late acknowled
   const [mine, other] = [await world.connect(), await world.connect()];
   const prefix = "test/";
   const session = await openSession(mine, { ttl: "60s" });
-  await using dying = new Queue(mine, `${prefix}mails`, { session });
-  await using living = new Queue(other, `${prefix}mails`);
+  const dying = new Queue(mine, `${prefix}mails`, { session });
+  const living = new Queue(other, `${prefix}mails`);
   await dying.add("a");
   const item = await dying.take();
   const waiting = living.take({ timeout: "60s" });

@@ -24,7 +24,7 @@ eachTarget((world) => {
     await client.kv.put(`services/${prefix}visitors/42`, '{"Addr":"10.0.0.9"}', { leaseId });
     await client.kv.put(`services/${prefix}ours/.registry/x`, goValue("db:1"));
     await new Topic(client, `${prefix}topic`).publish(goValue("db:1"));
-    await using queue = new Queue(client, `${prefix}queue`);
+    const queue = new Queue(client, `${prefix}queue`);
     await queue.addAll([goValue("db:1"), goValue("db:2")]);
     await queue.add(goValue("db:3"), { delay: "1h" });
     await queue.take();

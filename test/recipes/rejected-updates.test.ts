@@ -98,7 +98,7 @@ eachTarget((world) => {
     }
     const { modRevision } = (await client.kv.get(membership.key))!;
     assert.equal(list.members.length, 1);
-    assert.deepEqual(await membership.leave(), { removed: true });
+    await membership.close();
     await using history = client.watch(membership.key, { startRevision: modRevision });
     const sizes: number[] = [];
     for await (const { events } of history) {

@@ -64,12 +64,12 @@ test("the guide's page names every metric and every channel, with its labels", a
   ]);
   const told = rows.filter(([name = ""]) => name.startsWith("quorate_"));
   const registry = new prometheus.Registry();
-  const stop = collectMetrics(prometheus, { registry });
+  const subscription = collectMetrics(prometheus, { registry });
   const found = registry.getMetricsAsArray().map((metric) => {
     const { name, labelNames } = metric as unknown as { readonly name: string; readonly labelNames: readonly string[] };
     return [name, labelNames.map((label) => `\`${label}\``).join(", ")];
   });
-  stop();
+  subscription[Symbol.dispose]();
   assert.deepEqual(told, found);
   const channels = ["sdk", "recipes"].flatMap((room) =>
     [...readFileSync(join(repositoryRoot, room, "diagnostics.ts"), "utf8").matchAll(/channel\("(.*?)"\)/g)].map(
@@ -93,7 +93,7 @@ eachTarget(
     test("metrics count what happened, and what is open now", async () => {
       const registry = new prometheus.Registry();
       const value = reader(registry);
-      const stop = collectMetrics(prometheus, { registry });
+      const subscription = collectMetrics(prometheus, { registry });
       const client = await connect(world.server.endpoint);
       const prefix = world.prefix();
       const failure = await rejection(client.kv.put(`${prefix}key`, "value", { leaseId: 4711n }));
@@ -141,34 +141,34 @@ eachTarget(
       const text = await registry.metrics();
       assert(!text.includes(prefix), "names of keys, locks and services are in no label");
 
-      stop();
+      subscription[Symbol.dispose]();
       assert.equal(await registry.metrics(), "\n");
     });
 
     test("an externally revoked lease is counted as lost, with its reason", async () => {
       const registry = new prometheus.Registry();
-      const stop = collectMetrics(prometheus, { registry });
+      const subscription = collectMetrics(prometheus, { registry });
       await using client = await connect(world.server.endpoint);
       // The first keepalive finds the loss. It is due 3 s before the deadline, after which the reason would differ.
       const lease = await client.lease.open({ ttl: "8s" });
       await client.lease.revoke(lease.id);
       const lost = 'quorate_leases_lost_total{reason="notFound"}';
       await waitFor("the loss is counted", async () => (await reader(registry)(lost)) === 1);
-      stop();
+      subscription[Symbol.dispose]();
     });
 
     test("groupOf adds a name label to lock metrics", async () => {
       const registry = new prometheus.Registry();
-      const stop = collectMetrics(prometheus, { registry, prefix: "shop_", groupOf: () => "orders" });
+      const subscription = collectMetrics(prometheus, { registry, prefix: "shop_", groupOf: () => "orders" });
       await using client = await connect(world.server.endpoint);
       await new Mutex(client, `${world.prefix()}orders/42`).runExclusive(() => undefined);
       assert.equal(await reader(registry)('shop_lock_held_seconds_count{kind="lock",name="orders"}'), 1);
-      stop();
+      subscription[Symbol.dispose]();
     });
 
     test("call and lock spans are children of the caller's span", async () => {
       exporter.reset();
-      const stop = traceSpans(openTelemetry, { requireParentSpan: true });
+      const subscription = traceSpans(openTelemetry, { requireParentSpan: true });
       await using client = await connect(world.server.endpoint);
       const name = `${world.prefix()}lock`;
       const request = openTelemetry.trace.getTracer("test").startSpan("request");
@@ -180,7 +180,7 @@ eachTarget(
         },
       );
       request.end();
-      stop();
+      subscription[Symbol.dispose]();
       const spans = exporter.getFinishedSpans();
       const { spanId } = request.spanContext();
       for (const span of spans) if (span.name !== "request") assert.equal(span.parentSpanContext?.spanId, spanId);
@@ -219,7 +219,7 @@ eachTarget(
       const channel = registry.createGrpcChannel(grpc, `${prefix}ledger`, { definition: ledgerDefinition });
       const ledger = new grpc.Client("ledger", grpc.credentials.createInsecure(), { channelOverride: channel });
       const metrics = new prometheus.Registry();
-      const stops = [collectMetrics(prometheus, { registry: metrics }), traceSpans(openTelemetry)];
+      const subscriptions = [collectMetrics(prometheus, { registry: metrics }), traceSpans(openTelemetry)];
       exporter.reset();
       const parent = openTelemetry.trace.getTracer("test").startSpan("parent");
       await openTelemetry.context.with(openTelemetry.trace.setSpan(openTelemetry.ROOT_CONTEXT, parent), async () => {
@@ -228,7 +228,7 @@ eachTarget(
         await callUnary(ledger, "get");
       });
       const page = await metrics.metrics();
-      for (const stop of stops) stop();
+      for (const subscription of subscriptions) subscription[Symbol.dispose]();
       channel.close();
       for (const line of [
         'quorate_service_requests_total{protocol="http",code="404"} 1',

@@ -56,7 +56,7 @@ const waitsForCluster: Calls = {
   "Schedule.last": async (client, options) => {
     const job = startSchedule(client, "n", "0 3 * * *", () => undefined);
     await job.close();
-    return job.last(options);
+    return job.lastRun(options);
   },
 };
 

@@ -90,9 +90,9 @@ eachTarget((world) => {
     assert.deepEqual(await theirs.get(), first);
     await theirs.set({ megabytes: 20 });
     // The version is outdated, although this object has not seen the change.
-    assert.equal(await limit.compareAndSet(first.version, { megabytes: 11 }), undefined);
-    const { value, version } = await limit.get();
-    assert.notEqual(await limit.compareAndSet(version, { megabytes: value!.megabytes + 1 }), undefined);
+    assert.equal(await limit.compareAndSet(first.modRevision, { megabytes: 11 }), undefined);
+    const { value, modRevision } = await limit.get();
+    assert.notEqual(await limit.compareAndSet(modRevision, { megabytes: value!.megabytes + 1 }), undefined);
     await Promise.all(
       Array.from({ length: 20 }, (_, index) =>
         [limit, theirs][index % 2]!.update((now) => ({ megabytes: (now?.megabytes ?? 0) + 1 })),
@@ -132,7 +132,7 @@ eachTarget((world) => {
       return names;
     };
     await list.update(push);
-    const { value, version } = await list.update(push);
+    const { value, modRevision } = await list.update(push);
     assert.deepEqual(
       [value, (await list.get()).value],
       [
@@ -140,7 +140,7 @@ eachTarget((world) => {
         ["a", "a"],
       ],
     );
-    assert.equal((await list.update(() => ["a", "a"])).version, version);
-    assert.equal((await list.get()).version, version);
+    assert.equal((await list.update(() => ["a", "a"])).modRevision, modRevision);
+    assert.equal((await list.get()).modRevision, modRevision);
   });
 });

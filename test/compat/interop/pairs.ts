@@ -8,7 +8,6 @@ import {
   type Lockable,
   Mutex,
   Queue,
-  type QueueKeyLayout,
   ReadWriteLock,
   Registry,
 } from "../../../recipes/index.ts";
@@ -185,7 +184,7 @@ async function meet(client: Client, peer: Peer): Promise<void> {
 }
 
 async function theyTake(client: Client, peer: Peer): Promise<void> {
-  await using queue = new Queue(client, "pairs/go/queue", { keyLayout: "go" });
+  const queue = new Queue(client, "pairs/go/queue", { keyLayout: "go" });
   const waiting = peer.ask("dequeue", queue.name);
   await queue.add("a", { priority: 5 });
   assert.equal(await waiting, "a");
@@ -196,8 +195,8 @@ async function theyTake(client: Client, peer: Peer): Promise<void> {
   assert.deepEqual([...taken, await peer.ask("dequeue", queue.name)], ["first", "b", "c"]);
 }
 
-async function weTake(client: Client, peer: Peer, keyLayout: QueueKeyLayout): Promise<void> {
-  await using queue = new Queue(client, `pairs/go/queue-${keyLayout}`, { keyLayout });
+async function weTake(client: Client, peer: Peer, keyLayout: "prefix" | "go"): Promise<void> {
+  const queue = new Queue(client, `pairs/go/queue-${keyLayout}`, { keyLayout });
   const waiting = queue.take();
   await peer.ask("enqueue", queue.name, "a", "5");
   const values: string[] = [];

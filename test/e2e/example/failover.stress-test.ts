@@ -1,12 +1,14 @@
 // Calls the example's services with default options while one of three instances is stopped, killed or frozen. No
 // idempotent call may fail, and no POST may be executed twice. A long run sends every signal to every service.
+
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import * as grpc from "@grpc/grpc-js";
 import { createClient } from "nice-grpc";
 import { enableAuth } from "../../../recipes/examples/roles.ts";
 import { stockApi } from "../../../recipes/examples/stock-api.ts";
-import { Registry, type RequestDiagnostics } from "../../../recipes/index.ts";
+import { Registry } from "../../../recipes/index.ts";
+import type { RequestDiagnostics } from "../../../recipes/internal.ts";
 import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { sendLoad } from "../../recipes/failover-load.ts";
 import { testEachStore } from "../../support/each-store.ts";

@@ -112,8 +112,8 @@ class Jobs {
   instancesAtDestroy: number | undefined;
   constructor(private readonly client: Client, @InjectFetch() readonly fetch: typeof globalThis.fetch) {}
   @ClusterCron(prefix + "job", "* * * * * *")
-  run({ slot }: ScheduleContext): void {
-    this.onRun(slot);
+  run({ scheduledAt }: ScheduleContext): void {
+    this.onRun(scheduledAt);
   }
   async onModuleDestroy(): Promise<void> {
     this.instancesAtDestroy = await this.client.kv.count({ prefix: prefix + "app/" });

@@ -117,11 +117,11 @@ test("quotas and rate limits", async (t) => {
   // Queues get their own clients. A client deletes their idle keys seconds later, which would count against a rate limit.
   await t.test("a consumer drains a queue that is over its quota, and producers are rejected", async () => {
     await using client = await login("app");
-    await using queue = new Queue(client, "app/jobs", { idRetention: "1m", retryDelay: 0 });
+    const queue = new Queue(client, "app/jobs", { idRetention: "1m", retry: { backoff: 0 } });
     for (let n = 0; n < 30; n++) await queue.add("x".repeat(100), { id: `${n}` });
     await must("root", "quota set app/jobs/ --max-keys=5 --max-bytes=1000");
     await assert.rejects(queue.add("more"), QuotaExceededError);
-    await (await queue.take()).fail("once", { delayMs: 0 });
+    await (await queue.take()).fail("once", { delay: 0 });
     await (await queue.take()).release();
     for (let n = 0; n < 30; n++) await (await queue.take()).done();
     assert.deepEqual(await queue.add("again", { id: "7" }), { id: "7", isDuplicate: true });
@@ -130,10 +130,10 @@ test("quotas and rate limits", async (t) => {
 
   await t.test("failure reasons that use up the reserve do not stop a queue's consumers", async () => {
     await using client = await login("app");
-    await using queue = new Queue(client, "app/failing");
+    const queue = new Queue(client, "app/failing");
     for (let n = 0; n < 20; n++) await queue.add("x");
     await must("root", "quota set app/failing/ --max-keys=5");
-    for (let n = 0; n < 20; n++) await (await queue.take()).fail("unavailable", { delayMs: 3_600_000 });
+    for (let n = 0; n < 20; n++) await (await queue.take()).fail("unavailable", { delay: 3_600_000 });
     await must("root", "quota delete app/failing/");
   });
 

@@ -71,13 +71,13 @@ test("a nightly job runs once per night on two instances, with auth enabled", as
   const runs: string[] = [];
   const credentials = { username: "root", password: "secret" };
   const jobs = [await open({ credentials }), await open({ credentials })].map((each) =>
-    startSchedule(each, "nightly", "0 3 * * *", ({ slot }) => void runs.push(slot.toISOString())),
+    startSchedule(each, "nightly", "0 3 * * *", ({ scheduledAt: slot }) => void runs.push(slot.toISOString())),
   );
   await server.advance("25s");
   assert.deepEqual(runs, []);
   await server.advance("10s");
   assert.deepEqual(runs, ["2030-01-01T03:00:00.000Z"]);
-  assert.equal(jobs[0]!.next?.toISOString(), "2030-01-02T03:00:00.000Z");
+  assert.equal(jobs[0]!.nextRunAt?.toISOString(), "2030-01-02T03:00:00.000Z");
   // A restart discards the auth tokens, so the clients log in, on the password thread, while time passes.
   await server.restart();
   server.setTime("2030-01-02T02:59:30Z");
@@ -89,7 +89,7 @@ test("a nightly job runs once per night on two instances, with auth enabled", as
 
 test("a delayed item and its retry are delivered when they are due", async (t) => {
   const { server, client } = await start(t);
-  const queue = new Queue(client, "mail", { retryDelay: "10s" });
+  const queue = new Queue(client, "mail", { retry: { backoff: "10s" } });
   const attempts: number[] = [];
   const consumer = queue.consume(({ attempt }) => assert(attempts.push(attempt) > 1));
   consumer.on("failure", () => undefined);

@@ -184,7 +184,6 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
   const { key, leaseId, wants, remainingMs, ttlMs, kind } = entry;
   const text = decoder.decode(value);
   const info = parseHolder(text);
-  const since = info === undefined ? undefined : new Date(info.since);
   const isProclaimed = kind === "lock" && key !== entry.name && info === undefined && text !== "";
   return {
     ...{ key, leaseId, wants, remainingMs, ttlMs },
@@ -192,7 +191,7 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
     host: info?.host,
     processId: info?.pid,
     label: info?.label,
-    since: since !== undefined && Number.isNaN(since.getTime()) ? undefined : since,
+    since: info?.requestedAt,
     value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
   };
 }

@@ -1,5 +1,6 @@
 // Types and helpers shared by all explainers.
-import { type HolderInfo, parseHolder } from "../../../../recipes/ownership/contenders.ts";
+import type { HolderInfo } from "../../../../recipes/internal.ts";
+import { parseHolder } from "../../../../recipes/ownership/contenders.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
@@ -77,7 +78,7 @@ export const participantOf = (role: Participant["role"], { key, leaseId, token, 
   role,
   key,
   who: describeHolder(info, leaseId),
-  ...(info === undefined ? {} : { host: info.host, pid: info.pid, since: info.since }),
+  ...(info === undefined ? {} : { host: info.host, pid: info.pid, since: info.requestedAt.toISOString() }),
   token: Number(token),
   leaseId: formatLeaseId(leaseId),
 });

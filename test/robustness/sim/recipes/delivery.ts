@@ -44,8 +44,7 @@ export const queue: Workload = (cluster) => {
   const open = (app: App) =>
     new Queue(app.client, "queue", {
       ...app.options,
-      maxAttempts: 1000,
-      retryDelay: 10,
+      retry: { maxAttempts: 1000, backoff: 10 },
       idRetention: "1h",
       keyLayout: (keyLayout ??= app.pick(["prefix", "go"] as const)),
     });

@@ -30,7 +30,7 @@ export const jobs: Workload = (cluster) => {
       app.client,
       "schedule",
       "* * * * * *",
-      async ({ slot, leadership }) => {
+      async ({ scheduledAt: slot, leadership }) => {
         if (slots.has(slot.getTime())) cluster.fail(`slot ${slot.toISOString()} was started twice`);
         slots.add(slot.getTime());
         await app.dwell();

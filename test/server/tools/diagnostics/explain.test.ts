@@ -119,7 +119,7 @@ eachServer((world) => {
   test("explains a queue's items, consumers and dead letters", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { maxAttempts: 1 });
+    const queue = new Queue(client, name, { retry: { maxAttempts: 1 } });
     await queue.addAll(["bad", "slow", "later"]);
     const bad = await queue.take();
     await bad.fail(new Error("no such recipient"));
