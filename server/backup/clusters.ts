@@ -1,28 +1,10 @@
 // Tells apart the clusters that have saved backups in one location, without asking any of them.
-import { lineageOf } from "../core/state/cluster/lineage.ts";
 import { type BackupLocation, BackupLocationError, formatIdentity, type StoredBackup } from "./location.ts";
 
-/**
- * Returns the backups of each cluster, in the given order. A backup of release 0.3 has no identity, so it belongs to the
- * first cluster with its cluster ID and the lineage ID in the file.
- *
- * @throws BackupLocationError, or the signal's abort reason.
- */
-export async function groupByCluster(
-  location: BackupLocation,
-  backups: readonly StoredBackup[],
-  signal: AbortSignal,
-): Promise<StoredBackup[][]> {
-  const clusters = new Map<string, StoredBackup[]>();
-  for (const backup of backups) {
-    const { clusterId } = backup;
-    const lineageId = backup.identity === undefined ? await location.readLineage(backup, signal) : undefined;
-    const isSuccessor = (other: StoredBackup): boolean =>
-      other.clusterId === clusterId && other.identity !== undefined && lineageOf(other.identity) === lineageId;
-    const identity = backup.identity ?? backups.find(isSuccessor)?.identity;
-    const key = identity === undefined ? `${clusterId} ${lineageId}` : `${identity}`;
-    clusters.set(key, [...(clusters.get(key) ?? []), backup]);
-  }
+/** Returns the backups of each cluster, in the given order. */
+export function groupByCluster(backups: readonly StoredBackup[]): StoredBackup[][] {
+  const clusters = new Map<bigint, StoredBackup[]>();
+  for (const backup of backups) clusters.set(backup.identity, [...(clusters.get(backup.identity) ?? []), backup]);
   return [...clusters.values()];
 }
 
@@ -40,8 +22,6 @@ export async function describeClusters(
   for (const backups of clusters) {
     const latest = backups.at(-1);
     if (latest === undefined) continue;
-    const identity = backups.find((backup) => backup.identity !== undefined)?.identity;
-    const cluster = identity === undefined ? "No identity (release 0.3)" : `Identity ${formatIdentity(identity)}`;
     const peerUrls = await location.readOrigin(latest, signal).then(
       (origin) => origin?.peerUrls.join(", ") || "unknown",
       (error: unknown) => {
@@ -53,7 +33,7 @@ export async function describeClusters(
     const time = new Date(latest.createdAtMs).toISOString().replace(".000", "");
     const size = `${(latest.sizeBytes / 1_000_000).toFixed(1)} MB`;
     lines.push(
-      `  ${cluster}: the latest of ${backups.length} is ${latest.url}`,
+      `  Identity ${formatIdentity(latest.identity)}: the latest of ${backups.length} is ${latest.url}`,
       // The URLs come from the backup file and are untrusted, so control characters are replaced.
       `    saved ${time} at revision ${latest.revision}, ${size}, peer URLs: ${peerUrls.replace(/\p{C}/gu, "?")}`,
     );

@@ -6,7 +6,6 @@ import type { Logger } from "../lib/logger.ts";
 import { type BackupInfo, formatIdentity } from "./location.ts";
 
 export interface BackupLedgerOptions {
-  readonly clusterId: bigint;
   readonly historyId: () => bigint;
   /** Whether the cluster's feature version has settings. Without them, the ledger stays empty. */
   readonly hasSettings: () => boolean;
@@ -18,9 +17,9 @@ export interface BackupLedgerOptions {
 
 type Upload = Pick<BackupInfo, "createdAtMs" | "revision">;
 
-/** The setting `backup/last`. Release 0.3 writes it too, without an identity. */
+/** The setting `backup/last`. */
 interface LastBackup extends Upload {
-  readonly identity?: string;
+  readonly identity: string;
   /** The version of the credentials in it, if known. */
   readonly credentials?: string | undefined;
   /** Whether it was saved only because the credentials had changed. The next backup replaces it. */
@@ -34,8 +33,6 @@ interface Ledger {
   readonly identity: string;
   /** The latest uploads that were begun under the identity, oldest first. */
   readonly uploads: readonly Upload[];
-  /** The time of the last backup that this cluster recorded while its leader ran release 0.3. */
-  readonly legacyUntilMs: number;
 }
 
 const [lastSetting, ledgerSetting] = ["backup/last", "backup/ledger"];
@@ -67,16 +64,9 @@ export class BackupLedger {
    * Whether this cluster saved the backup.
    *
    * @param revision The cluster's current revision.
-   * @param readLineage Reads the lineage ID from the file. Called only if the name has no identity.
    */
-  async isOwn(backup: BackupInfo, revision: number, readLineage: () => Promise<number | undefined>): Promise<boolean> {
-    if (backup.revision > revision) return false;
-    if (backup.identity !== undefined) return backup.identity === this.identity && !this.isFromCopy(backup);
-    return (
-      backup.clusterId === this.#options.clusterId &&
-      backup.createdAtMs <= this.#read().legacyUntilMs &&
-      (await readLineage()) === lineageOf(this.identity)
-    );
+  isOwn(backup: BackupInfo, revision: number): boolean {
+    return backup.revision <= revision && backup.identity === this.identity && !this.isFromCopy(backup);
   }
 
   /** Whether a backup has this cluster's identity, but was saved from a copy of its data directory. */
@@ -94,7 +84,7 @@ export class BackupLedger {
   /** Replaces the identity. The backups under the previous one become foreign. */
   async renewIdentity(): Promise<void> {
     const identity = formatIdentity(historyIdIn(lineageOf(this.identity), this.#options.randomId()));
-    const ledger: Ledger = { ...this.#read(), identity, uploads: [], legacyUntilMs: 0 };
+    const ledger: Ledger = { ...this.#read(), identity, uploads: [] };
     await this.#options.setSetting(ledgerSetting, JSON.stringify(ledger));
     this.#unwritten = [];
   }
@@ -137,16 +127,12 @@ export class BackupLedger {
   #read(): Ledger {
     const historyId = formatIdentity(this.#options.historyId());
     const stored = this.#parse<Ledger>(ledgerSetting);
-    const ledger =
-      stored?.historyId === historyId ? stored : { historyId, identity: historyId, uploads: [], legacyUntilMs: 0 };
-    const last = this.#parse<LastBackup>(lastSetting);
-    const legacyMs = last !== undefined && last.identity === undefined ? last.createdAtMs : 0;
+    const ledger = stored?.historyId === historyId ? stored : { historyId, identity: historyId, uploads: [] };
     return {
       ...ledger,
       uploads: [...ledger.uploads, ...this.#unwritten]
         .sort((a, b) => a.revision - b.revision || a.createdAtMs - b.createdAtMs)
         .slice(-maxUploads),
-      legacyUntilMs: Math.max(ledger.legacyUntilMs, legacyMs),
     };
   }
 

@@ -14,8 +14,8 @@ import { readOrigin, type SnapshotOrigin } from "./snapshot-origin.ts";
 export interface BackupInfo {
   /** Derived from flags, so unrelated clusters can have the same one. */
   readonly clusterId: bigint;
-  /** The cluster's random identity. Its upper half is the lineage ID. Undefined for a backup of release 0.3. */
-  readonly identity: bigint | undefined;
+  /** The cluster's random identity. Its upper half is the lineage ID. */
+  readonly identity: bigint;
   /** Unix time of the snapshot, in milliseconds, rounded down to a second. */
   readonly createdAtMs: number;
   readonly revision: number;
@@ -46,21 +46,20 @@ export const formatIdentity = (identity: bigint): string => identity.toString(16
 
 /** Returns `quorate-<cluster ID>-<identity>-<UTC time>-r<revision>.db`. */
 export function backupNameOf({ clusterId, identity, createdAtMs, revision }: BackupInfo): string {
-  const cluster = clusterId.toString(16) + (identity === undefined ? "" : `-${formatIdentity(identity)}`);
   const time = new Date(createdAtMs).toISOString().replace(/[-:]|\.\d+/g, "");
-  return `quorate-${cluster}-${time}-r${revision}.db`;
+  return `quorate-${clusterId.toString(16)}-${formatIdentity(identity)}-${time}-r${revision}.db`;
 }
 
 /** Returns undefined unless `name` is exactly what {@link backupNameOf} produces. */
 export function parseBackupName(name: string): BackupInfo | undefined {
-  const match = /^quorate-([0-9a-f]{1,16})(?:-([0-9a-f]{16}))?-(\d{8}T\d{6}Z)-r(\d{1,15})\.db$/.exec(name);
+  const match = /^quorate-([0-9a-f]{1,16})-([0-9a-f]{16})-(\d{8}T\d{6}Z)-r(\d{1,15})\.db$/.exec(name);
   if (match === null) return undefined;
   const [, clusterId, identity, time = "", revision] = match;
   const createdAtMs = Date.parse(time.replace(/^(....)(..)(.....)(..)/, "$1-$2-$3:$4:"));
   if (Number.isNaN(createdAtMs)) return undefined;
   const info = {
     clusterId: BigInt(`0x${clusterId}`),
-    identity: identity === undefined ? undefined : BigInt(`0x${identity}`),
+    identity: BigInt(`0x${identity}`),
     createdAtMs,
     revision: Number(revision),
   };
@@ -185,14 +184,6 @@ export class BackupLocation {
       }
       return snapshots.sort((a, b) => a.modifiedAtMs - b.modifiedAtMs);
     });
-  }
-
-  /**
-   * Reads the lineage ID of a backup, which is how those of release 0.3 are told apart. Resolves with undefined if the
-   * file is corrupt or has none.
-   */
-  async readLineage(backup: StoredBackup, signal: AbortSignal): Promise<number | undefined> {
-    return (await this.readOrigin(backup, signal))?.lineageId || undefined;
   }
 
   /** Reads the origin from a few pages of a backup. Resolves with undefined if the file is corrupt. */

@@ -51,7 +51,7 @@ export async function openRestoreSource(
 async function choose(url: string, backups: readonly StoredBackup[], signal: AbortSignal): Promise<StoredBackup> {
   const fail = (cause: string): Error => new BackupLocationError(`failed to choose a backup: ${cause}`);
   const manuals = await withLocation(url, async (location) => {
-    const clusters = await groupByCluster(location, backups, signal);
+    const clusters = groupByCluster(backups);
     // Never guess between clusters. Even one that began after the other ended may be a staging copy of it.
     if (clusters.length > 1) {
       const choices = await describeClusters(location, clusters, signal);

@@ -63,9 +63,7 @@ export class BackupScheduler {
   #refreshAtMs = Number.NEGATIVE_INFINITY;
   #foreignCount = 0;
   /** The clusters whose backups the last listing found, so that each is logged once. */
-  #foreignClusters = new Set<string>();
-  /** The lineage IDs of the backups of release 0.3 in the last listing, by name. */
-  #lineages = new Map<string, number | undefined>();
+  #foreignClusters = new Set<bigint>();
 
   /** Starts the schedule. */
   constructor(options: BackupSchedulerOptions) {
@@ -196,19 +194,10 @@ export class BackupScheduler {
       });
     }
     const own: StoredBackup[] = [];
-    const latestForeign = new Map<string, StoredBackup>();
-    const lineages = new Map<string, number | undefined>();
+    const latestForeign = new Map<bigint, StoredBackup>();
     for (const backup of backups) {
-      const { name, clusterId, identity } = backup;
-      const readLineage = async (): Promise<number | undefined> => {
-        // A file that cannot be read counts as foreign, and must not prevent a backup.
-        const lineageId =
-          this.#lineages.get(name) ?? (await location.readLineage(backup, signal).catch(() => undefined));
-        lineages.set(name, lineageId);
-        return lineageId;
-      };
-      if (await ledger.isOwn(backup, revision, readLineage)) own.push(backup);
-      else latestForeign.set(`${clusterId} ${identity}`, backup);
+      if (ledger.isOwn(backup, revision)) own.push(backup);
+      else latestForeign.set(backup.identity, backup);
     }
     signal.throwIfAborted();
     for (const [cluster, { url }] of latestForeign) {
@@ -219,7 +208,6 @@ export class BackupScheduler {
         advice: "They are never pruned. Give each cluster its own --backup-location, and move or delete these files.",
       });
     }
-    this.#lineages = lineages;
     this.#foreignClusters = new Set(latestForeign.keys());
     this.#foreignCount = backups.length - own.length;
     return own;
@@ -241,9 +229,7 @@ export class BackupScheduler {
       });
     // Decided only now, because the period may have ended during the listing.
     const isExtra = this.#isPeriodDone();
-    const existing = own.findLast(
-      ({ identity, createdAtMs }) => !isExtra && identity !== undefined && this.#isCurrent(createdAtMs),
-    );
+    const existing = own.findLast(({ createdAtMs }) => !isExtra && this.#isCurrent(createdAtMs));
     const isAdopted = existing !== undefined && (await this.#verifyExisting(existing, signal));
     // Read before the snapshot, so that a concurrent change causes another backup. Those of an adopted one are unknown.
     const [previous, credentials] = isAdopted ? [undefined, ""] : [ledger.last, credentialsVersion()];

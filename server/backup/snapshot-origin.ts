@@ -1,5 +1,5 @@
-// Which cluster a snapshot was taken from. Quorate records this in a bucket of its own, which etcd and older builds
-// ignore. For etcd's snapshots it is derived from the `members` bucket.
+// Which cluster a snapshot was taken from. Quorate records this in a bucket of its own, which etcd
+// ignores. For etcd's snapshots it is derived from the `members` bucket.
 
 import { lineageOf } from "../core/state/cluster/lineage.ts";
 import { clusterIdOf } from "../core/state/cluster/member-id.ts";

@@ -208,21 +208,13 @@ export function dataDirMismatchError({ memberId }: Identity, config: MemberConfi
   );
 }
 
-/** Builds the startup error for a data directory with storage schema 1, which only Quorate 0.3 converts. */
-export const outdatedDirError = (path: string): StartError =>
-  new StartError(
-    `failed to open ${path}: it was written by Quorate 0.1. Start Quorate 0.3 on this data directory until it is ready, ` +
-      "which converts it, and then start this release again.",
-  );
-
 function readIdentity(disk: Disk, path: string): StoredIdentity {
   try {
     const parsed = readCheckedJson(disk, path) as IdentityFile;
-    if (parsed.format < currentFormat) throw outdatedDirError(path);
     if (parsed.format !== currentFormat) {
       throw new StartError(
-        `failed to read ${path}: it was written by a newer version (format ${parsed.format}); ` +
-          "start that version, or restore a snapshot into an empty data directory",
+        `failed to read ${path}: it was written by ${parsed.format > currentFormat ? "a newer" : "an older"} version ` +
+          `(format ${parsed.format}); start that version, or restore a snapshot into an empty data directory`,
       );
     }
     return {

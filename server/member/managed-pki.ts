@@ -45,7 +45,6 @@ import { recoveryKeyIdOf } from "../pki/recovery.ts";
 import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
 import { copySharedCas } from "../pki/shared-cas.ts";
 import { createSidecarUser } from "../pki/sidecar-user.ts";
-import { unsealedFromMsOf } from "../pki/x509.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
@@ -181,7 +180,7 @@ export class ManagedPki {
     const { certificate, key } = this.#dir.authority("peer");
     const hash = caHashOf(certificate);
     const isRotating = this.#trustedHashes() !== hash || this.#trustedAtStart !== hash;
-    return { hash, key, unsealedFromMs: unsealedFromMsOf(certificate), isRotating };
+    return { hash, key, isRotating };
   };
 
   #trustedHashes(): string {

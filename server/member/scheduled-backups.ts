@@ -46,7 +46,6 @@ export async function startScheduledBackups(
     logger,
   });
   const ledger = new BackupLedger({
-    clusterId,
     randomId,
     logger,
     historyId: () => machine.historyId,

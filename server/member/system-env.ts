@@ -1,16 +1,11 @@
 // The production environment of a member: system clock, real file system and LMDB.
 
 import { join } from "node:path";
-import {
-  fsyncCurrentGeneration,
-  hasUnconvertedStore,
-  removeObsoleteGenerations,
-  storeExists,
-} from "../core/storage/generations.ts";
+import { fsyncCurrentGeneration, removeObsoleteGenerations, storeExists } from "../core/storage/generations.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
-import { outdatedDirError, replacementAdvice, StartError, wasRestored } from "../datadir/identity.ts";
+import { replacementAdvice, StartError, wasRestored } from "../datadir/identity.ts";
 import { systemClock as clock } from "../lib/system/system-clock.ts";
 import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
@@ -32,8 +27,6 @@ export const systemEnv: Env = {
   async openStore(dir, metrics, logger) {
     const storeDir = join(dir, "store");
     disk.makeDir(storeDir);
-    // Quorate 0.3 raises the format in identity.json just before it commits the converted store.
-    if (hasUnconvertedStore(storeDir)) throw outdatedDirError(storeDir);
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
     if (!storeExists(storeDir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) {

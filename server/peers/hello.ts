@@ -27,7 +27,7 @@ export interface Hello {
   readonly historyId: bigint;
   /** The dialer's peer URLs, so that a listener that does not know it yet can dial back. Empty if unknown. */
   readonly peerUrls: readonly string[];
-  /** The dialer's `--initial-advertise-peer-urls`, only for diagnosis. Release 0.3 neither sends nor reads them. */
+  /** The dialer's `--initial-advertise-peer-urls`, only for diagnosis. */
   readonly advertisedUrls?: readonly string[] | undefined;
   readonly versions: VersionReport;
 }
@@ -160,8 +160,6 @@ export function unhex(value: unknown): bigint {
 }
 
 function versionsOf(value: unknown): VersionReport {
-  if (value === undefined)
-    throw new PeerProtocolError("invalid handshake: the peer runs Quorate 0.1; upgrade it to Quorate 0.3 first");
   const { min, max, current } = Object(value) as VersionReport;
   if (![min, max, current].every((version) => Number.isSafeInteger(version) && version > 0)) {
     throw new PeerProtocolError("invalid handshake: malformed feature versions");

@@ -21,7 +21,7 @@ export async function sendNewMemberRequest(
   } catch (cause) {
     // A system or TLS error explains itself. Otherwise something accepted the connection and did not understand.
     if (!(cause instanceof PeerProtocolError) || (cause.cause as NodeJS.ErrnoException | undefined)?.code) throw cause;
-    const advice = "check the scheme, and that this is a peer URL (port 2380 by default) of Quorate 0.3 or later";
+    const advice = "check the scheme, and that this is a peer URL (port 2380 by default) of a Quorate member";
     throw new PeerProtocolError(`${cause.message}; ${advice}`, { cause });
   }
 }

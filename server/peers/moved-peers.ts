@@ -11,7 +11,7 @@ export const areSameUrls = (some: readonly string[], others: readonly string[]):
  * Returns undefined if nothing indicates a move.
  *
  * @param registered The member's URLs in the member list.
- * @param advertised Its `--initial-advertise-peer-urls`. Empty for a peer of release 0.3.
+ * @param advertised Its `--initial-advertise-peer-urls`.
  * @param source The address from which it has connected, unless it is this member.
  */
 export function movedPeerUrls(

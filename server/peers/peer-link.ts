@@ -359,8 +359,7 @@ export class PeerLink {
   #onPong(payload: Buffer, pingedMs: number): void {
     const roundTripMs = this.#context.clock.nowMs() - pingedMs;
     this.#roundTrips.observe(roundTripMs / 1000);
-    // Quorate 0.2 sends an empty pong, and its handshake is that of 0.3 at feature version 2.
-    if (payload.length > 0 && roundTripMs <= maxClockSampleMs)
+    if (roundTripMs <= maxClockSampleMs)
       this.#wallClockOffsetMs = new ByteReader(payload).number() - (pingedMs + roundTripMs / 2);
   }
 

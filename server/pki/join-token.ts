@@ -20,9 +20,9 @@ export interface TokenRecord {
   /** Unix time in milliseconds. Absent if the token never expires. */
   readonly expiresMs?: number;
   readonly description: string;
-  /** The history ID of the cluster that created the token, in hexadecimal. Absent in records of release 0.3. */
-  readonly historyId?: string;
-  /** Binds the token to the peer CA. Absent in records of release 0.3, and without managed certificates. */
+  /** The history ID of the cluster that created the token, in hexadecimal. */
+  readonly historyId: string;
+  /** Binds the token to the peer CA. Absent without managed certificates. */
   readonly seal?: string;
   readonly useCount?: number;
   /** The most recent uses. */
@@ -44,8 +44,6 @@ export interface TokenUse {
 export interface TokenAuthority {
   readonly hash: string;
   readonly key: KeyObject;
-  /** Records without a seal are valid if they were created at this Unix time in milliseconds or later. */
-  readonly unsealedFromMs: number;
   /** Whether callers may be connected with certificates of another CA. The member then admits nobody. */
   readonly isRotating: boolean;
 }
@@ -152,13 +150,11 @@ export function scopeProblem(
   { historyId, authority }: TokenScope,
 ): string | undefined {
   // A forced cluster may start from data that predates a revocation, so all earlier tokens are invalid.
-  if (historyId !== undefined && record.historyId !== undefined && record.historyId !== historyId.toString(16)) {
+  if (historyId !== undefined && record.historyId !== historyId.toString(16)) {
     return "was created before --force-new-cluster";
   }
   if (authority === undefined) return undefined;
-  if (record.seal === undefined) {
-    return record.createdMs >= authority.unsealedFromMs ? undefined : "is not bound to the cluster's CA";
-  }
+  if (record.seal === undefined) return "is not bound to the cluster's CA";
   return record.seal === sealOf(authority, id, record.digest) ? undefined : "belongs to a CA that was replaced";
 }
 

@@ -34,17 +34,10 @@ const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}
 const startOf = (ca: X509Certificate | undefined, nowMs: number): Date =>
   new Date(Math.min(nowMs - dayMs, ca === undefined ? nowMs : Date.parse(ca.validFrom)));
 
-/** Marks a CA whose tokens are all sealed. It is part of the name, which is unchanged when a CA is extended. */
-const sealedUnit = "OU=sealed tokens";
-
-/** Returns the time from which release 0.3, which does not seal tokens, may have created some for this CA. */
-export const unsealedFromMsOf = (ca: X509Certificate): number =>
-  ca.subject.split("\n").includes(sealedUnit) ? Number.POSITIVE_INFINITY : Date.parse(ca.validFrom) + dayMs;
-
 /** Creates a CA. Its name ends in a random suffix, so that two CAs in one bundle never share a name. */
 export async function createAuthority(name: string, nowMs: number): Promise<Authority> {
   const { privateKey: key, publicKey } = generateKeys();
-  const subject = `O=Quorate, ${sealedUnit}, CN=${name} ${randomBytes(4).toString("hex")}`;
+  const subject = `O=Quorate, CN=${name} ${randomBytes(4).toString("hex")}`;
   return { key, certificate: await signAuthority(subject, key, publicKey, undefined, nowMs) };
 }
 

@@ -9,7 +9,7 @@ import type { CommandContext } from "./context.ts";
 /**
  * Makes a unary call with the shared client.
  * @param feature The subject of the error message for a server without the RPC, such as "join tokens".
- * @throws CommandError if the server is etcd or an earlier release.
+ * @throws CommandError if the server does not have the RPC, as etcd does not.
  */
 export async function callExtension<Request, Response extends Done>(
   context: CommandContext,
@@ -21,6 +21,6 @@ export async function callExtension<Request, Response extends Done>(
     return await context.call(method, request);
   } catch (error) {
     if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
-    throw new CommandError(`failed to use ${feature}: the server is not Quorate 0.3 or later`);
+    throw new CommandError(`failed to use ${feature}: the server is not Quorate`);
   }
 }

@@ -22,7 +22,7 @@ export const commands: readonly Command[] = [
     summary: "Shows who changed a key or prefix, when, and why keys were deleted",
     details:
       "Lists changes newest first, back to the last compaction. Prints a table on a terminal and JSON otherwise. " +
-      "On etcd, and for revisions from before Quorate 0.3, there is no time, user or address.",
+      "On etcd, there is no time, user or address.",
     flags: [
       flag.boolean("prefix", "Show one row for each revision that changed keys with the prefix <key>"),
       flag.integer("limit", `Maximum number of changes, up to ${maxLimit}`, "20"),

@@ -13,17 +13,17 @@ export const listCommand: Command = {
   details: "The location is the members' --backup-location. S3 credentials come from the usual AWS_* variables.",
   async run(context) {
     const url = context.onlyArgument("snapshot list expects one argument: a directory or s3://bucket/prefix");
-    const { scheduled, manual, clusters, choices } = await list(url, (text) => context.warn(text));
+    const { scheduled, manual, clusters, choices } = await list(url);
     const backups = scheduled.map(({ createdAtMs, revision, clusterId, identity, sizeBytes, url }) => ({
       created: timeOf(createdAtMs),
       revision,
       clusterId: clusterId.toString(16),
-      identity: identity === undefined ? null : formatIdentity(identity),
+      identity: formatIdentity(identity),
       sizeBytes,
       url,
     }));
     const rows = backups.map(({ created, revision, clusterId, identity, sizeBytes, url }) => [
-      ...[created, String(revision), clusterId, identity ?? "none", `${(sizeBytes / 1_000_000).toFixed(1)} MB`, url],
+      ...[created, String(revision), clusterId, identity, `${(sizeBytes / 1_000_000).toFixed(1)} MB`, url],
     ]);
     await print(context, backups, () =>
       table(["Created", "Revision", "Cluster ID", "Identity", "Size", "Location"], rows),
@@ -40,16 +40,11 @@ export const listCommand: Command = {
 };
 
 /** `choices` describes the clusters if there are several. */
-async function list(url: string, warn: (text: string) => void) {
+async function list(url: string) {
   using stop = onStop();
   return await withLocation(url, async (location) => {
     const scheduled = await location.list(stop.signal);
-    const clusters = await groupByCluster(location, scheduled, stop.signal).catch((error: unknown) => {
-      // A listed backup may be unreadable: the credentials may allow only listing, or it may be archived.
-      if (!(error instanceof BackupLocationError)) throw error;
-      warn(`Warning: failed to tell which clusters saved these backups: ${error.message}`);
-      return [];
-    });
+    const clusters = groupByCluster(scheduled);
     const choices = clusters.length > 1 ? await describeClusters(location, clusters, stop.signal) : "";
     return { scheduled, clusters, choices, manual: await location.listManual(stop.signal) };
   }).catch((cause: unknown) => {

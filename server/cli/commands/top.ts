@@ -212,7 +212,7 @@ async function run(context: CommandContext): Promise<void> {
     wantsClients || !wantsPrefixes
       ? await queryMembers(context).catch((error: unknown) => {
           if (!hasCode(error, "UNIMPLEMENTED")) throw error;
-          const message = "listing clients needs Quorate 0.3 or later; this endpoint does not support it";
+          const message = "failed to list the clients: the server is not Quorate";
           if (wantsClients) throw new CommandError(message);
           context.warn(`Warning: ${message}`);
           return undefined;

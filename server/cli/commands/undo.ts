@@ -194,14 +194,14 @@ async function apply(context: CommandContext, range: UndoRange): Promise<void> {
   const fields = [client.clusterId, Buffer.from(prefix).toString("hex"), to, from, includesLeased].map(String);
   // The keys of a plan are relative to its namespace.
   if (context.namespace !== "") fields.push(context.namespace);
-  // Unrelated clusters can have the same cluster ID. The plans of release 0.3 have no lineage ID.
-  const headers = [JSON.stringify([...fields, client.lineageId]), JSON.stringify(fields)] as const;
+  // Unrelated clusters can have the same cluster ID.
+  const header = JSON.stringify([...fields, client.lineageId]);
   async function* writes(): AsyncGenerator<Difference> {
     for await (const difference of findDifferences(context, range, guardedDifferences, stop)) {
       if (isWrite(difference)) yield difference;
     }
   }
-  await using plan = await PlanFile.open(path, headers, writes());
+  await using plan = await PlanFile.open(path, header, writes());
   const { progress } = plan;
   if (plan.processed > 0) context.warn(`resuming from ${path}: ${plan.processed} of ${progress.total} keys are done`);
 

@@ -42,7 +42,7 @@ async function select(context: CommandContext, { name: command, usage }: Command
 
 const failures: { readonly [result in DrainResult]?: string } = {
   unconfirmed:
-    "its process did not confirm the request; it is paused, has exited, or uses an older version of the SDK. " +
+    "its process did not confirm the request; it is paused or has exited. " +
     "Check its state with quorate service show",
   unsupported: "the library that registered it does not support this; change it through its own process",
   notFound: "it is no longer registered",

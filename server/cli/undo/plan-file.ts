@@ -28,26 +28,20 @@ export class PlanFile implements AsyncDisposable {
 
   /**
    * Opens the plan at `path`. If there is none, saves `changes` there first.
-   * @param headers Lines that identify the cluster and the arguments of the undo. A new plan gets the first.
-   * @throws CommandError if the file cannot be written, or is not a plan with one of `headers`.
+   * @param header A line that identifies the cluster and the arguments of the undo.
+   * @throws CommandError if the file cannot be written, or is not a plan with this `header`.
    */
-  static async open(
-    path: string,
-    headers: readonly [string, ...string[]],
-    changes: AsyncIterable<Change>,
-  ): Promise<PlanFile> {
+  static async open(path: string, header: string, changes: AsyncIterable<Change>): Promise<PlanFile> {
     try {
       const handle = await open(path, "r+").catch(async (error: NodeJS.ErrnoException) => {
         if (error.code !== "ENOENT") throw error;
-        await save(path, headers[0], changes);
+        await save(path, header, changes);
         return open(path, "r+");
       });
-      for (const header of headers) {
-        const expected = Buffer.from(`\n${header}\n`);
-        const { buffer } = await handle.read({ buffer: Buffer.alloc(progressBytes + expected.length), position: 0 });
-        if (buffer.subarray(progressBytes).equals(expected))
-          return new PlanFile(path, handle, JSON.parse(buffer.toString("utf8", 0, progressBytes)));
-      }
+      const expected = Buffer.from(`\n${header}\n`);
+      const { buffer } = await handle.read({ buffer: Buffer.alloc(progressBytes + expected.length), position: 0 });
+      if (buffer.subarray(progressBytes).equals(expected))
+        return new PlanFile(path, handle, JSON.parse(buffer.toString("utf8", 0, progressBytes)));
       await handle.close();
       throw new CommandError(`failed to open ${path}: it is not the plan of this undo. Pass another --plan-file.`);
     } catch (error) {

@@ -50,9 +50,6 @@ export const noEntryId: EntryId = { index: 0, term: 0 };
 
 export const emptyConfState: ConfState = { voters: [], learners: [] };
 
-/** Stored configurations have these fields for joint consensus, which no release has used. Quorate 0.3 requires them. */
-export const unusedConfFields = { votersOutgoing: [], learnersNext: [], autoLeave: false } as const;
-
 export const emptyHardState: HardState = { term: 0, vote: undefined, commit: 0 };
 
 export const noBytes: Uint8Array = new Uint8Array(0);

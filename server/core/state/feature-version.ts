@@ -1,9 +1,9 @@
 // The cluster feature version: which log entry kinds, peer messages and stored formats members may use. It is part of the
 // replicated state and never decreases. "Adding a feature version" in DESIGN.md has the rules.
 //
-//   1  builds that predate feature versions (Quorate 0.1)
-//   2  the `feature-version` entry and its row in `meta` (Quorate 0.2)
-//   3  the `setting` entry and its rows in `meta` (Quorate 0.3)
+//   1  the state of a new cluster, until its leader has raised the version
+//   2  the `feature-version` entry and its row in `meta`
+//   3  the `setting` entry and its rows in `meta`
 //      the `quota-set` and `quota-count` entries, their rows in `meta`, and the rejection of writes that exceed a quota
 //      stamped entries (formats 3 and 4 in command-codec.ts) and the revision log's rows in `meta`
 import type { Command } from "./command.ts";

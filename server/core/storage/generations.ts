@@ -13,8 +13,6 @@ import { systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
 const generationName = /^gen-(\d+)$/;
-/** The files of storage schema 1. Quorate 0.3 leaves them behind if it stops right after it has converted them. */
-const outdatedName = /^(\d+|\d+-half|(data|lock)\.mdb)$/;
 const incompleteName = /^gen-\d+\.tmp$/;
 const stagingName = /^load-\d+\.tmp$/;
 
@@ -25,10 +23,6 @@ export const stagingDirOf = (storeDir: string, id: number): string => join(store
 function highest(storeDir: string, pattern: RegExp): number {
   return Math.max(0, ...readdirSync(storeDir).map((name) => Number(pattern.exec(name)?.[1] ?? 0)));
 }
-
-/** Whether the only store has storage schema 1, which this version of lmdb must not write to. */
-export const hasUnconvertedStore = (storeDir: string): boolean =>
-  highest(storeDir, generationName) === 0 && readdirSync(storeDir).some((name) => outdatedName.test(name));
 
 /** The directory of the current generation. For a new store it does not exist yet. */
 export const currentGeneration = (storeDir: string): string =>
@@ -83,7 +77,7 @@ async function stageGeneration(storeDir: string, write: (dir: string) => Promise
  */
 export async function removeObsoleteGenerations(storeDir: string): Promise<void> {
   const current = currentGeneration(storeDir);
-  const patterns = [generationName, outdatedName, incompleteName, stagingName];
+  const patterns = [generationName, incompleteName, stagingName];
   await removeEntries(storeDir, (name) => join(storeDir, name) !== current && patterns.some((p) => p.test(name)));
 }
 

@@ -19,7 +19,7 @@
 // sector is therefore torn, and one without is corrupt.
 import { assert } from "../../lib/assert.ts";
 import { crc32 } from "../../lib/crc32.ts";
-import { type Entry, type EntryKind, type HardState, type SnapshotMeta, unusedConfFields } from "../raft/types.ts";
+import type { Entry, EntryKind, HardState, SnapshotMeta } from "../raft/types.ts";
 
 export const frameHeaderBytes = 24;
 const frameMagic = 0x51_46_52_4d; // "QFRM"
@@ -87,9 +87,7 @@ export class FrameEncoder {
   }
 
   addReset(snapshot: SnapshotMeta): void {
-    const confState = Buffer.from(
-      JSON.stringify({ ...snapshot.confState, ...unusedConfFields }, (_, value) => encodeBigint(value)),
-    );
+    const confState = Buffer.from(JSON.stringify(snapshot.confState, (_, value) => encodeBigint(value)));
     const at = this.#reserve(17 + confState.length);
     this.#bytes[at] = 3;
     this.#bytes.writeUIntLE(snapshot.index, at + 1, 6);

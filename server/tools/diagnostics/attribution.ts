@@ -1,4 +1,4 @@
-// Reads revision metadata: when a key was changed, by whom, and why. Only Quorate 0.3 and later record it.
+// Reads revision metadata: when a key was changed, by whom, and why. etcd does not record it.
 import { HistoryDefinition, RevisionMetadata_Cause } from "../../../proto/gen/quoratepb/history.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { type Client, type Key, QuorateError } from "../../../sdk/index.ts";

@@ -1,6 +1,5 @@
 // Single members with the default peer URL have the same cluster ID. Clients must still tell them apart.
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -64,7 +63,7 @@ test("make-mirror copies to another cluster with the same ID, but not onto its s
   }
 });
 
-test("undo rejects the plan of another cluster with the same ID, and resumes one of release 0.3", async (t) => {
+test("undo rejects the plan of another cluster with the same ID, and resumes its own", async (t) => {
   await using staging = await start(t);
   await using production = await start(t);
   const path = join(tempDir(t), "plan.jsonl");
@@ -91,7 +90,6 @@ test("undo rejects the plan of another cluster with the same ID, and resumes one
   assert.match((await undo(production.url)).stderr, /not the plan of this undo/);
   assert.equal((await production.client.kv.get("k"))?.value, "new");
 
-  writeFileSync(path, readFileSync(path, "utf8").replace(`,${staging.client.lineageId}]`, "]"));
   const resumed = await undo(staging.url, "--user=root:secret");
   assert.equal(JSON.parse(resumed.stdout.toString()).undone, 1, resumed.stderr);
 });

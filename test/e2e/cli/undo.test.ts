@@ -163,7 +163,7 @@ for (const target of targets()) {
       await waitFor("the clock advances", () => Date.now() > timeMs);
       await put("t/key", "new");
       const preview = await dryRun("--prefix=t/", `--to=${new Date(timeMs).toISOString()}`);
-      if (target.name === "etcd") return assert.match(preview.stderr, /the server is not Quorate 0\.3/);
+      if (target.name === "etcd") return assert.match(preview.stderr, /the server is not Quorate/);
       assert.equal(preview.output.to, Number(to));
       assert.equal((await apply(preview)).status, 0);
       assert.deepEqual(await content("t/"), { key: "old" });

@@ -71,6 +71,16 @@ async function assertRefuses(spec: MemberSpec, build: Build, reason: RegExp): Pr
   assert(content() === before, "the data directory was changed");
 }
 
+test("a rolling restart takes this build from its previous feature version to the current one, under writes", (t) =>
+  RollingCluster.run(t, { args: [`--max-feature-version=${current - 1}`] }, async (cluster) => {
+    const [first] = cluster.specs as [MemberSpec];
+    await cluster.untilFeatureVersion(current - 1);
+    for (const i of [0, 1]) await cluster.replace(i, {});
+    assert.match(await doctor(first), new RegExp(`held at feature version ${current - 1} by m3\\.`));
+    await cluster.replace(2, {});
+    await cluster.untilFeatureVersion(current);
+  }));
+
 test("rolling upgrade, rollback within the window, and a final upgrade, under writes", (t) =>
   RollingCluster.run(t, {}, async (cluster) => {
     const [first] = cluster.specs as [MemberSpec];

@@ -30,9 +30,9 @@ test("a feature version never gains entry kinds", () => {
   assert.deepEqual(kindsByVersion, [28, 0, 3]);
 });
 
-test("a peer without feature versions is rejected with upgrade instructions", () => {
+test("a peer without feature versions is rejected", () => {
   const ids = { clusterId: "1", from: "2", to: "3", directoryId: "4", historyId: "5" };
   const hello = JSON.stringify({ protocol: "quorate-peer", version: 1, purpose: "stream", ...ids });
-  assert.throws(() => decodeHello(hello), /runs Quorate 0\.1; upgrade it to Quorate 0\.3 first/);
-  assert.throws(() => decodeHelloResponse(JSON.stringify({ kind: "welcome", ...ids })), /runs Quorate 0\.1/);
+  assert.throws(() => decodeHello(hello), /malformed feature versions/);
+  assert.throws(() => decodeHelloResponse(JSON.stringify({ kind: "welcome", ...ids })), /malformed feature versions/);
 });

@@ -36,7 +36,7 @@ test("a backup's name carries its cluster ID, identity, time and revision", () =
   const name = "quorate-ab-00000000000000ef-20300102T030000Z-r103.db";
   assert.equal(backupNameOf(infoAt(3)), name);
   assert.deepEqual(parseBackupName(name), infoAt(3));
-  assert.deepEqual(parseBackupName("quorate-ab-20300102T030000Z-r103.db"), { ...infoAt(3), identity: undefined });
+  assert.equal(parseBackupName("quorate-ab-20300102T030000Z-r103.db"), undefined);
   const others = [`${name}.part`, `old-${name}`, name.replace("0102", "1340"), name.replace("-r", "-r0"), "backup.db"];
   for (const other of others) assert.equal(parseBackupName(other), undefined, other);
 });
@@ -256,7 +256,7 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
   const scheduled = await openBackupLocation(s3.url("scheduled"));
   t.after(() => scheduled.close());
   const latest = (await scheduled.list(signal)).at(-1)!;
-  assert.equal(await scheduled.readLineage(latest, signal), Number(latest.identity! >> 32n));
+  assert.equal((await scheduled.readOrigin(latest, signal))?.lineageId, Number(latest.identity >> 32n));
 
   const restore = async (url: string): Promise<string> =>
     (await runInProcess(["snapshot", "restore", url, "--exact", `--data-dir=${join(tempDir(t), "data")}`])).stderr;

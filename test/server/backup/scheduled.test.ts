@@ -69,8 +69,6 @@ test("a simulated year saves one backup per period and prunes only the cluster's
     "notes.txt",
     backupNameOf({ ...own, identity: own.identity ^ 1n }),
     `${backupNameOf({ ...own, identity: own.identity ^ 1n })}.part`,
-    backupNameOf({ ...own, identity: undefined }),
-    `${backupNameOf({ ...own, identity: undefined })}.part`,
   ];
   for (const name of [...foreign, `${backupNameOf(own)}.part`]) writeFileSync(join(dir, name), "x");
 

@@ -151,15 +151,16 @@ test("a member that keeps restarting with --force-new-cluster prunes the backups
   assert.deepEqual(filesIn(location), [...original, ...saved.slice(2)].sort());
 });
 
-test("backups of release 0.3 that cannot be read are listed, but not chosen for a restore", async (t) => {
+test("unreadable backups of two clusters are listed, but not chosen for a restore", async (t) => {
   const location = tempDir(t);
-  writeFileSync(join(location, "quorate-ab-20300102T000000Z-r1.db"), Buffer.alloc(8192));
+  for (const identity of ["1".repeat(16), "2".repeat(16)])
+    writeFileSync(join(location, `quorate-ab-${identity}-20300102T000000Z-r1.db`), Buffer.alloc(8192));
   t.mock.method(DirectoryStore.prototype, "read", () => {
     throw new Error("access denied");
   });
   const listed = await runInProcess(["snapshot", "list", location]);
   assert.equal(listed.status, 0, listed.stderr);
-  assert.equal(JSON.parse(listed.stdout.toString()).length, 1);
+  assert.equal(JSON.parse(listed.stdout.toString()).length, 2);
   for (const { stderr } of [listed, await restore(t, location)]) assert.match(stderr, /failed to read .*access denied/);
 });
 

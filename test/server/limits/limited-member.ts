@@ -16,8 +16,7 @@ export async function startLimited(
   env: { readonly [name: string]: string } = {},
 ): Promise<[ServerUnderTest, ...ServerUnderTest[]]> {
   const members = await targets()[0]!.startCluster(size, {
-    args: ["--bcrypt-cost=4", ...args],
-    // A variable rather than a flag, so that builds without the setting start too.
+    args: ["--bcrypt-cost=4", "--enable-v2", ...args],
     // With the code cache of the tests, a member would use about 8 MiB less than in production.
     env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), TEST_CODE_CACHE: "off", ...env },
   });

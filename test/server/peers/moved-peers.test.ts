@@ -11,7 +11,7 @@ const cases: readonly (readonly [string, string, string[], string | undefined, s
   ["this member's new flag", old, [moved], undefined, moved],
   ["a new port", old, ["http://10.0.0.1:1"], "10.0.0.1", "http://10.0.0.1:1"],
   ["an unchanged flag and a new source address", old, [old], "10.0.0.9", moved],
-  ["a peer of release 0.3 at a new source address", old, [], "fd00::9", "http://[fd00::9]:2380"],
+  ["a new IPv6 source address", old, [old], "fd00::9", "http://[fd00::9]:2380"],
   ["nothing new", old, [old], "10.0.0.1", undefined],
   ["a flag that `member update` has outdated", moved, [old], "10.0.0.9", undefined],
   ["the default flag", old, ["http://localhost:2380"], undefined, undefined],
@@ -22,7 +22,7 @@ const cases: readonly (readonly [string, string, string[], string | undefined, s
 for (const [title, registered, advertised, source, expected] of cases)
   test(title, () => assert.equal(movedPeerUrls([registered], advertised, source)?.join(), expected));
 
-test("the handshake works with and without the advertised URLs, which release 0.3 does not send", () => {
+test("the handshake carries the advertised URLs, if there are any", () => {
   const ids = { clusterId: 1n, from: 2n, to: 3n, directoryId: 4n, historyId: 5n };
   const hello: Hello = { purpose: "stream", ...ids, peerUrls: [old], versions: { min: 1, max: 3, current: 3 } };
   for (const one of [hello, { ...hello, advertisedUrls: [moved] }])

@@ -1,13 +1,9 @@
 // Encodes the Raft configuration for storage in the state machine.
-import { type ConfState, unusedConfFields } from "../../raft/types.ts";
+import type { ConfState } from "../../raft/types.ts";
 
 export function encodeConfState({ voters, learners }: ConfState): Uint8Array {
   const toHex = (id: bigint): string => id.toString(16);
-  // The keys are in the order of Quorate 0.3, so that all members store the same row.
-  const { votersOutgoing, ...rest } = unusedConfFields;
-  return Buffer.from(
-    JSON.stringify({ voters: voters.map(toHex), votersOutgoing, learners: learners.map(toHex), ...rest }),
-  );
+  return Buffer.from(JSON.stringify({ voters: voters.map(toHex), learners: learners.map(toHex) }));
 }
 
 /** Does not validate the input, because the store has already verified its checksum. */

@@ -98,7 +98,9 @@ export class JoinHandler {
     if (members.get(memberId) !== undefined) return this.#joined();
     if (members.wasRemoved(memberId)) return { kind: "id-unavailable" };
     if (featureVersion < requiredFeatureVersions.setting)
-      return wait(`the cluster is at feature version ${featureVersion}; upgrade all members to Quorate 0.3 or later`);
+      return wait(
+        `the cluster is at feature version ${featureVersion}; upgrade all members and remove --max-feature-version`,
+      );
     if (featureVersion > request.maxFeatureVersion)
       return rejected(`the cluster is at feature version ${featureVersion}, which this member does not accept`);
     const denial = this.#authenticate(request);

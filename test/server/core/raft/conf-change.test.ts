@@ -44,7 +44,7 @@ test("a change round-trips through its encoding, and malformed bytes are rejecte
     assert.deepEqual(decodeConfChange(encodeConfChange(change)), change);
   }
   const bytes = encodeConfChange({ kind: "remove", id: 7n, context: Uint8Array.of(9) });
-  assert.equal(Buffer.from(bytes).toString("hex"), "0100000102000000000000000709", "the encoding of Quorate 0.3");
+  assert.equal(Buffer.from(bytes).toString("hex"), "0100000102000000000000000709", "the stored encoding");
   for (const broken of [noBytes, bytes.slice(0, 12), bytes.with(0, 9), bytes.with(1, 3), bytes.with(4, 4)])
     assert.equal(decodeConfChange(broken), undefined);
 });

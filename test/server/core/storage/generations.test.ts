@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { Worker } from "node:worker_threads";
@@ -132,21 +132,18 @@ for (const [side, dir, isFatal] of [
   });
 }
 
-test("a data directory of Quorate 0.1 is rejected with instructions, even if partly converted", async (t) => {
-  for (const [format, storeName] of [
-    [1, "data.mdb"],
-    [2, "data.mdb"],
-    [2, "2"],
+test("a data directory with another storage schema is rejected and left unchanged", async (t) => {
+  const dataDir = tempDir(t);
+  await (await startLocalMember(dataDir)).close();
+  const dir = join(dataDir, "member");
+  const path = join(dir, "identity.json");
+  for (const [format, reason] of [
+    [1, /written by an older version \(format 1\)/],
+    [99, /written by a newer version \(format 99\)/],
   ] as const) {
-    const dataDir = tempDir(t);
-    await (await startLocalMember(dataDir)).close();
-    const dir = join(dataDir, "member");
-    const path = join(dir, "identity.json");
     await writeCheckedJson(systemDisk, dir, path, { ...readCheckedJson(systemDisk, path), format });
-    renameSync(join(dir, "store", "gen-1", storeName === "2" ? "" : storeName), join(dir, "store", storeName));
-    rmSync(join(dir, "store", "gen-1"), { recursive: true, force: true });
     const before = contentOf(dataDir);
-    await assert.rejects(startLocalMember(dataDir), /written by Quorate 0\.1\. Start Quorate 0\.3 on this data/);
+    await assert.rejects(startLocalMember(dataDir), reason);
     assert.equal(contentOf(dataDir), before);
   }
 });

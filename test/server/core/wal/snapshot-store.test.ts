@@ -27,7 +27,7 @@ function encode(store: SnapshotStore, chunks: readonly Buffer[], maxBytes: numbe
   return copiesOf(store.send({ chunks: source(), release: async () => undefined }, 0).raw(maxBytes));
 }
 
-test("the format is that of version 0.2", async () => {
+test("the file format does not change", async () => {
   const digest = "4b4dfb90f0b53d4dc6d867451f6199d206bdeab0269c05c4030e23cd0f9d9d34";
   const bytes = Buffer.concat(await encode(setUp().store, [Buffer.from("ab")], 1000));
   assert.equal(bytes.toString("hex"), `02000000616200000000${digest}`);

@@ -205,12 +205,12 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
   ],
   [
     "two releases, and a member whose product version is unknown",
-    { members: [member(1, release("0.2.0")), member(2, release("0.3.0")), member(3)] },
+    { members: [member(1, release("1.0.0-dev")), member(2, release("1.0.0")), member(3)] },
     ["version.mixed"],
   ],
   [
     "one release, and a member whose product version is unknown",
-    { members: [member(1, release("0.2.0")), member(2), member(3)] },
+    { members: [member(1, release("1.0.0-dev")), member(2), member(3)] },
     [],
   ],
   [

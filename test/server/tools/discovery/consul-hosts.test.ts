@@ -93,14 +93,16 @@ testEachStore("a registration is rejected if its host is unknown", async (store)
   }
 });
 
-testEachStore("a registration of release 0.3 takes heartbeats until its client registers again", async (store) => {
-  // With this address, a server stores what 0.3 did.
-  await using old = await startHost(store, "127.0.0.1");
-  const service = { Name: "web", Port: 80, Check: { TTL: "1h" } };
-  await old.put(register, service);
-  await using upgraded = await startHost(store, "203.0.113.1");
-  assert.equal((await upgraded.put("/v1/agent/check/pass/service:web")).status, 200);
-  await waitForInstances(upgraded, "127.0.0.1 passing");
-  await upgraded.put(register, service);
-  await waitForInstances(upgraded, "203.0.113.1 critical");
-});
+testEachStore(
+  "a registration from a single-host setup takes heartbeats until its client registers again",
+  async (store) => {
+    await using single = await startHost(store, "127.0.0.1");
+    const service = { Name: "web", Port: 80, Check: { TTL: "1h" } };
+    await single.put(register, service);
+    await using exposed = await startHost(store, "203.0.113.1");
+    assert.equal((await exposed.put("/v1/agent/check/pass/service:web")).status, 200);
+    await waitForInstances(exposed, "127.0.0.1 passing");
+    await exposed.put(register, service);
+    await waitForInstances(exposed, "203.0.113.1 critical");
+  },
+);

@@ -120,7 +120,7 @@ export class ConsulAgent {
     const definition = { ...given, host, checks: checks.map((check) => origin.place(check, host)) };
     const isOwn = ({ consul }: Instance): boolean => consul!.scope === origin.scope;
     await this.#asCaller(request, async (instances) => {
-      // Release 0.3 put all hosts in one scope, so an instance there with another address may be another host's.
+      // Hosts share the former scope, so an instance there with another address may be another host's.
       const previous = this.#index
         .byId(origin, id)
         .filter((one) => isOwn(one) || one.host === host || isLoopback(one.host));

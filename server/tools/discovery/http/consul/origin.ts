@@ -14,7 +14,7 @@ export type IdScope = "address" | "global";
 export interface Origin {
   /** Where the caller's IDs are unique. */
   readonly scope: string;
-  /** The caller's scope in release 0.3. Its old registrations are still there, since clients never register again. */
+  /** The caller's scope while this host was the only one. Clients never register again, so theirs may still be there. */
   readonly formerScope: string;
   /** The default of `Address`; `undefined` if the caller's address is unknown. */
   readonly address: string | undefined;
