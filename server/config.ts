@@ -119,7 +119,7 @@ export interface ApiConfig {
   readonly watchProgressIntervalMs: number;
   /** Serves the JSON gateway on the client URLs. Default true. */
   readonly enableGrpcGateway: boolean;
-  /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */
+  /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default false. */
   readonly enableV2: boolean;
   /** Serves the profiling endpoints on the client URLs. Default false. */
   readonly enablePprof: boolean;

@@ -446,7 +446,7 @@ async function openServices(context: MemberContext, { identity, pki }: Self, { d
 
 /** Creates the HTTP handlers of the client and metrics ports. The APIs respond with 503 until `onStarted` is called. */
 function createHandlers(
-  { env, config, random, metrics, parts }: MemberContext,
+  { env, config, random, logger, metrics, parts }: MemberContext,
   { identity }: Self,
   { dirs, memory }: Storage,
   { replica, backend, hub }: Core,
@@ -469,6 +469,7 @@ function createHandlers(
     observer,
     clock: env.clock,
     random: random.fork("v2"),
+    logger: logger.child("services/http"),
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
     routes: createHttpRoutes({ replica, metrics, isStarting, apiVersion: config.apiVersion }),

@@ -6,6 +6,7 @@ import { Status } from "nice-grpc-common";
 import type { ApiConfig, ListenerConfig } from "../config.ts";
 import type { ReplicaConfig } from "../core/replica/options.ts";
 import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Access } from "../services/auth/access.ts";
 import { BasicAuth } from "../services/basic-auth.ts";
@@ -19,6 +20,7 @@ import { guardHttp, requireListedHost } from "../services/http/http-access.ts";
 import { createRouter, type Mounts } from "../services/http/router.ts";
 import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
+import { createDisabledV2 } from "../services/v2/disabled.ts";
 import { createV2 } from "../services/v2/v2.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
 import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
@@ -35,6 +37,7 @@ export interface ClientHttpHandlerOptions {
   readonly observer: CallObserver;
   readonly clock: Clock;
   readonly random: Random;
+  readonly logger: Logger;
   readonly clusterId: bigint;
   readonly appliedIndex: () => number;
   /** Serves the version, health and metrics endpoints. */
@@ -74,6 +77,7 @@ export function createClientHttpHandler(options: ClientHttpHandlerOptions): Http
   for (const [name, handler] of Object.entries(mounts)) {
     mounts[name] = (request) => (isStarting() ? unavailable : handler(request));
   }
+  if (!config.enableV2) mounts["v2"] = createDisabledV2(options.logger);
   const router = createRouter({ ...options.mounts, ...mounts }, routes);
   return requireListedHost(config.httpAccess.hostWhitelist, guardMemberHttp(config, router));
 }

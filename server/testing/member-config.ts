@@ -76,7 +76,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     autoDefrag: false,
     autoDisarm: true,
     enableGrpcGateway: true,
-    enableV2: true,
+    enableV2: false,
     httpAccess: { corsOrigins: [], hostWhitelist: [] },
     maintenanceIntervals,
     initialCorruptCheck: false,

@@ -130,7 +130,7 @@ export const flagGroups: readonly FlagGroup[] = [
       noEffect("raft-read-timeout", "duration", "5s", "Read timeout of peer connections.", ownTiming),
       noEffect("raft-write-timeout", "duration", "5s", "Write timeout of peer connections.", ownTiming),
       used("enable-grpc-gateway", "boolean", "true", "Serve the v3 API as JSON over HTTP."),
-      used("enable-v2", "boolean", "true", "Serve the v2 keys API at /v2/keys."),
+      used("enable-v2", "boolean", "false", "Serve the v2 keys API at /v2/keys."),
       used("cors", "list", "", "Comma-separated origins whose web pages may send HTTP requests, or * for any."),
       used(
         "host-whitelist",

@@ -100,7 +100,7 @@ test("defaults match etcd's, except for the data directory", async () => {
     bcryptCost: 10,
     snapshotCatchUpEntries: 5000,
     enableGrpcGateway: true,
-    enableV2: true,
+    enableV2: false,
     httpAccess: { corsOrigins: [], hostWhitelist: [] },
     clientTls: undefined,
     peerTls: undefined,

@@ -36,7 +36,7 @@ async function startAll(t: TestContext, flags: { readonly [program in "member" |
     ...[`--data-dir=${join(tempDir(t), "data")}`, `--listen-peer-urls=http://${peer}`, ...flags.member],
     ...[`--listen-client-urls=http://${client}`, `--advertise-client-urls=http://${client},http://own.example:1`],
     ...[`--listen-metrics-urls=http://${metrics}`, `--registry-http-addr=${registry}`],
-    ...["--console", `--console-addr=${console}`],
+    ...["--enable-v2", "--console", `--console-addr=${console}`],
   );
   processes.push(member);
   await member.waitForOutput("ready to serve client requests");
@@ -78,7 +78,7 @@ test("with default flags, listeners reject foreign web pages and serve other cli
       (name): [Headers, number] => [{ host: name }, 200],
     ),
   ];
-  for (const url of [...urls, `${testServer.endpoint}/v2/keys`]) {
+  for (const url of [...urls, `${testServer.endpoint}/events?prefix=a`]) {
     for (const [headers, status] of cases) {
       assert.equal(await statusOf(url, headers), status, `${url} ${JSON.stringify(headers)}`);
     }

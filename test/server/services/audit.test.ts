@@ -37,7 +37,7 @@ const metricOf = async (url: string, name: string): Promise<number> => {
 test("auth, membership and maintenance are audited, without secrets, and a flood of failed logins is bounded", async (t) => {
   const path = join(tempDir(t), "audit.log");
   const logger = createMemoryLogger();
-  const flags = [`--audit-log=${path}`, "--bcrypt-cost=4", "--warning-unary-request-duration=1us"];
+  const flags = [`--audit-log=${path}`, "--bcrypt-cost=4", "--enable-v2", "--warning-unary-request-duration=1us"];
   await using member = await startLocalMember(tempDir(t), undefined, flags, logger);
   const url = member.clientUrls[0]!;
   const run = async (line: string) =>
@@ -116,7 +116,11 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
 
 test("range deletes are audited by default with their author, however they arrive, but a registration is not", async (t) => {
   const path = join(tempDir(t), "audit.log");
-  await using member = await startLocalMember(tempDir(t), undefined, [`--audit-log=${path}`, "--bcrypt-cost=4"]);
+  await using member = await startLocalMember(tempDir(t), undefined, [
+    `--audit-log=${path}`,
+    "--bcrypt-cost=4",
+    "--enable-v2",
+  ]);
   const url = member.clientUrls[0]!;
   await using plain = await connect({ endpoints: url });
   await plain.auth.users.add("root", "secret");

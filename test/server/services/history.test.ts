@@ -29,7 +29,7 @@ async function start(t: TestContext, spec: MemberSpec, skewMs = 0, more: readonl
       ...[`--name=${spec.name}`, `--data-dir=${spec.dataDir}`, `--initial-cluster=${spec.initialCluster}`],
       ...[`--listen-client-urls=${spec.clientUrl}`, `--advertise-client-urls=${spec.clientUrl}`],
       ...[`--listen-peer-urls=${spec.peerUrl}`, `--initial-advertise-peer-urls=${spec.peerUrl}`],
-      ...["--bcrypt-cost=4", ...more],
+      ...["--bcrypt-cost=4", "--enable-v2", ...more],
     ],
     {},
   );

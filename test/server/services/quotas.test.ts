@@ -25,7 +25,8 @@ test("quotas and rate limits", async (t) => {
     child: () => logger,
   };
   const clock = new TestClock();
-  const member = await startMemberOn(new MemoryEnv(clock), memberConfigOf("http://127.0.0.1:1", {}), {
+  const config = { ...memberConfigOf("http://127.0.0.1:1", {}), enableV2: true };
+  const member = await startMemberOn(new MemoryEnv(clock), config, {
     logger,
     onFailed: (error) => assert.fail(String(error)),
   });

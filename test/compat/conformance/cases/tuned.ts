@@ -47,8 +47,8 @@ export const confined = {
     "--host-whitelist=127.0.0.1",
     "--enable-v2=true",
   ],
-  // Otherwise a flush that frees space in the middle of a case would clear the alarm.
-  quorateFlags: ["--auto-disarm=false"],
+  // With auto-disarm, a flush that frees space in the middle of a case would clear the alarm.
+  quorateFlags: ["--auto-disarm=false", "--enable-v2"],
 } as const;
 
 export const smallLimits: Group = {

@@ -31,7 +31,7 @@ test(`the tutorial's output matches etcd ${recorded.version}`, async () => {
   );
   // The output includes the server version, so report the recorded one.
   const env = { QUORATE_API_VERSION: recorded.version };
-  const server = { command: [process.execPath, quorateProgram] as const, env, moreConfig: "" };
+  const server = { command: [process.execPath, quorateProgram] as const, env, moreConfig: "enable-v2: true\n" };
   await using session = await Session.begin({ server });
   const differences: unknown[] = [];
   for (const [index, step] of steps.entries()) {

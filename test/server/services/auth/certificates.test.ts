@@ -37,7 +37,7 @@ test("the certificate's common name identifies gRPC clients without a token, but
   ) as [CertificateFiles, CertificateFiles, CertificateFiles, CertificateFiles];
   const url = "https://127.0.0.1:0";
   await using member = await startLocalMember(tempDir(t), undefined, [
-    ...["--listen-client-urls", url, "--advertise-client-urls", url, "--bcrypt-cost=4"],
+    ...["--listen-client-urls", url, "--advertise-client-urls", url, "--bcrypt-cost=4", "--enable-v2"],
     ...["--cert-file", server.certFile, "--key-file", server.keyFile],
     ...["--trusted-ca-file", authority.certFile, "--client-cert-auth"],
   ]);

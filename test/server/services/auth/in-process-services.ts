@@ -52,7 +52,7 @@ export class InProcessServices {
 
   static async open(t: TestContext): Promise<InProcessServices> {
     // A single member elects itself immediately. The election timeout here only extends the request timeout.
-    const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--election-timeout=50000"];
+    const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--enable-v2", "--election-timeout=50000"];
     const resolved = await resolveConfig(flags, {});
     assert(resolved.kind === "config");
     const config = resolved.config.member;
@@ -135,6 +135,7 @@ export class InProcessServices {
       logger,
     });
     const httpHandler = createClientHttpHandler({
+      logger: silentLogger,
       isStarting: () => false,
       access: auth.access,
       memory: new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes),

@@ -9,7 +9,7 @@ const count = Number(process.argv[2] ?? 100_000);
 const seed = Number(process.argv[3] ?? Math.floor(Math.random() * 2 ** 31));
 console.log(`${count} requests from seed ${seed}`);
 const folder = mkdtempSync(join(tmpdir(), "quorate-fuzz-v2-"));
-const member = await startLocalMember(folder);
+const member = await startLocalMember(folder, undefined, ["--enable-v2"]);
 const fuzzer = new KeysFuzzer(member.clientUrls[0]!, seed);
 try {
   for (let done = 3; done < count; done += 3) {

@@ -25,7 +25,7 @@ interface EventJson {
 }
 
 test("/v2/keys", async (t) => {
-  await using member = await startLocalMember(tempDir(t));
+  await using member = await startLocalMember(tempDir(t), undefined, ["--enable-v2"]);
   const endpoint = member.clientUrls[0]!;
   await using client = await connect(endpoint);
   const request = (method: string, target: string, form?: Record<string, string>): Promise<Response> =>
@@ -222,7 +222,7 @@ test("/v2/keys", async (t) => {
 });
 
 test("/v2/keys: HTTP Basic authentication", async (t) => {
-  await using member = await startLocalMember(tempDir(t));
+  await using member = await startLocalMember(tempDir(t), undefined, ["--enable-v2"]);
   const endpoint = member.clientUrls[0]!;
   const put = async (key: string, user?: string): Promise<number> => {
     const headers = user === undefined ? {} : { authorization: `Basic ${Buffer.from(user).toString("base64")}` };
