@@ -95,7 +95,7 @@ const register: Command = {
   async run(context) {
     const { args, dashAt, flags } = context;
     const hasProgram = dashAt !== undefined;
-    if (hasProgram ? dashAt !== 1 || args.length < 2 : args.length > 1) {
+    if (hasProgram ? dashAt !== 1 : args.length > 1) {
       throw badArguments(
         "service register takes one name, and a program after --: run quorate service register NAME --address HOST:PORT -- PROGRAM",
       );

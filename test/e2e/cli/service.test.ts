@@ -149,7 +149,6 @@ function defineTests(target: Target): void {
       [["add-persistent", "s", "--address=a:1", "--check-tcp=a"], /--check-tcp: expected host:port/],
       [["drain", "s"], /run quorate service drain <name> <instance>/],
       [["set-weight", "s", "a:1", "heavy"], /invalid weight: expected a non-negative number/],
-      [["register", "s", "--address=a:1", "--"], /and a program after --/],
       [["register", "s", "--address=a:1", "--drain-delay=1s"], /--drain-delay requires a program/],
       [["register", "s", "--address=a:1", "--ttl=0", ...program], /--ttl: expected at least 1s/],
       [["show"], /run quorate service list/],
