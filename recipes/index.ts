@@ -86,24 +86,10 @@ export { ServiceFetchError, type ServiceFetchErrorCode } from "./registry/calls/
 export type { GrpcChannelOptions, GrpcModule } from "./registry/calls/grpc-channel.ts";
 export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";
-export {
-  Catalog,
-  type CatalogChange,
-  type CatalogEvents,
-  type CatalogOptions,
-  type ServicesOptions,
-} from "./registry/catalog/catalog.ts";
-export type { DrainResult, InstanceRef } from "./registry/catalog/drain.ts";
+export type { Catalog, CatalogChange, CatalogOptions } from "./registry/catalog/catalog.ts";
+export type { InstanceRef, InstanceRequestResult } from "./registry/catalog/drain.ts";
 export type { Endpoint } from "./registry/catalog/endpoint.ts";
-export type { InstanceInspection } from "./registry/catalog/inspection.ts";
-export type { ServiceDelta } from "./registry/catalog/instances-by-service.ts";
-export type { CheckState, InstanceHealth, ServiceInstance } from "./registry/catalog/service-instance.ts";
-export {
-  ServiceList,
-  type ServiceListEvents,
-  type ServiceSummary,
-  type ServicesChange,
-} from "./registry/catalog/service-list.ts";
+export type { CheckState, ServiceInstance } from "./registry/catalog/service-instance.ts";
 export {
   type GrpcResolverOptions,
   registerGrpcResolver,

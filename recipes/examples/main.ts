@@ -42,10 +42,11 @@ async function stop(signal: NodeJS.Signals): Promise<void> {
 }
 for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => void stop(signal));
 
-while (["shop", "prices", "stock"].some((name) => catalog.endpoints(name).length < 2)) await once(catalog, "change");
+const listed = (name: string) => catalog.instances(name).filter(({ state }) => state === "listed");
+while (["shop", "prices", "stock"].some((name) => listed(name).length < 2)) await once(catalog, "change");
 console.log(`
 The shop is ready. Try:
-  curl -X POST http://${catalog.endpoints("shop")[0]?.address}/orders/apple
+  curl -X POST http://${listed("shop")[0]?.address}/orders/apple
   export QUORATECTL_ENDPOINTS=${server.endpoint} QUORATECTL_USER=${logins.root}
   npx quorate service list
   echo 'discountPercent: 20' | npx quorate config publish config/prices -

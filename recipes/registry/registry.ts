@@ -6,10 +6,10 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { createBalancedChannel, type GrpcChannelOptions, type GrpcModule } from "./calls/grpc-channel.ts";
 import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./calls/service-fetch.ts";
-import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog/catalog.ts";
-import { type DrainResult, type InstanceRef, sendRequest } from "./catalog/drain.ts";
-import { type InstanceInspection, inspectInstances } from "./catalog/inspection.ts";
-import { ServiceList } from "./catalog/service-list.ts";
+import { Catalog, type CatalogOptions } from "./catalog/catalog.ts";
+import { type InstanceRef, type InstanceRequestResult, sendRequest } from "./catalog/drain.ts";
+import { inspectInstances } from "./catalog/inspection.ts";
+import type { ServiceInstance } from "./catalog/service-instance.ts";
 import { HealthChecker, type HealthCheckerOptions } from "./persistent/health-checker.ts";
 import { PersistentInstances } from "./persistent/persistent-instances.ts";
 import { checkedWeight, instancePrefix } from "./records/endpoint-record.ts";
@@ -47,7 +47,11 @@ export interface RegistryOptions {
 export class Registry {
   /** The client that sends the requests. */
   readonly client: Client;
-  /** Instances that stay registered without a process of their own, such as a database. */
+  /**
+   * Instances that stay registered without a process of their own, such as a database.
+   *
+   * @experimental
+   */
   readonly persistent: PersistentInstances;
   readonly #session: SessionInit | undefined;
   readonly #sessions: Sessions;
@@ -147,32 +151,38 @@ export class Registry {
   }
 
   /**
-   * Returns each process and persistent instance of a service with its health and lease, sorted by key. Includes
-   * unhealthy and drained instances. Intended for operators and tools.
+   * Reads the instances of one service once, sorted by key, including unhealthy and drained ones. It needs read
+   * permission only on that service. To follow changes, use {@link openCatalog}.
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async inspect(service: string, options: CallOptions = {}): Promise<readonly InstanceInspection[]> {
+  async inspect(service: string, options: CallOptions = {}): Promise<readonly ServiceInstance[]> {
+    checkOptions(options, ["signal", "timeout"], "inspect");
     return inspectInstances(this.client, service, options);
   }
 
   /**
-   * Stops traffic to an instance while it keeps serving. `instance` comes from {@link inspect}. Waits up to `timeout`
+   * Asks the instance of another process, or a persistent one, to stop its traffic while it keeps serving. Waits up to `timeout`
    * for its process to confirm; by default 3 s, and 30 s for the cluster.
    *
    * The instance stays drained until {@link resume} is called. A process that restarts is a new instance.
    *
+   * @experimental
    * @example
    * const [first] = await registry.inspect("billing");
    * if (first !== undefined) console.log(await registry.drain(first));
    */
-  async drain(instance: InstanceRef, options: CallOptions = {}): Promise<DrainResult> {
+  async drain(instance: InstanceRef, options: CallOptions = {}): Promise<InstanceRequestResult> {
     checkOptions(options, ["signal", "timeout"], "drain");
     return sendRequest(this.client, instance, { ask: "drain" }, options);
   }
 
-  /** Reverts {@link drain}, and waits like it. An unhealthy instance receives traffic once its checks pass. */
-  async resume(instance: InstanceRef, options: CallOptions = {}): Promise<DrainResult> {
+  /**
+   * Reverts {@link drain}, and waits like it. An unhealthy instance receives traffic once its checks pass.
+   *
+   * @experimental
+   */
+  async resume(instance: InstanceRef, options: CallOptions = {}): Promise<InstanceRequestResult> {
     checkOptions(options, ["signal", "timeout"], "resume");
     return sendRequest(this.client, instance, { ask: "resume" }, options);
   }
@@ -181,47 +191,39 @@ export class Registry {
    * Changes the load-balancing weight of an instance, and waits like {@link drain}. A process keeps the weight until it
    * sets another or restarts.
    *
-   * @throws {RangeError} The weight is negative or not finite.
+   * @throws {InvalidArgumentError} The weight is negative or not finite.
+   * @experimental
    */
-  async setWeight(instance: InstanceRef, weight: number, options: CallOptions = {}): Promise<DrainResult> {
+  async setWeight(instance: InstanceRef, weight: number, options: CallOptions = {}): Promise<InstanceRequestResult> {
     checkOptions(options, ["signal", "timeout"], "setWeight");
     return sendRequest(this.client, instance, { ask: "weight", weight: checkedWeight(weight ?? Number.NaN) }, options);
   }
 
   /**
    * Starts a checker for the probes of persistent instances, and returns it once it has loaded them. Run several for
-   * availability. Requires read and write permission on `services/<prefix>`.
+   * availability. Requires read and write permission on `services/<namePrefix>`.
    *
    * @throws {InvalidArgumentError} An option, such as a rule of `allow`, is invalid.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
+   * @experimental
    * @example
    * await using checker = await registry.startHealthChecker({ allow: ["10.0.0.0/8:5432"] });
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
    */
   async startHealthChecker(options: HealthCheckerOptions): Promise<HealthChecker> {
-    const names = ["allow", "hostAddress", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"];
+    const names = ["allow", "hostAddress", "namePrefix", "maxConcurrency", "minInterval", "signal", "timeout"];
     checkOptions(options, names, "startHealthChecker");
     return started(new HealthChecker(this.client, this.#session, options ?? {}), options);
   }
 
   /**
-   * Returns a live list of the services that have instances once it has loaded, even if it is empty. Requires read
-   * permission on `services/<prefix>`.
-   *
-   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
-   */
-  async services(options: ServicesOptions & CallOptions = {}): Promise<ServiceList> {
-    checkOptions(options, ["prefix", "signal", "timeout"], "services");
-    return started(new ServiceList(this.client, options), options);
-  }
-  /**
    * Returns a live view of the instances of all services once it has loaded. Uses one watch regardless of the number of
-   * services. Requires read permission on `services/<prefix>`.
+   * services. Requires read permission on `services/<namePrefix>`.
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async openCatalog(options: CatalogOptions & CallOptions = {}): Promise<Catalog> {
-    checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "openCatalog");
+  async openCatalog(options: CatalogOptions = {}): Promise<Catalog> {
+    checkOptions(options, ["namePrefix", "includeParent", "signal", "timeout"], "openCatalog");
     return started(new Catalog(this.client, options), options);
   }
 }

@@ -1,8 +1,11 @@
-// Tests of the service list, the catalog and instance inspection.
+// Tests of the catalog and instance inspection.
 import assert from "node:assert/strict";
+import type { EventEmitter } from "node:events";
 import { test } from "node:test";
-import { Registry, type ServiceList } from "../../recipes/index.ts";
+import { type Catalog, Registry } from "../../recipes/index.ts";
+import { inspectLeasedInstances } from "../../recipes/internal.ts";
 import { TimeoutError } from "../../sdk/index.ts";
+import { summarizeServices } from "../../server/cli/service/summary.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
@@ -10,11 +13,13 @@ import { connectThroughProxy, eachTarget } from "./support.ts";
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
 
 /** Names and numbers of instances, without the test's own prefix. */
-const shown = ({ services, prefix }: ServiceList): string =>
-  services.map(({ name, instances }) => `${name.slice(prefix.length)}:${instances}`).join(" ");
+const shown = (catalog: Catalog, prefix: string): string =>
+  summarizeServices(catalog)
+    .map(({ name, instances }) => `${name.slice(prefix.length)}:${instances}`)
+    .join(" ");
 
 eachTarget((world) => {
-  test("the service list includes other clients' instances and counts a shared address once", async () => {
+  test("the catalog includes other clients' instances and counts a shared address once", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
@@ -36,39 +41,45 @@ eachTarget((world) => {
     ]) {
       await client.kv.put(`services/${prefix}${key}`, value!);
     }
-    await using list = await registry.services({ prefix });
+    await using list = await registry.openCatalog({ namePrefix: prefix });
     await waitFor(
       "both workers have their keys again",
       async () => (await client.kv.count({ prefix: `services/${prefix}user/` })) === 4,
     );
-    await waitFor("it has all", () => shown(list) === "go:1 go/deep:1 user:2 user/admin:1");
-    for (const { name, instances } of list.services) {
+    await waitFor("it has all", () => shown(list, prefix) === "go:1 go/deep:1 user:2 user/admin:1");
+    await waitFor("it has both workers", () => list.instances(`${prefix}user`).length === 3);
+    for (const { name, instances } of summarizeServices(list)) {
       await using resolver = await registry.resolve(name);
       assert.equal(resolver.endpoints.length, instances, name);
     }
-    await using users = await registry.services({ prefix: `${prefix}user/` });
-    assert.equal(shown(users), "admin:1");
+    assert.deepEqual(list.instances(`${prefix}user`), await registry.inspect(`${prefix}user`));
+    assert.deepEqual(
+      list.instances(`${prefix}user`).map(({ weight }) => weight),
+      [1, 1, 1],
+      "one entry per process",
+    );
+    await using users = await registry.openCatalog({ namePrefix: `${prefix}user/` });
+    assert.equal(shown(users, `${prefix}user/`), "admin:1");
     await first!.close();
-    assert.equal(shown(list), "go:1 go/deep:1 user:2 user/admin:1", "the other worker is still there");
+    assert.equal(shown(list, prefix), "go:1 go/deep:1 user:2 user/admin:1", "the other worker is still there");
   });
 
-  test("ServiceList emits change when a service is added, updated or removed", async () => {
+  test("the catalog emits change when a service is added, updated or removed", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
-    await using list = await registry.services({ prefix });
+    await using list = await registry.openCatalog({ namePrefix: prefix });
     assert.equal(list.services.length, 0);
     const seen: string[] = [];
-    list.on("change", ({ added, removed, updated }) => {
-      const names = (some: typeof added): string => some.map(({ name }) => name.slice(prefix.length)).join();
-      seen.push(`+${names(added)} -${names(removed)} ~${names(updated)}`);
-    });
+    list.on("change", ({ services }) =>
+      seen.push(services.map((name) => `${name} ${list.instances(name).length}`).join()),
+    );
     const one = await registry.register({ service: `${prefix}a`, address: "a:1" });
     await waitFor("it came", () => seen.length === 1);
-    const { revision } = list.services[0]!;
+    const revision = list.revisionOf(`${prefix}a`);
     await one.update({ weight: 2 });
     await waitFor("it changed", () => seen.length === 2);
-    assert(list.services[0]!.revision > revision);
+    assert(list.revisionOf(`${prefix}a`) > revision);
     await client.kv.put(`services/${prefix}a/x`, goValue("b:1"));
     // A watch may deliver several revisions in one batch, which is one change.
     await waitFor("an instance is added", () => seen.length === 3);
@@ -76,35 +87,50 @@ eachTarget((world) => {
     await waitFor("it is removed", () => seen.length === 4);
     await one.close();
     await waitFor("it went", () => list.services.length === 0);
-    assert.deepEqual(seen, ["+a - ~", "+ - ~a", "+ - ~a", "+ - ~a", "+ -a ~"]);
-    const names: number[] = [];
-    const reading = (async () => {
-      for await (const services of list.changes()) names.push(services.length);
-    })();
-    await waitFor("the list as it is", () => names.length === 1);
-    await list.close();
-    await reading;
-    assert.deepEqual(names, [0]);
+    assert.deepEqual(
+      seen,
+      [1, 1, 2, 1, 0].map((count) => `${prefix}a ${count}`),
+    );
   });
 
-  test("ServiceList catches up after a partition", async () => {
+  test("catalogs, resolvers and health checkers emit close once, also when their client closes", async () => {
+    const client = await world.connect();
+    const namePrefix = world.prefix();
+    const registry = new Registry(client);
+    const open = async () => [
+      await registry.openCatalog({ namePrefix }),
+      await registry.resolve(`${namePrefix}s`),
+      await registry.startHealthChecker({ namePrefix, allow: [] }),
+    ];
+    const [closed, orphaned] = [await open(), await open()];
+    const ended: object[] = [];
+    for (const each of [...closed, ...orphaned]) (each as EventEmitter).on("close", () => ended.push(each));
+    for (const each of [...closed, ...closed]) await each.close();
+    assert.deepEqual(ended, closed);
+    await client.close();
+    await waitFor("the others have ended", () => orphaned.every((each) => ended.includes(each)));
+    for (const each of orphaned) await each.close();
+    assert.equal(ended.length, 6);
+  });
+
+  test("the catalog catches up after a partition", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = new Registry(await world.connect());
     const prefix = world.prefix();
     const [one, two] = await Promise.all(
       ["a", "b"].map((name) => direct.register({ service: prefix + name, address: "a:1" })),
     );
-    await using list = await new Registry(cut.client).services({ prefix });
-    assert.equal(shown(list), "a:1 b:1");
+    await using list = await new Registry(cut.client).openCatalog({ namePrefix: prefix });
+    assert.equal(shown(list, prefix), "a:1 b:1");
     await cut.proxy.refuse();
     await waitFor("its age is told", () => list.staleForMs() > 0);
     await one!.close();
     const three = await direct.register({ service: `${prefix}c`, address: "a:1" });
-    assert.equal(shown(list), "a:1 b:1");
-    const error = await rejection(new Registry(cut.client).services({ prefix, timeout: 100 }));
+    assert.equal(shown(list, prefix), "a:1 b:1");
+    const error = await rejection(new Registry(cut.client).openCatalog({ namePrefix: prefix, timeout: 100 }));
     assert(error instanceof TimeoutError, String(error));
     await cut.proxy.accept();
-    await waitFor("it has caught up", () => shown(list) === "b:1 c:1");
+    await waitFor("it has caught up", () => shown(list, prefix) === "b:1 c:1");
     await Promise.all([two!.close(), three.close()]);
   });
 
@@ -114,8 +140,8 @@ eachTarget((world) => {
     const registry = new Registry(client);
     for (const name of ["user", "user/admin", "users"])
       await client.kv.put(`services/${prefix}${name}/x`, goValue("a:1"));
-    await using below = await registry.openCatalog({ prefix: `${prefix}user/` });
-    await using both = await registry.openCatalog({ prefix: `${prefix}user/`, includeParent: true });
+    await using below = await registry.openCatalog({ namePrefix: `${prefix}user/` });
+    await using both = await registry.openCatalog({ namePrefix: `${prefix}user/`, includeParent: true });
     assert.deepEqual(
       [below.services, both.services],
       [[`${prefix}user/admin`], [`${prefix}user`, `${prefix}user/admin`]],
@@ -130,9 +156,9 @@ eachTarget((world) => {
     await client.kv.put(`services/${service}/x`, goValue("b:1"));
     await client.kv.put(`services/${service}/admin/y`, goValue("c:1"));
     await client.kv.put(`services/${service}/z`, "no endpoint");
-    const [ours, others, ...more] = await registry.inspect(service);
+    const [ours, others, ...more] = await inspectLeasedInstances(client, service);
     assert(ours !== undefined && others !== undefined && more.length === 0);
-    const { since, remainingMs, revision, ...rest } = ours;
+    const { registeredAt, remainingMs, revision, incarnation: _, ...rest } = ours;
     assert.deepEqual(rest, {
       ...{
         service,
@@ -144,8 +170,9 @@ eachTarget((world) => {
         annotations: {},
       },
       key: `services/${service}/one`,
-      instanceId: one.instanceId,
+      registrationId: one.registrationId,
       address: "a:1",
+      ...{ host: "a", port: 1, ports: new Map() },
       zone: "eu-1",
       metadata: { zone: "eu-1" },
       weight: 3,
@@ -153,9 +180,9 @@ eachTarget((world) => {
       leaseId: one.session!.id,
       ttlMs: 20_000,
     });
-    assert(since !== undefined && revision > 0n && remainingMs! > 0 && remainingMs! <= 20_000);
+    assert(registeredAt !== undefined && revision > 0n && remainingMs! > 0 && remainingMs! <= 20_000);
     assert.deepEqual(
-      [others.address, others.leaseId, others.remainingMs, others.ttlMs, others.since],
+      [others.address, others.leaseId, others.remainingMs, others.ttlMs, others.registeredAt],
       ["b:1", 0n, undefined, undefined, undefined],
     );
     await one.close();

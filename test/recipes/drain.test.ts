@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type DrainResult, type RegistrationState, Registry } from "../../recipes/index.ts";
+import { type InstanceRequestResult, type RegistrationState, Registry } from "../../recipes/index.ts";
 import type { CallOptions } from "../../sdk/index.ts";
 import { QuorateError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
@@ -11,7 +11,9 @@ import { eachTarget, keysBelow } from "./support.ts";
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
 
 /** Sends a request that no process will confirm. A short timeout may expire before it is sent, and is then doubled. */
-async function onceSent(send: (options: CallOptions) => Promise<DrainResult>): Promise<DrainResult> {
+async function onceSent(
+  send: (options: CallOptions) => Promise<InstanceRequestResult>,
+): Promise<InstanceRequestResult> {
   for (let timeout = 100; ; timeout *= 2) {
     try {
       return await send({ timeout });
@@ -109,7 +111,7 @@ eachTarget((world) => {
     assert.equal(await shown(), "drained 3", "recovering does not end the drain");
     assert.equal(await registry.resume(instance!, longTimeout), "done");
     await waitFor("resolvers use the weight", () => resolver.endpoints[0]?.weight === 3);
-    await assert.rejects(registry.setWeight(instance!, -1), RangeError);
+    await assert.rejects(registry.setWeight(instance!, -1), { name: "InvalidArgumentError" });
   });
 
   test("an operator cannot resume a process that drained itself to shut down", async () => {

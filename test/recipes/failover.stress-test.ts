@@ -44,7 +44,7 @@ async function runLoad(t: TestContext, world: World, client: Client, signal: Nod
   const victim = instances[0]!;
 
   const registry = new Registry(client);
-  await using fetch = registry.createFetch({ prefix: "app/" });
+  await using fetch = registry.createFetch({ namePrefix: "app/" });
   const channel = registry.createGrpcChannel(grpc, service, { definition: ledgerDefinition });
   t.after(() => channel.close());
   const ledger = new grpc.Client(service, grpc.credentials.createInsecure(), { channelOverride: channel });

@@ -72,7 +72,7 @@ eachTarget((world) => {
     const registry = new Registry(await world.connect());
     const prefix = world.prefix();
     const registrations = await registerAll(registry, `${prefix}billing`, ...addresses);
-    return { registry, prefix, registrations, fetch: registry.createFetch({ prefix, ...options }) };
+    return { registry, prefix, registrations, fetch: registry.createFetch({ namePrefix: prefix, ...options }) };
   }
 
   test("requests and responses match those of the global fetch", async () => {
@@ -183,7 +183,7 @@ eachTarget((world) => {
     const other = (await echoOf(fetch(to("http://other/"), { headers }))).headers;
     assert.deepEqual([other["host"], other["authorization"]], ["other", undefined]);
     assert.equal(await failureOf(fetch(to(`http://${server.address}/`))), "HOST_NOT_ALLOWED unknown");
-    await using open = registry.createFetch({ prefix, externalHosts: ({ port }) => port !== "" });
+    await using open = registry.createFetch({ namePrefix: prefix, externalHosts: ({ port }) => port !== "" });
     const external = await echoOf(open(to(`http://${server.address}/`), { ...post, headers }));
     assert.deepEqual([external.body, external.headers["authorization"]], ["payment", undefined]);
     assert.equal((await fetch(to("/x"), { redirect: "manual" })).status, 307);
@@ -216,7 +216,7 @@ eachTarget((world) => {
     }
     assert.equal(await bodyOf(fetch("https://billing/")), "billing");
     assert.equal(await failureOf(fetch("https://other/", post)), "CONNECTION_FAILED notApplied");
-    await using untrusting = registry.createFetch({ prefix });
+    await using untrusting = registry.createFetch({ namePrefix: prefix });
     assert.match((await rejection(untrusting("https://billing/"))).message, /certificate/);
   });
 
@@ -233,7 +233,7 @@ eachTarget((world) => {
     await registry.register({ service, address: `unix:${path}`, zone: "eu-1" });
     assert.deepEqual(await tally(10, () => bodyOf(fetch("http://billing/"))), { a: 6, b: 2, c: 2 });
     const sharesWith = async (options: FetchOptions) => {
-      await using other = registry.createFetch({ prefix, ...options });
+      await using other = registry.createFetch({ namePrefix: prefix, ...options });
       return await tally(4, () => bodyOf(other("http://billing/", { affinity: "customer" })));
     };
     assert.deepEqual(await sharesWith({ preferredZones: ["eu-1"] }), { c: 4 });
@@ -353,7 +353,7 @@ eachTarget((world) => {
     using b = await respondWith("b");
     const { fetch, registry, prefix } = await setUp([a.address, b.address], { ejection: forever });
     assert.deepEqual([await tally(10, () => bodyOf(fetch("http://billing/"))), failures], [{ b: 10 }, 1]);
-    await using recovering = registry.createFetch({ prefix, ejection: { duration: 5, maxDuration: 20 } });
+    await using recovering = registry.createFetch({ namePrefix: prefix, ejection: { duration: 5, maxDuration: 20 } });
     assert.deepEqual(await tally(4, () => bodyOf(recovering("http://billing/"))), { b: 4 });
     status = 200;
     await waitFor("it is back", async () => (await tally(4, () => bodyOf(recovering("http://billing/"))))["a"] === 2);
@@ -471,7 +471,7 @@ eachTarget((world) => {
     finish!();
     assert.equal(await slow, "finished");
     // During shutdown, known services stay callable after the client is closed.
-    await using late = registry.createFetch({ prefix });
+    await using late = registry.createFetch({ namePrefix: prefix });
     await bodyOf(late("http://billing/"));
     await registry.client.close({ release: false });
     assert.equal((await late("http://billing/")).status, 200);
@@ -483,8 +483,8 @@ eachTarget((world) => {
     const { registry, prefix } = await setUp([server.address]);
     await registerAll(registry, `${prefix}other`, server.address);
     await using cut = await connectThroughProxy(world);
-    await using fetch = new Registry(cut.client).createFetch({ prefix });
-    await using hasty = new Registry(cut.client).createFetch({ prefix, resolveTimeout: "500ms" });
+    await using fetch = new Registry(cut.client).createFetch({ namePrefix: prefix });
+    await using hasty = new Registry(cut.client).createFetch({ namePrefix: prefix, resolveTimeout: "500ms" });
     await bodyOf(fetch("http://billing/"));
     await cut.proxy.refuse();
     assert.equal(await bodyOf(fetch("http://billing/")), "ok");

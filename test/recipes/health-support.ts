@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
-import type { InstanceInspection, Registry } from "../../recipes/index.ts";
+import type { Registry, ServiceInstance } from "../../recipes/index.ts";
 import type { Client } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 
@@ -35,9 +35,9 @@ export async function startHttpTarget(handler?: RequestListener): Promise<HttpTa
 export async function untilInstance(
   registry: Registry,
   service: string,
-  wanted: Partial<Pick<InstanceInspection, "state" | "reason" | "isCheckerMissing">>,
-): Promise<InstanceInspection> {
-  let found: InstanceInspection | undefined;
+  wanted: Partial<Pick<ServiceInstance, "state" | "reason" | "isCheckerMissing">>,
+): Promise<ServiceInstance> {
+  let found: ServiceInstance | undefined;
   await waitFor(
     `the instance of ${service} is ${JSON.stringify(wanted)}`,
     async () => {
@@ -94,7 +94,7 @@ export async function checkOtherResolver(
 
   await using target = await startHttpTarget();
   await using _ = await registry.startHealthChecker({
-    prefix: `${service}/`,
+    namePrefix: `${service}/`,
     allow: [target.address],
     minInterval: 10,
   });

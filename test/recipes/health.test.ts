@@ -47,8 +47,8 @@ eachTarget((world) => {
       state.failure = "down";
       await untilInstance(registry, options.service, { state: "unhealthy" });
       await using _new = await new Registry(await world.connect()).register({ ...options, weight: 5 });
-      await using catalog = await registry.openCatalog({ prefix });
-      const instances = catalog.instances(options.service).map(({ state, weight }) => [state, weight]);
+      await using catalog = await registry.openCatalog({ namePrefix: prefix });
+      const instances = catalog.mergedInstances(options.service).map(({ state, weight }) => [state, weight]);
       assert.deepEqual(instances, [["listed", 5]]);
     }
   });
@@ -58,7 +58,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const service = `${prefix}user.rpc`;
     const registry = new Registry(client);
-    await using catalog = await registry.openCatalog({ prefix });
+    await using catalog = await registry.openCatalog({ namePrefix: prefix });
     const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
     await using _lock = await new Mutex(client, `${prefix}lock`).acquire();
     await using _leader = await new Election(client, `${prefix}leader`).campaign("10.0.0.1:80");
@@ -115,7 +115,7 @@ test("a role on <service>/ suffices to register, drain, add and check instances"
   await using target = await startHttpTarget();
   const checks = [{ tcp: target.address }, { ttl: "1h" }] as const;
   const ref = await registry.persistent.add({ service: "db", address: target.address, checks });
-  await using _ = await registry.startHealthChecker({ prefix: "db/", allow: [target.address] });
+  await using _ = await registry.startHealthChecker({ namePrefix: "db/", allow: [target.address] });
   assert.equal(await registry.persistent.heartbeat(ref), true);
   assert.equal(await registry.setWeight(await untilInstance(registry, "db", { state: "listed" }), 2), "done");
   assert.equal(await registry.persistent.remove(ref), true);
@@ -132,8 +132,7 @@ simulate(
     const { state, check } = switchableCheck();
     const registration = await registry.register({ service, address: "a:1", zone: "eu-1", weight: 2, check });
     await using resolver = await registry.resolve(service, { nested: true });
-    await using catalog = await registry.openCatalog({ prefix });
-    await using list = await registry.services({ prefix });
+    await using catalog = await registry.openCatalog({ namePrefix: prefix });
     const problems: string[] = [];
     resolver.on("invalid", (key) => problems.push(`invalid ${key}`));
     catalog.on("change", () => {
@@ -141,14 +140,20 @@ simulate(
     });
 
     state.failure = "database is down";
-    const { instanceId, key } = await untilInstance(registry, service, { state: "unhealthy", reason: state.failure });
-    assert.deepEqual([instanceId, key], [registration.instanceId, registration.key]);
+    const { registrationId, key } = await untilInstance(registry, service, {
+      state: "unhealthy",
+      reason: state.failure,
+    });
+    assert.deepEqual([registrationId, key], [registration.registrationId, registration.key]);
     assert.deepEqual(await goAddresses(client, service), []);
     await waitFor("the resolver drops it although it was the last", () => resolver.endpoints.length === 0);
-    await waitFor("the views show it", () => list.services[0]?.unhealthy === 1 && !catalog.endpoints(service).length);
+    await waitFor(
+      "the views show it",
+      () => catalog.instances(service)[0]?.state === "unhealthy" && !catalog.endpoints(service).length,
+    );
     const { id, zone, weight, reason, checks } = catalog.instances(service)[0]!;
     assert.deepEqual([id, zone, weight, reason, checks[0]?.status], ["a:1", "eu-1", 2, state.failure, "critical"]);
-    assert.deepEqual([catalog.services, list.services[0]?.instances], [[service], 0]);
+    assert.deepEqual([catalog.services, catalog.endpoints(service).length], [[service], 0]);
 
     state.failure = undefined;
     await waitFor(

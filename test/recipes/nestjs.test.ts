@@ -60,7 +60,12 @@ eachTarget((world) => {
       imports: [settings],
       inject: ["URL"],
       useFactory: async (endpoints: string) => ({
-        ...{ name: `${prefix}greeter`, connection: { endpoints, lazy: true }, fetch: { prefix }, drainDelay: 0 },
+        ...{
+          name: `${prefix}greeter`,
+          connection: { endpoints, lazy: true },
+          fetch: { namePrefix: prefix },
+          drainDelay: 0,
+        },
         config: (client) =>
           loadConfig({
             schema: z.object({ greeting: z.string() }),

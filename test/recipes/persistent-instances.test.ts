@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, type PersistentCheck, Registry } from "../../recipes/index.ts";
+import { inspectLeasedInstances } from "../../recipes/internal.ts";
 import { changeState } from "../../recipes/registry/records/persistent-store.ts";
 import { type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
@@ -41,7 +42,7 @@ test("invalid instances, checks and checker options are rejected, and calls time
   await assert.rejects(registry.startHealthChecker({} as never), /invalid allow list/);
 
   const ref = { service: "s", id: "a:1" };
-  const instance = { service: "s", key: "services/s/a:1", address: "a:1", instanceId: "x" };
+  const instance = { service: "s", key: "services/s/a:1", address: "a:1", registrationId: "x" };
   for (const [wait, code] of [
     [{ timeout: 20 }, "TIMEOUT"],
     [{ signal: AbortSignal.abort() }, "ABORTED"],
@@ -54,7 +55,7 @@ test("invalid instances, checks and checker options are rejected, and calls time
         registry.startHealthChecker({ allow: [], ...wait }),
       ],
       ...[registry.drain(instance, wait), registry.resume(instance, wait), registry.setWeight(instance, 1, wait)],
-      ...[registry.inspect("s", wait), registry.openCatalog(wait), registry.services(wait)],
+      ...[registry.inspect("s", wait), registry.openCatalog(wait)],
     ];
     await Promise.all(calls.map((call, index) => assert.rejects(call, { code }, `call ${index}`)));
   }
@@ -147,12 +148,12 @@ eachTarget((world) => {
       return registry.persistent.add({ service, address: "a:1", checks });
     };
     const ref = await add("1h");
-    assert.equal((await registry.inspect(service))[0]?.ttlMs, 3_600_000);
+    assert.equal((await inspectLeasedInstances(registry.client, service))[0]?.ttlMs, 3_600_000);
     await assert.rejects(registry.persistent.heartbeat(ref), /several TTL checks/);
     await add("3h");
-    assert.equal((await registry.inspect(service))[0]?.ttlMs, 7_200_000);
+    assert.equal((await inspectLeasedInstances(registry.client, service))[0]?.ttlMs, 7_200_000);
     // A new leader renews all leases, after which another may expire first.
-    await using _ = await registry.startHealthChecker({ prefix: service, allow: [] });
+    await using _ = await registry.startHealthChecker({ namePrefix: service, allow: [] });
     await expire(client, service);
     await untilInstance(registry, service, { state: "unhealthy" });
     assert.deepEqual(await goAddresses(client, service), []);
@@ -169,7 +170,10 @@ eachTarget((world) => {
     await untilInstance(registry, service, { reason: "http: not probed yet", isCheckerMissing: true });
     await using resolver = await registry.resolve(service);
 
-    await using first = await new Registry(await world.connect()).startHealthChecker({ prefix, ...loopback });
+    await using first = await new Registry(await world.connect()).startHealthChecker({
+      namePrefix: prefix,
+      ...loopback,
+    });
     const changes: string[] = [];
     let hasPassed = false;
     first.on("change", ({ id, check }) => {
@@ -178,7 +182,7 @@ eachTarget((world) => {
     });
     await untilInstance(registry, service, { state: "listed", isCheckerMissing: false });
     await using second = await new Registry(await world.connect()).startHealthChecker({
-      prefix: `${service}/`,
+      namePrefix: `${service}/`,
       ...loopback,
     });
     // A watch that lags can deliver both results in one batch, which is no change.
@@ -214,7 +218,7 @@ eachTarget((world) => {
         address: "a:1",
         checks: [{ ...fast, runOn: "203.0.113.1", ...check }],
       });
-    await using elected = await registry.startHealthChecker({ prefix, ...loopback });
+    await using elected = await registry.startHealthChecker({ namePrefix: prefix, ...loopback });
     await add("own", { http: target.url });
     await add("interface", { tcp: target.address, runOn: "127.0.0.1", interval: "1h" });
     await untilInstance(registry, `${prefix}interface`, { state: "listed" });
@@ -222,7 +226,11 @@ eachTarget((world) => {
     await untilInstance(registry, `${prefix}own`, absent);
     assert.deepEqual([elected.services.length, target.connections], [2, 1]);
 
-    await using host = await registry.startHealthChecker({ ...loopback, prefix, hostAddress: "203.0.113.1" });
+    await using host = await registry.startHealthChecker({
+      ...loopback,
+      namePrefix: prefix,
+      hostAddress: "203.0.113.1",
+    });
     await untilInstance(registry, `${prefix}own`, { state: "listed" });
     await add("denied", { tcp: "127.0.0.2:1" });
     const reason = "tcp: 127.0.0.2:1 is not on the allow list of the health checker; add its network and port";
@@ -253,7 +261,7 @@ eachTarget((world) => {
       id: "other",
       checks: [{ ttl: "1h", deregisterAfter: 50 }],
     });
-    await using _ = await registry.startHealthChecker({ prefix: service, allow: [] });
+    await using _ = await registry.startHealthChecker({ namePrefix: service, allow: [] });
     await waitFor("the checker is at work", async () => (await registry.inspect(service)).length === 1);
     await registry.client.kv.delete(`services/${service}/main`);
     assert.equal((await untilInstance(registry, service, { state: "listed" })).address, "a:1");
@@ -283,7 +291,11 @@ eachTarget((world) => {
     await using denied = await startHttpTarget();
     await using failing = await startHttpTarget();
     failing.status = 500;
-    await using _ = await registry.startHealthChecker({ prefix, allow: [failing.address], minInterval: 10 });
+    await using _ = await registry.startHealthChecker({
+      namePrefix: prefix,
+      allow: [failing.address],
+      minInterval: 10,
+    });
     const add = (name: string, check: PersistentCheck) =>
       registry.persistent.add({
         service: prefix + name,
@@ -297,7 +309,7 @@ eachTarget((world) => {
     await add("gone/probe", { http: failing.url, ...fast });
     await add("gone/ttl", { ttl: "1h" });
     await waitFor("both are removed", async () => (await keysBelow(client, `services/${prefix}gone/`)).length === 0);
-    await using catalog = await registry.openCatalog({ prefix });
+    await using catalog = await registry.openCatalog({ namePrefix: prefix });
     assert.deepEqual([catalog.services, denied.connections], [[`${prefix}denied`, `${prefix}passing`], 0]);
   });
 
@@ -326,7 +338,7 @@ eachTarget((world) => {
     await client.kv.put(`services/${service}/.registry/instances/z`, JSON.stringify([marker, tooMany]));
     await client.kv.put(`services/${service}/.registry/instances/y`, '["quorate.registry/1",null]');
     await using _ = await registry.startHealthChecker({
-      prefix,
+      namePrefix: prefix,
       allow: [target.address],
       maxConcurrency: 1,
       minInterval: "1h",

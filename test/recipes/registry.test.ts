@@ -100,7 +100,7 @@ eachTarget((world) => {
       metadata: { zone: "a" },
       weight: 3,
     });
-    assert.equal(registration.key, `services/${service}/10.0.0.7:8443#${registration.instanceId.slice(0, 8)}`);
+    assert.equal(registration.key, `services/${service}/10.0.0.7:8443#${registration.registrationId.slice(0, 8)}`);
     const kv = await client.kv.get(registration.key);
     assert.equal(kv?.leaseId, session.id);
     const { Instance, ...go } = JSON.parse(kv.value) as Stored;
@@ -108,7 +108,7 @@ eachTarget((world) => {
     assert(Math.abs(Date.now() - Date.parse(since)) < 3_600_000);
     assert.deepEqual(go, { Op: 0, Addr: "10.0.0.7:8443", Metadata: { zone: "a" } });
     assert.deepEqual(instance, {
-      id: registration.instanceId,
+      id: registration.registrationId,
       epoch: 1,
       version: 1,
       weight: 3,
@@ -203,11 +203,11 @@ eachTarget((world) => {
     const second = await new Registry(other).register({ service, address: "a:1", id: "one" });
     second.on("close", recordEnd);
     await waitFor("the first knows", () => first.state === "replaced");
-    assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
+    assert.equal((await stored(one, first.key))?.Instance.id, second.registrationId);
     assert.equal(((await rejection(first.update({ weight: 2 }))) as QuorateError).code, "REPLACED");
     await first.close();
     await sleep(100);
-    assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
+    assert.equal((await stored(one, first.key))?.Instance.id, second.registrationId);
     assert.equal(second.state, "registered");
     // A restarted process takes over its ID while the old lease is still valid.
     await second.close();
@@ -239,7 +239,7 @@ eachTarget((world) => {
     const first = await registry.register({ service, address: "a:1", id: "one" });
     const error = await rejection(registry.register({ service, address: "a:1", id: "one" }));
     assert(error instanceof QuorateError && error.code === "CONFLICT", String(error));
-    assert.equal((await stored(client, first.key))?.Instance.id, first.instanceId);
+    assert.equal((await stored(client, first.key))?.Instance.id, first.registrationId);
     await first.close();
     const again = await registry.register({ service, address: "a:1", id: "one" });
     await again.close();

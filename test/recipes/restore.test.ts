@@ -203,14 +203,16 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
       await save();
       await client.kv.put("services/web/a", goValue("10.0.0.2:80"));
-      await using services = await new Registry(client).services();
+      await using catalog = await new Registry(client).openCatalog();
       await using discovery = await startDiscovery(client);
-      const { revision } = services.services[0]!;
+      const { revision } = catalog;
+      let changedRevision = 0n;
+      catalog.on("change", ({ deltas }) => (changedRevision = deltas.get("web")?.revision ?? changedRevision));
       const { index } = await discovery.get("/v1/health/service/web");
       await restore(bump);
       const { json } = await discovery.get(`/v1/health/service/web?index=${index}&wait=30s`);
       assert.equal(json[0].Service.Address, "10.0.0.1");
-      await waitFor("the revision rises", () => services.services[0]!.revision > revision);
+      await waitFor("the revision rises", () => changedRevision > revision);
     });
 
     test("a lock that was acquired after the snapshot is lost", async (t) => {

@@ -52,7 +52,7 @@ eachTarget((world) => {
   async function setUpFetch(addresses: readonly string[], options: FetchOptions) {
     const [registry, prefix] = [new Registry(await world.connect()), world.prefix()];
     await registerAll(registry, `${prefix}billing`, ...addresses);
-    return registry.createFetch({ prefix, strategy: inOrder, ejection: forever, ...options });
+    return registry.createFetch({ namePrefix: prefix, strategy: inOrder, ejection: forever, ...options });
   }
 
   async function setUpGrpc(addresses: readonly string[], options: Partial<GrpcChannelOptions>) {

@@ -215,7 +215,7 @@ eachTarget(
       using server = await startGrpc((_, reply) => reply(null, "ok"));
       await registerAll(registry, `${prefix}web`, deadAddress(), http.address);
       await registerAll(registry, `${prefix}ledger`, server.address);
-      await using fetch = registry.createFetch({ prefix, strategy: inOrder });
+      await using fetch = registry.createFetch({ namePrefix: prefix, strategy: inOrder });
       const channel = registry.createGrpcChannel(grpc, `${prefix}ledger`, { definition: ledgerDefinition });
       const ledger = new grpc.Client("ledger", grpc.credentials.createInsecure(), { channelOverride: channel });
       const metrics = new prometheus.Registry();

@@ -29,11 +29,11 @@ import { type AnsweredExchange, type Exchange, type OutgoingRequest, Transport }
 
 /** Options of {@link Registry.createFetch}. */
 export interface FetchOptions extends ServiceCallOptions {
-  /** Prepended to host names: with `"app/"`, `http://billing` calls the service `app/billing`. Default: none. */
-  readonly prefix?: string | undefined;
+  /** Prepended to a host name to get the service name: with `"app/"`, `http://billing` calls the service `app/billing`. Default: none. */
+  readonly namePrefix?: string | undefined;
   /**
    * Service names by host name, for services whose names have a slash, a dot or uppercase letters:
-   * `{ billing: "shop/Billing.v2" }`. `prefix` does not apply to them.
+   * `{ billing: "shop/Billing.v2" }`. `namePrefix` does not apply to them.
    */
   readonly serviceHosts?: { readonly [host: string]: string } | undefined;
   /**
@@ -94,7 +94,7 @@ interface HttpAttempt extends Attempt {
 class FetchClient {
   readonly #createResolver: ResolverFactory;
   readonly #policy: CallPolicy;
-  readonly #prefix: string;
+  readonly #namePrefix: string;
   readonly #services: ReadonlyMap<string, string>;
   readonly #isExternal: (url: URL) => boolean;
   readonly #maxServices: number;
@@ -106,15 +106,15 @@ class FetchClient {
   #isClosed = false;
 
   constructor(createResolver: ResolverFactory, options: FetchOptions) {
-    const names = ["prefix", "serviceHosts", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
+    const names = ["namePrefix", "serviceHosts", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
     checkOptions(options, names, "createFetch");
-    const { prefix = "", serviceHosts = {}, externalHosts = [], maxServices = 256 } = options;
+    const { namePrefix = "", serviceHosts = {}, externalHosts = [], maxServices = 256 } = options;
     if (!Number.isInteger(maxServices) || maxServices < 1) {
       throw new InvalidArgumentError(`invalid maxServices: expected a positive integer, got ${maxServices}`);
     }
     this.#createResolver = createResolver;
     this.#policy = toCallPolicy(options);
-    this.#prefix = prefix;
+    this.#namePrefix = namePrefix;
     this.#services = new Map(
       Object.entries(serviceHosts).map(([host, name]) => [checkedHost(host), checkedService(name)]),
     );
@@ -184,7 +184,7 @@ class FetchClient {
     const mapped = this.#services.get(hostname);
     if (mapped === undefined && this.#isExternal(url)) return undefined;
     const isService = mapped !== undefined || (!/[.:]/.test(hostname) && hostname !== "localhost");
-    if (isService && port === "") return mapped ?? this.#prefix + hostname;
+    if (isService && port === "") return mapped ?? this.#namePrefix + hostname;
     const reason = isService
       ? "the URL of a service has no port; remove it, or add the host to `externalHosts`"
       : `${hostname} is not a service name; add it to \`externalHosts\`${isIP(hostname) ? "" : " or `serviceHosts`"}`;

@@ -8,27 +8,19 @@ import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 import {
   isOnlyExpired,
+  type MergedInstance,
   membersOf,
   registeredAddresses,
   type ServiceInstance,
-  toServiceInstances,
+  toMergedInstances,
+  toServiceInstance,
 } from "./service-instance.ts";
 
-/** Options of {@link Registry.services}. */
-export interface ServicesOptions {
-  /**
-   * Include only services whose names start with this prefix, such as `shop/`. Default: `""`, which reads and watches
-   * all keys under the client's `servicePrefix`.
-   */
-  readonly prefix?: string;
-}
-
-/** Options of {@link Registry.openCatalog}. */
-export interface CatalogOptions extends ServicesOptions {
-  /**
-   * Also include the service whose instances are directly under the prefix, such as `shop` for `shop/`. Useful for
-   * roles that can read only that prefix. Default: `false`.
-   */
+/** Options of {@link Registry.openCatalog}. `timeout` and `signal` apply to the wait for the initial list. */
+export interface CatalogOptions extends CallOptions {
+  /** Include only services whose names start with this, such as `shop/`. Default: all services. */
+  readonly namePrefix?: string | undefined;
+  /** @internal Also include the service `shop` for `shop/`, for roles that can read only that prefix. */
   readonly includeParent?: boolean;
 }
 
@@ -36,20 +28,12 @@ export interface CatalogOptions extends ServicesOptions {
 export interface CatalogChange {
   /** The store revision that this reflects. */
   readonly revision: bigint;
-  /** The affected services, by name. */
-  readonly services: ReadonlyMap<string, ServiceDelta>;
+  /** Names of the services whose instances were added, changed or removed. */
+  readonly services: readonly string[];
+  /** @internal How each of those services was affected. */
+  readonly deltas: ReadonlyMap<string, ServiceDelta>;
   /** @internal Whether the change comes from a full resync, as after a restore. Added instances may then be stale. */
   readonly isFullState?: boolean;
-}
-
-/** Events of a {@link Catalog}. */
-export interface CatalogEvents {
-  /** Emitted after each change has been applied. */
-  change: [change: CatalogChange];
-  /** The watch failed and is being retried. */
-  warning: [error: QuorateError];
-  /** The catalog or its client was closed. */
-  close: [];
 }
 
 /**
@@ -57,37 +41,46 @@ export interface CatalogEvents {
  * it keeps its last state, and {@link staleForMs} reports its age.
  *
  * @example
- * await using shop = await registry.openCatalog({ prefix: "shop/" });
- * for (const name of shop.services) console.log(name, shop.endpoints(name).map(({ address }) => address));
- * shop.on("change", ({ services }) => console.log("changed:", [...services.keys()]));
+ * await using shop = await registry.openCatalog({ namePrefix: "shop/" });
+ * for (const name of shop.services) console.log(name, shop.instances(name).map(({ address }) => address));
+ * shop.on("change", ({ services }) => console.log("changed:", services));
  */
-export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
-  /** The service name prefix; empty for all services. */
-  readonly prefix: string;
+export class Catalog
+  extends EventEmitter<{
+    /** Emitted after each change has been applied. */
+    change: [change: CatalogChange];
+    /** The watch failed and is being retried. */
+    warning: [error: QuorateError];
+    /** The catalog or its client was closed. Emitted once. */
+    close: [];
+  }>
+  implements AsyncDisposable
+{
   readonly #client: Client;
+  readonly #namePrefix: string;
   readonly #range: ListWatch<Uint8Array>;
   readonly #instances: InstancesByService;
   /** Cache of endpoints by service, filled on demand. */
   readonly #endpoints = new Map<string, readonly Endpoint[]>();
-  readonly #serviceInstances = new Map<string, readonly ServiceInstance[]>();
+  readonly #merged = new Map<string, readonly MergedInstance[]>();
   #revision = 0n;
   #isClosed = false;
 
   /** @internal Use {@link Registry.openCatalog}. `onRead` receives the size of each value, relevant or not. */
   constructor(
     client: Client,
-    { prefix = "", includeParent = false }: CatalogOptions = {},
+    { namePrefix = "", includeParent = false }: CatalogOptions = {},
     onRead?: (bytes: number) => void,
   ) {
     super();
-    this.prefix = prefix;
+    this.#namePrefix = namePrefix;
     this.#client = client;
     this.#instances = new InstancesByService(
       client,
-      (service) => service.startsWith(prefix) || (includeParent && `${service}/` === prefix),
+      (service) => service.startsWith(namePrefix) || (includeParent && `${service}/` === namePrefix),
     );
     this.#range = new ListWatch(client, {
-      range: { prefix: client.servicePrefix + prefix },
+      range: { prefix: client.servicePrefix + namePrefix },
       codec: bytesCodec,
       select: (value) => {
         onRead?.(value.length);
@@ -104,7 +97,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     return this.#instances.names.sort();
   }
 
-  /** Returns the endpoints of a service that receive traffic, sorted by key. Empty for an unknown service. */
+  /** @internal Returns the endpoints of a service that receive traffic, sorted by key. Empty for an unknown service. */
   endpoints(service: string): readonly Endpoint[] {
     const known = this.#endpoints.get(service);
     if (known !== undefined) return known;
@@ -116,11 +109,23 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
 
   /** Returns all instances of a service with their health, sorted by key. Empty for an unknown service. */
   instances(service: string): readonly ServiceInstance[] {
-    const known = this.#serviceInstances.get(service);
+    const members = membersOf(this.#client, service, this.#instances.entriesOf(service));
+    return members.map((member) => toServiceInstance(this.#client, member));
+  }
+
+  /** @internal Returns the revision of the last write to one of the keys that a service has. */
+  revisionOf(service: string): bigint {
+    const entries = this.#instances.entriesOf(service);
+    return entries.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n);
+  }
+
+  /** @internal Like {@link instances}, but with one entry for each address. */
+  mergedInstances(service: string): readonly MergedInstance[] {
+    const known = this.#merged.get(service);
     if (known !== undefined) return known;
     const members = membersOf(this.#client, service, this.#instances.entriesOf(service));
-    const instances = toServiceInstances(this.#client, service, members);
-    if (instances.length > 0) this.#serviceInstances.set(service, instances);
+    const instances = toMergedInstances(this.#client, service, members);
+    if (instances.length > 0) this.#merged.set(service, instances);
     return instances;
   }
 
@@ -129,7 +134,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     return this.#instances.entriesOf(service).filter((entry) => entry.type === "instances");
   }
 
-  /** The store revision that the catalog reflects; `0n` before the initial list has loaded. */
+  /** The store revision that the catalog reflects. */
   get revision(): bigint {
     const { revision } = this.#range;
     return this.#revision > 0n && revision > this.#revision ? revision : this.#revision;
@@ -149,14 +154,14 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   isAddressUsed(endpoint: Pick<Endpoint, "host" | "port" | "ports">, services: readonly string[]): boolean {
     const addresses = addressesOf(endpoint);
     return services.some((service) => {
-      const used = registeredAddresses(this.instances(service));
+      const used = registeredAddresses(this.mergedInstances(service));
       return addresses.some((address) => used.has(address));
     });
   }
 
   /** @internal Returns the IDs of the instances of a service, and for each whether it only misses heartbeats. */
   expiryById(service: string): ReadonlyMap<string, boolean> {
-    return new Map(this.instances(service).map((instance) => [instance.id, isOnlyExpired(instance)]));
+    return new Map(this.mergedInstances(service).map((instance) => [instance.id, isOnlyExpired(instance)]));
   }
 
   /** Stops watching. The catalog keeps its last state. Idempotent. */
@@ -174,18 +179,19 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
 
   /** @internal Waits for the initial list. */
   async start(options: CallOptions): Promise<void> {
-    await this.#range.untilFirst(`the service list ${this.prefix}`.trim(), options);
+    await this.#range.untilFirst(`the service list ${this.#namePrefix}`.trim(), options);
   }
 
   #apply(batch: WatchBatch<Uint8Array>): void {
-    const services = this.#instances.apply(batch);
-    for (const service of services.keys()) {
+    const deltas = this.#instances.apply(batch);
+    const services = [...deltas.keys()];
+    for (const service of services) {
       this.#endpoints.delete(service);
-      this.#serviceInstances.delete(service);
+      this.#merged.delete(service);
     }
     const isFirst = this.#revision === 0n;
     this.#revision = batch.revision;
-    if (services.size === 0 && !isFirst) return;
-    safeEmit(() => this.emit("change", { revision: batch.revision, services, isFullState: batch.isFullState }));
+    if (services.length === 0 && !isFirst) return;
+    safeEmit(() => this.emit("change", { revision: batch.revision, services, deltas, isFullState: batch.isFullState }));
   }
 }

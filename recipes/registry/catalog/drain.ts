@@ -16,23 +16,29 @@ import {
 import { readGoZero } from "../records/go-zero.ts";
 import { changeState, type PersistentState } from "../records/persistent-store.ts";
 import { encodeState, persistentKey, readPersistent, readStatus, statusKey } from "../records/state-record.ts";
-import type { InstanceInspection } from "./inspection.ts";
+import type { ServiceInstance } from "./service-instance.ts";
 
 /**
  * Result of {@link Registry.drain}, {@link Registry.resume} and {@link Registry.setWeight}.
  * - `done`: the request was carried out.
- * - `unconfirmed`: the instance's process did not respond in time. It has exited, is paused, or runs a library version
- *   without support for the request. Resolvers still apply a drain or a weight until the process rewrites its key.
+ * - `unconfirmed`: the instance's process did not respond in time. It has exited or is paused.
+ *   Resolvers still apply a drain or a weight until the process rewrites its key.
  * - `removed`: another client library registered the instance, so its key was deleted. Its process is not notified, and
  *   the instance stays deregistered until it registers again.
  * - `unsupported`: nothing was changed. Instances of other client libraries have no weight, and go-zero would restore a
  *   deleted key at once.
  * - `notFound`: the instance does not exist.
+ *
+ * @experimental
  */
-export type DrainResult = "done" | "unconfirmed" | "removed" | "unsupported" | "notFound";
+export type InstanceRequestResult = "done" | "unconfirmed" | "removed" | "unsupported" | "notFound";
 
-/** Identifies an instance. The entries returned by {@link Registry.inspect} satisfy this type. */
-export type InstanceRef = Pick<InstanceInspection, "service" | "key" | "address" | "instanceId">;
+/**
+ * The fields of a {@link ServiceInstance} that identify it.
+ *
+ * @experimental
+ */
+export type InstanceRef = Pick<ServiceInstance, "service" | "key" | "address" | "registrationId">;
 
 export type InstanceRequest =
   | { readonly ask: "drain" | "resume" }
@@ -47,7 +53,7 @@ export async function sendRequest(
   instance: InstanceRef,
   request: InstanceRequest,
   { signal, timeout }: CallOptions,
-): Promise<DrainResult> {
+): Promise<InstanceRequestResult> {
   checkedService(instance.service);
   const subject = `the instance ${instance.address} of ${instance.service}`;
   return waitForCluster(client, subject, { signal, timeout }, async (deadline) => {
@@ -69,7 +75,7 @@ export async function sendRequest(
 }
 
 /** What to do after a step: `read` the keys again at once, or `wait` until one of them changes. */
-type Step = DrainResult | "read" | "wait";
+type Step = InstanceRequestResult | "read" | "wait";
 
 /**
  * One request. Each step is decided from the current keys, so a request that the process overwrote before it saw it is
@@ -94,8 +100,8 @@ class Exchange {
     this.#onWaiting = onWaiting;
   }
 
-  async run(): Promise<DrainResult> {
-    const { service, key, instanceId } = this.#instance;
+  async run(): Promise<InstanceRequestResult> {
+    const { service, key, registrationId: instanceId } = this.#instance;
     const signal = this.#signal;
     const id = key.slice(instancePrefix(this.#client, service).length);
     const keys = [key, statusKey(this.#client, service, instanceId ?? ""), persistentKey(this.#client, service, id)];
@@ -135,7 +141,7 @@ class Exchange {
         : { isDrained: request.ask === "drain", drainReason: undefined };
     let isFound = false;
     const change = ({ record, heartbeats }: PersistentState): PersistentState => {
-      isFound = record !== undefined && record.instanceId === this.#instance.instanceId;
+      isFound = record !== undefined && record.instanceId === this.#instance.registrationId;
       return { record: isFound ? { ...record!, ...fields } : record, heartbeats };
     };
     await changeState(this.#client, { service: this.#instance.service, id }, change, { signal: this.#signal });
@@ -143,7 +149,7 @@ class Exchange {
   }
 
   async #step(endpoint: KeyValue<Uint8Array> | undefined, status: KeyValue<Uint8Array> | undefined): Promise<Step> {
-    const { instanceId } = this.#instance;
+    const { registrationId: instanceId } = this.#instance;
     const { ask } = this.#request;
     if (endpoint !== undefined) {
       if (readGoZero(endpoint) !== undefined) return "unsupported";

@@ -3,9 +3,9 @@ import { splitAddress } from "../records/address.ts";
 import { instancePrefix, placeKeyOf, type RegistryScope } from "../records/endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
-/** One instance of a service, or several processes that share its address. */
+/** A destination of calls: one instance of a service, or several processes that share an address. */
 export interface Endpoint<M = unknown> {
-  /** `services/<service>/<id>` by default. The stored keys of processes that share an address have an additional `#` suffix. */
+  /** @internal `services/<service>/<id>` by default. The stored keys of processes that share an address have an additional `#` suffix. */
   readonly key: string;
   /** The registered ID, or the address if no ID was given. */
   readonly id: string;
@@ -23,10 +23,10 @@ export interface Endpoint<M = unknown> {
   readonly zone: string | undefined;
   /** Relative load-balancing weight. For a shared address, the sum over all processes. */
   readonly weight: number;
-  /** An opaque string that changes whenever the instance registers again. */
+  /** @internal An opaque string that changes whenever the instance registers again. */
   readonly incarnation: string;
   /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
-  readonly since: Date | undefined;
+  readonly registeredAt: Date | undefined;
   /** Revision of the last change. */
   readonly revision: bigint;
 }
@@ -86,7 +86,7 @@ function madeEndpoint<M>(
     zone,
     weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),
     incarnation: instance === undefined ? `${key}@${oldest.createRevision}` : `${instance.id}/${instance.epoch}`,
-    since: instance?.since,
+    registeredAt: instance?.since,
     revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
   };
 }

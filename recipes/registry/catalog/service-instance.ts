@@ -37,10 +37,19 @@ export interface CheckState {
   readonly output: string;
 }
 
-/** How an instance is registered, and whether it receives traffic. */
-export interface InstanceHealth {
+/**
+ * A registered process or a persistent instance, whether or not it receives traffic. Processes that share an address are
+ * separate instances with the same `id`, each with its own weight and metadata.
+ */
+export interface ServiceInstance extends Endpoint {
   /** The service name. */
   readonly service: string;
+  /** The key in the store. It does not exist while the instance is unhealthy or drained. */
+  readonly key: string;
+  /** See {@link Registration.registrationId}; `undefined` if another client library registered the instance. */
+  readonly registrationId: string | undefined;
+  /** The lease that the instance is attached to; `0n` for none. */
+  readonly leaseId: bigint;
   /**
    * - `process`: registered with {@link Registry.register}.
    * - `persistent`: added with {@link PersistentInstances.add}.
@@ -59,17 +68,27 @@ export interface InstanceHealth {
   readonly reason: string | undefined;
   /** All checks of a persistent instance. The check of a process is included only while it fails. */
   readonly checks: readonly CheckState[];
-  /** `true` if the instance has probes but no {@link HealthChecker} runs for its service. The last results then remain. */
+  /**
+   * `true` if the instance has probes but no {@link HealthChecker} runs for its service. The last results then remain.
+   *
+   * @experimental
+   */
   readonly isCheckerMissing: boolean;
-  /** See {@link PersistentInstanceOptions.annotations}. */
+  /**
+   * See {@link PersistentInstanceOptions.annotations}.
+   *
+   * @experimental
+   */
   readonly annotations: Readonly<Record<string, string>>;
 }
 
-/**
- * An instance in a {@link Catalog}, whether or not it receives traffic. Processes that share an address are one
- * instance, which is `listed` as long as one of them is.
- */
-export interface ServiceInstance extends Endpoint, InstanceHealth {}
+type InstanceHealth = Pick<
+  ServiceInstance,
+  "service" | "kind" | "state" | "reason" | "checks" | "isCheckerMissing" | "annotations"
+>;
+
+/** The instances that share an address, as one. It is `listed` as long as one of them is. */
+export interface MergedInstance extends Endpoint, InstanceHealth {}
 
 /** A process or persistent instance. `stored` is its endpoint key, or the one that it would have if it were listed. */
 export interface Member {
@@ -104,12 +123,20 @@ export function membersOf(scope: RegistryScope, service: string, entries: readon
   return [...members.values()].sort((a, b) => (a.stored.key < b.stored.key ? -1 : 1));
 }
 
+export const toServiceInstance = (scope: RegistryScope, { stored, health }: Member): ServiceInstance => ({
+  ...toEndpoints(scope, health.service, [stored])[0]!,
+  ...health,
+  key: stored.key,
+  registrationId: stored.value.instance?.id,
+  leaseId: stored.leaseId,
+});
+
 /** Merges the members that share an address. */
-export function toServiceInstances(
+export function toMergedInstances(
   scope: RegistryScope,
   service: string,
   members: readonly Member[],
-): readonly ServiceInstance[] {
+): readonly MergedInstance[] {
   const places = new Map<string, Member[]>();
   for (const member of members) {
     const key = placeKeyOf(member.stored.key, member.stored.value);
@@ -128,10 +155,10 @@ export function toServiceInstances(
 export const isOnlyExpired = ({ state, checks }: InstanceHealth): boolean =>
   state === "unhealthy" && checks.every((check) => check.status !== "critical" || isExpiredResult(check));
 
-const addressSets = new WeakMap<readonly ServiceInstance[], ReadonlySet<string>>();
+const addressSets = new WeakMap<readonly MergedInstance[], ReadonlySet<string>>();
 
 /** Returns the {@link addressesOf} the instances that have not expired, healthy or not. Cached per array. */
-export function registeredAddresses(instances: readonly ServiceInstance[]): ReadonlySet<string> {
+export function registeredAddresses(instances: readonly MergedInstance[]): ReadonlySet<string> {
   const addresses =
     addressSets.get(instances) ?? new Set(instances.filter((each) => !isOnlyExpired(each)).flatMap(addressesOf));
   addressSets.set(instances, addresses);

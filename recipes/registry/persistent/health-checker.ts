@@ -38,7 +38,7 @@ export interface HealthCheckerOptions extends CallOptions {
    */
   readonly hostAddress?: string | undefined;
   /** Check only the services under this prefix, such as `shop/`, and the service `shop` itself. Default: all services. */
-  readonly prefix?: string | undefined;
+  readonly namePrefix?: string | undefined;
   /** Maximum number of probes in flight. Further probes are delayed. Default: 64. */
   readonly maxConcurrency?: number | undefined;
   /** Shortest interval of a check; shorter ones are raised to it. Default: `"1s"`. */
@@ -82,6 +82,8 @@ export class HealthChecker
     change: [change: CheckChange];
     /** An operation on the cluster failed and is being retried. Without a listener, this becomes a process warning. */
     warning: [error: Error];
+    /** The checker or its client was closed. Emitted once. */
+    close: [];
   }>
   implements AsyncDisposable
 {
@@ -97,7 +99,7 @@ export class HealthChecker
   /** @internal Use {@link Registry.startHealthChecker}. */
   constructor(client: Client, session: SessionInit | undefined, options: HealthCheckerOptions) {
     super();
-    const { prefix = "", maxConcurrency = 64 } = options;
+    const { namePrefix = "", maxConcurrency = 64 } = options;
     if (!Number.isInteger(maxConcurrency) || maxConcurrency < 1) {
       throw new InvalidArgumentError(
         `invalid maxConcurrency: expected an integer of at least 1, got ${maxConcurrency}`,
@@ -116,9 +118,9 @@ export class HealthChecker
       onError: (error) => emitOrWarn(this, "warning", [error], `health checker failed; retrying: ${reasonOf(error)}`),
     };
     this.#hostProbes = new HostProbes(this.#context, options.hostAddress);
-    this.#catalog = new Catalog(client, { prefix, includeParent: true });
+    this.#catalog = new Catalog(client, { namePrefix, includeParent: true });
     this.#catalog.on("change", ({ services }) => {
-      for (const service of services.keys()) this.#onChange(service);
+      for (const service of services) this.#onChange(service);
     });
     this.#catalog.on("close", () => void this.close());
     void keepAliveDuring(new Promise<void>((resolve) => this.#catalog.once("close", resolve)));
@@ -131,11 +133,13 @@ export class HealthChecker
 
   /** Stops probing and resigns, so that another checker takes over at once. Waits at most 3 s for that. Idempotent. */
   async close(): Promise<void> {
+    const isFirst = !this.#isClosed;
     this.#isClosed = true;
     for (const { stop } of this.#campaigns.values()) stop.abort();
     this.#campaigns.clear();
     this.#hostProbes.close();
     await Promise.all([this.#catalog.close(), ...this.#running]);
+    if (isFirst) safeEmit(() => this.emit("close"));
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -193,7 +197,7 @@ export class HealthChecker
     campaign.refresh = () => {
       const records = new Map(this.#catalog.persistent(service).map(({ id, value }) => [id, value]));
       const gone = new Set(monitors.keys());
-      for (const instance of this.#catalog.instances(service)) {
+      for (const instance of this.#catalog.mergedInstances(service)) {
         const { id, kind, checks } = instance;
         const record = records.get(id);
         if (record === undefined || kind !== "persistent") continue;

@@ -44,7 +44,7 @@ export class HostProbes {
         if (!own.has(canonical(check.runOn))) continue;
         const definition = definitionOf(record, check);
         const start = (): HostProbe => {
-          const instance = catalog.instances(service).find((one) => one.id === id);
+          const instance = catalog.mergedInstances(service).find((one) => one.id === id);
           const stored = instance?.checks.find((one) => one.id === check.id);
           return new HostProbe(this.#context, { service, id }, definition, check, stored);
         };

@@ -3,7 +3,7 @@
 import { maxTimerMs, type Timer } from "../../../sdk/internal/clock.ts";
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
-import type { CheckState, ServiceInstance } from "../catalog/service-instance.ts";
+import type { CheckState, MergedInstance } from "../catalog/service-instance.ts";
 import { type Check, ttlOf } from "../records/check-options.ts";
 import {
   changeState,
@@ -60,7 +60,7 @@ export class InstanceMonitor {
   }
 
   /** Applies the catalog's current view of the instance. */
-  update(record: PersistentRecord, { state, checks }: ServiceInstance): void {
+  update(record: PersistentRecord, { state, checks }: MergedInstance): void {
     // An instance that is added again gets the full `deregisterAfter` to become healthy.
     if (generationOf(record) !== generationOf(this.#record)) this.#criticalSinceMs.clear();
     this.#record = record;

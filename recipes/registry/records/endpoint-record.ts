@@ -95,7 +95,7 @@ export function checkedService(service: string): string {
 /** Validates a load-balancing weight. */
 export function checkedWeight(weight = 1): number {
   if (!(weight >= 0 && Number.isFinite(weight))) {
-    throw new RangeError(`invalid weight: expected a finite number of at least 0, got ${weight}`);
+    throw new InvalidArgumentError(`invalid weight: expected a finite number of at least 0, got ${weight}`);
   }
   return weight;
 }

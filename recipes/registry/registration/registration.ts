@@ -104,7 +104,7 @@ interface Content {
  *
  * The registration is attached to a session. If the process crashes, the instance is removed within the session TTL
  * plus the server's allowance for clock drift. If the session is lost while the process is alive, the instance
- * registers again with a new session and a higher `epoch`.
+ * registers again with a new session.
  *
  * Close the registration before its client, as `await using` does. Closing the client first looks like a crash, so
  * resolvers may keep the service's last instance for a minute.
@@ -126,8 +126,8 @@ export class Registration
   readonly address: string;
   /** The key in the store. */
   readonly key: string;
-  /** A random UUID that identifies this registration. Stored in its record. */
-  readonly instanceId: string;
+  /** A random UUID that distinguishes this registration from others with the same instance ID. */
+  readonly registrationId: string;
   readonly #client: Client;
   /** The part of the key after the service name, without the per-process suffix. */
   readonly #place: string;
@@ -150,13 +150,13 @@ export class Registration
   constructor(client: Client, sessions: Sessions, options: RegisterOptions) {
     super();
     this.#client = client;
-    this.instanceId = randomUuid(client.random);
+    this.registrationId = randomUuid(client.random);
     this.service = checkedService(options.service);
     this.address = advertisedAddress(options.address, options.port);
     this.#place = options.id === undefined ? this.address : checkedId(options.id);
     const { key, others } =
       options.id === undefined
-        ? sharedKey(client, this.service, this.#place, this.instanceId)
+        ? sharedKey(client, this.service, this.#place, this.registrationId)
         : { key: instancePrefix(client, this.service) + this.#place, others: [] };
     this.key = key;
     this.#zone = options.zone;
@@ -179,7 +179,7 @@ export class Registration
     });
     this.#statusKey = new StatusKey({
       sessions,
-      key: statusKey(client, this.service, this.instanceId),
+      key: statusKey(client, this.service, this.registrationId),
       onRequest: (request) => this.#onRequest(request),
       onError: (error) => safeEmit(() => this.emit("warning", error as Error)),
     });
@@ -202,7 +202,7 @@ export class Registration
     return this.#presence.reconciler;
   }
 
-  /** Starts at 1 and is incremented each time the instance registers again. */
+  /** @internal Starts at 1 and is incremented each time the instance registers again. */
   get epoch(): number {
     return this.#reconciler.epoch;
   }
@@ -352,14 +352,14 @@ export class Registration
 
   #encode({ metadata, weight }: Content, epoch: number, version: number, state: Instance["state"]): string {
     this.#since ??= new Date(this.#client.clock.wallMs());
-    const [id, place, since] = [this.instanceId, this.#place, this.#since];
+    const [id, place, since] = [this.registrationId, this.#place, this.#since];
     const instance = { id, epoch, version, weight, place, since, state };
     return encodeEndpoint(this.address, metadata, instance);
   }
 
   #authorOf(value: Uint8Array, epoch: number, version: number): Authorship {
     const instance = readEndpoint(value)?.instance;
-    if (instance?.id !== this.instanceId) return "foreign";
+    if (instance?.id !== this.registrationId) return "foreign";
     return instance.epoch === epoch && instance.version === version ? "this" : "earlier";
   }
 
@@ -412,7 +412,7 @@ export class Registration
     if (this.#isRoutable || this.#drainedBy === "self" || this.#presence.end !== undefined) return;
     this.#since ??= new Date(this.#client.clock.wallMs());
     this.#statusAtMs = this.#client.clock.nowMs();
-    const { instanceId, address, metadata, weight } = this;
+    const { registrationId: instanceId, address, metadata, weight } = this;
     const status: Status = {
       ...{ instanceId, address, metadata, weight, since: this.#since.toISOString() },
       ...{ name: this.key.slice(instancePrefix(this.#client, this.service).length), place: this.#place },

@@ -70,7 +70,7 @@ export class KeptEndpoints<M> {
     if (catalog === undefined || signal.aborted) return;
     const check = (services: readonly string[]): void =>
       this.drop((endpoint) => catalog.isAddressUsed(endpoint, services));
-    const onChange = ({ services }: CatalogChange): void => check([...services.keys()]);
+    const onChange = ({ services }: CatalogChange): void => check(services);
     catalog.on("change", onChange);
     signal.addEventListener("abort", () => catalog.off("change", onChange));
     check(catalog.services);

@@ -69,6 +69,8 @@ export class Resolver<M = unknown>
     invalid: [key: string, error: Error];
     /** The watch failed and is being retried. */
     warning: [error: QuorateError];
+    /** The resolver or its client was closed. Emitted once. */
+    close: [];
   }>
   implements AsyncDisposable
 {
@@ -88,6 +90,7 @@ export class Resolver<M = unknown>
   #excluded = 0;
   readonly #file: EndpointCache<M> | undefined;
   #hasAnswer = false;
+  #isClosed = false;
   /** Set while the list comes from the endpoint cache. */
   #saved: { readonly at: Date; readonly sinceMs: number } | undefined;
   /** Set while `keepLast` retains expired endpoints. */
@@ -269,10 +272,13 @@ export class Resolver<M = unknown>
 
   /** Stops watching. The list keeps its last state. Idempotent. */
   async close(): Promise<void> {
+    const isFirst = !this.#isClosed;
+    this.#isClosed = true;
     this.#kept?.close();
     this.#list.end("resolver");
     await this.#file?.close();
     await this.#instances.range.close();
+    if (isFirst) safeEmit(() => this.emit("close"));
   }
 
   /** Calls `close()` at the end of an `await using` block. */

@@ -2,6 +2,7 @@
 // in `service/manage.ts`.
 
 import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
+import { inspectLeasedInstances } from "../../../recipes/internal.ts";
 import { checkedService, describeAbsence } from "../../../recipes/registry/records/endpoint-record.ts";
 import { toDrainDelayMs } from "../../../recipes/service/graceful-shutdown.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -19,6 +20,7 @@ import { SignalForwarder } from "../process/signals.ts";
 import { advise, checked, instanceFlags, readInstance } from "../service/arguments.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
 import { manageCommands, noCheckerWarning } from "../service/manage.ts";
+import { summarizeServices } from "../service/summary.ts";
 
 const list: Command = {
   name: "service list",
@@ -32,9 +34,12 @@ const list: Command = {
     const [prefix = ""] = context.args;
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
-    await using services = await registry.services({ prefix, timeout }).catch(advise(context, "read", prefix));
-    await print(context, { kind: "service-list", services: services.services });
-    const unchecked = services.services.filter(({ isCheckerMissing }) => isCheckerMissing).map(({ name }) => name);
+    await using catalog = await registry
+      .openCatalog({ namePrefix: prefix, timeout })
+      .catch(advise(context, "read", prefix));
+    const services = summarizeServices(catalog);
+    await print(context, { kind: "service-list", services });
+    const unchecked = services.filter(({ isCheckerMissing }) => isCheckerMissing).map(({ name }) => name);
     if (unchecked.length > 0) context.warn(noCheckerWarning(unchecked));
   },
 };
@@ -49,13 +54,15 @@ const show: Command = {
     if (name === undefined)
       throw badArguments("service show requires a service name: run quorate service list to see all services");
     context.expectAtMost(1, "service show takes one name");
-    const registry = new Registry(await context.client());
+    const client = await context.client();
     const timeout = context.flags.durationMs("command-timeout");
     const service = checked(() => checkedService(name));
-    const instances = await registry.inspect(service, { timeout }).catch(advise(context, "read", `${service}/`));
+    const instances = await inspectLeasedInstances(client, service, { timeout }).catch(
+      advise(context, "read", `${service}/`),
+    );
     if (instances.length === 0) {
       throw new CommandError(
-        `service ${describeAbsence(registry.client, service)}: run quorate service list to see all services`,
+        `service ${describeAbsence(client, service)}: run quorate service list to see all services`,
       );
     }
     await print(context, { kind: "service-show", name, instances });

@@ -1,9 +1,10 @@
 // The results that commands print: etcd response messages, and values derived from them.
 
-import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
+import type { LeasedInstance } from "../../../recipes/internal.ts";
 import type { RpcMethod, wire } from "../../../sdk/internal.ts";
 import type { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { Explanation, Finding } from "../../tools/diagnostics/index.ts";
+import type { ServiceSummary } from "../service/summary.ts";
 
 /** A response that contains only a header. */
 export interface Done {
@@ -56,7 +57,7 @@ export type Printable =
   | { readonly kind: "role-get"; readonly response: wire.AuthRoleGetResponse; readonly role: string }
   | { readonly kind: "role-list"; readonly response: wire.AuthRoleListResponse }
   | { readonly kind: "service-list"; readonly services: readonly ServiceSummary[] }
-  | { readonly kind: "service-show"; readonly name: string; readonly instances: readonly InstanceInspection[] }
+  | { readonly kind: "service-show"; readonly name: string; readonly instances: readonly LeasedInstance[] }
   | { readonly kind: "findings"; readonly findings: readonly Finding[] }
   | { readonly kind: "explanation"; readonly explanation: Explanation }
   | {

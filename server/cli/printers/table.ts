@@ -51,14 +51,14 @@ export const tableViews: Views = {
   "service-show": ({ instances }) =>
     drawTable(
       ["Address", "Zone", "Weight", "State", "Reason", "Since", "Expires In", "Metadata"],
-      instances.map(({ address, id, kind, zone, weight, state, reason, since, remainingMs, metadata }) => [
+      instances.map(({ address, id, kind, zone, weight, state, reason, registeredAt, remainingMs, metadata }) => [
         kind === "persistent" && id !== address ? `${address} (${id})` : address,
         zone ?? "",
         String(weight),
         kind === "persistent" || kind === "go-zero" ? `${state} (${kind})` : state,
         // The reason is the output of a check, and may contain line breaks or terminal escapes.
         reason?.replace(/\p{Cc}+/gu, " ") ?? "",
-        since?.toISOString().replace(/\.\d+/, "") ?? "",
+        registeredAt?.toISOString().replace(/\.\d+/, "") ?? "",
         remainingMs === undefined ? "never" : goDuration(remainingMs * 1e6),
         metadata === undefined ? "" : JSON.stringify(metadata),
       ]),

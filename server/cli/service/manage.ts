@@ -1,6 +1,6 @@
 // `service drain|resume|set-weight|add-persistent|delete-persistent`: the commands that operators use on instances.
 
-import { type DrainResult, type InstanceInspection, Registry } from "../../../recipes/index.ts";
+import { type InstanceRequestResult, Registry, type ServiceInstance } from "../../../recipes/index.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
@@ -21,7 +21,7 @@ const instanceHelp =
 interface Selection {
   readonly registry: Registry;
   readonly service: string;
-  readonly instances: readonly InstanceInspection[];
+  readonly instances: readonly ServiceInstance[];
   readonly wait: CallOptions;
 }
 
@@ -40,7 +40,7 @@ async function select(context: CommandContext, { name: command, usage }: Command
   return { registry, service, instances, wait };
 }
 
-const failures: { readonly [result in DrainResult]?: string } = {
+const failures: { readonly [result in InstanceRequestResult]?: string } = {
   unconfirmed:
     "its process did not confirm the request; it is paused or has exited. " +
     "Check its state with quorate service show",
@@ -53,7 +53,7 @@ async function request(
   context: CommandContext,
   { service, instances }: Selection,
   [verb, done]: readonly [verb: string, done: string],
-  send: (instance: InstanceInspection) => Promise<DrainResult>,
+  send: (instance: ServiceInstance) => Promise<InstanceRequestResult>,
 ): Promise<void> {
   const results = await Promise.all(instances.map(send)).catch(advise(context, "readwrite", `${service}/`));
   const errors: string[] = [];

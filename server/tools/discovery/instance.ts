@@ -1,6 +1,7 @@
 // A service instance as exposed through DNS, HTTP and xDS. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
-import type { CheckState, ServiceInstance } from "../../../recipes/index.ts";
+import type { CheckState } from "../../../recipes/index.ts";
+import type { MergedInstance } from "../../../recipes/internal.ts";
 import { warningWeightAnnotation, warningWeightOf } from "../../../recipes/registry/records/check-options.ts";
 import { fieldsOf, parseFields } from "../../lib/json-fields.ts";
 
@@ -23,7 +24,7 @@ export interface Instance {
   readonly revision: bigint;
   readonly isPersistent: boolean;
   /** Only `listed` instances receive traffic. */
-  readonly state: ServiceInstance["state"];
+  readonly state: MergedInstance["state"];
   /** Why the instance is unhealthy or drained. */
   readonly reason: string | undefined;
   readonly checks: readonly CheckState[];
@@ -58,7 +59,7 @@ export const annotationsOf = ({ id, scope, version, taggedAddresses, warningWeig
 });
 
 /** Any client may have written the annotations, and one field of the wrong type makes Go clients reject a response. */
-function consulIdentityOf(annotations: ServiceInstance["annotations"]): ConsulIdentity | undefined {
+function consulIdentityOf(annotations: MergedInstance["annotations"]): ConsulIdentity | undefined {
   const { consulId: id, consulScope: scope, consulVersion: version } = annotations;
   if (id === undefined || scope === undefined) return undefined;
   const tagged = Object.entries(parseFields(annotations["consulTaggedAddresses"] ?? "{}")).flatMap(([tag, value]) => {
@@ -75,7 +76,7 @@ const maxPort = 65_535;
  * Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach, and for a process that is
  * draining: clients that ignore health must also stop using it before it exits.
  */
-export function toInstance(source: Omit<ServiceInstance, "ports" | "incarnation">): Instance | undefined {
+export function toInstance(source: MergedInstance): Instance | undefined {
   const { service, id, address, host, port, zone, weight, metadata, revision } = source;
   const { kind, state, reason, checks, isCheckerMissing, annotations } = source;
   if (address.startsWith("unix:") || host === "") return undefined;

@@ -1,6 +1,7 @@
 // An in-memory view of all services, shared by the DNS, HTTP and xDS servers. It keeps serving during an outage and
 // reports its staleness.
-import { type Catalog, type CatalogChange, Registry, type ServiceInstance } from "../../../recipes/index.ts";
+import { type Catalog, type CatalogChange, Registry } from "../../../recipes/index.ts";
+import type { MergedInstance } from "../../../recipes/internal.ts";
 import { AuthError, type Client } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -180,7 +181,11 @@ export class RegistryView {
     const { signal } = this.#ending;
     let catalog: Catalog;
     try {
-      catalog = await new Registry(client).openCatalog({ prefix, signal, timeout: Number.POSITIVE_INFINITY });
+      catalog = await new Registry(client).openCatalog({
+        namePrefix: prefix,
+        signal,
+        timeout: Number.POSITIVE_INFINITY,
+      });
     } catch (error) {
       if (!signal.aborted) this.#onRejected(error as Error, () => this.#start(client, prefix));
       throw error;
@@ -239,15 +244,15 @@ export class RegistryView {
     this.#logger.log("warn", "failed to watch the registry; serving the cached instances", { error });
   }
 
-  #onChange(catalog: Catalog, { services, isFullState }: CatalogChange): void {
+  #onChange(catalog: Catalog, { services, deltas, isFullState }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
     const { isAfterOutage } = catalog;
     if (!isAfterOutage && !this.#preservation.hasLosses) {
-      this.#show(catalog, services.keys());
+      this.#show(catalog, services);
       return;
     }
     const expired = new Set<Instance>();
-    for (const [name, { vanished, removed }] of services) {
+    for (const [name, { vanished, removed }] of deltas) {
       // A full state, as after a restore, may bring back old instances. Those must not count as replacements.
       if (!isFullState)
         this.#preservation.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
@@ -257,8 +262,8 @@ export class RegistryView {
       this.#preservation.onVanished(name, gone, nowMs);
       for (const instance of gone) expired.add(instance);
     }
-    const forgotten = this.#endPreservation(catalog, [...services.keys()], expired);
-    this.#show(catalog, [...services.keys(), ...forgotten]);
+    const forgotten = this.#endPreservation(catalog, services, expired);
+    this.#show(catalog, [...services, ...forgotten]);
   }
 
   /**
@@ -336,10 +341,10 @@ export class RegistryView {
 const indexName = (name: string): string => name.toLowerCase();
 
 /** Keeps the identity of unchanged instances, so that caches keyed by instance remain valid. */
-const known = new WeakMap<ServiceInstance, Instance | undefined>();
+const known = new WeakMap<MergedInstance, Instance | undefined>();
 
 const instancesOf = (catalog: Catalog, name: string): readonly Instance[] =>
-  catalog.instances(name).flatMap((source) => {
+  catalog.mergedInstances(name).flatMap((source) => {
     const instance = known.has(source) ? known.get(source) : toInstance(source);
     known.set(source, instance);
     return instance ?? [];

@@ -109,7 +109,7 @@ function defineTests(target: Target): void {
       weight: 2,
       state: "listed",
       metadata: { zone: "eu-1" },
-      instanceId: one.instanceId,
+      instanceId: one.registrationId,
       ...{ id: "10.0.0.1:80", kind: "process", checks: [], isCheckerMissing: false, annotations: {} },
       ttlSeconds: 15,
     });

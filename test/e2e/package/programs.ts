@@ -131,7 +131,7 @@ class Locked {
 
 const connection = { endpoints: process.env[${JSON.stringify(endpointVariable)}] ?? "" };
 @Module({
-  imports: [QuorateModule.forRoot({ name: prefix + "app", connection, fetch: { prefix }, drainDelay: 0 })],
+  imports: [QuorateModule.forRoot({ name: prefix + "app", connection, fetch: { namePrefix: prefix }, drainDelay: 0 })],
   controllers: [Locked],
   providers: [Jobs],
 })

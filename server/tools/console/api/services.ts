@@ -1,7 +1,8 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
 
 import { z } from "zod";
-import type { Endpoint, InstanceInspection } from "../../../../recipes/index.ts";
+import type { Endpoint } from "../../../../recipes/index.ts";
+import type { LeasedInstance } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -107,7 +108,7 @@ function drainRoute(path: string, work: "drain" | "resume"): Route {
       const { service, key, address, instanceId } = validate(instanceSchemaOf(client), body);
       const { shared: view, release } = await acquireViewOf(client, service, clock);
       try {
-        return { result: await view.request(work, { service, key, address, instanceId }) };
+        return { result: await view.request(work, { service, key, address, registrationId: instanceId }) };
       } finally {
         release();
       }
@@ -130,8 +131,8 @@ async function* streamServiceList(
     const known = [...names].filter((name) => shown.has(name));
     return {
       isWhole,
-      services: known.filter((name) => catalog.instances(name).length > 0).map(row),
-      gone: known.filter((name) => catalog.instances(name).length === 0),
+      services: known.filter((name) => catalog.mergedInstances(name).length > 0).map(row),
+      gone: known.filter((name) => catalog.mergedInstances(name).length === 0),
       omitted: Math.max(0, catalog.services.length - shown.size),
       staleMs: catalog.staleForMs(),
     };
@@ -160,7 +161,7 @@ async function waitForChange(changes: ChangeSet, name: string, timeoutMs: number
 }
 
 function toServiceRow(view: ServiceView, name: string, clock: Clock): ServiceRow {
-  const endpoints = view.catalog.instances(name);
+  const endpoints = view.catalog.mergedInstances(name);
   const count = (wanted: string): number => endpoints.filter(({ state }) => state === wanted).length;
   return {
     name,
@@ -179,7 +180,7 @@ type Change = Pick<ServiceRow, "unchangedMs" | "changeSource">;
 function changeOf(view: ServiceView, name: string, endpoints: readonly Endpoint[], clock: Clock): Change {
   const seenAtMs = view.changedAtMs(name);
   if (seenAtMs !== undefined) return { unchangedMs: clock.nowMs() - seenAtMs, changeSource: "seen" };
-  const newestMs = endpoints.reduce((newest, { since }) => Math.max(newest, since?.getTime() ?? 0), 0);
+  const newestMs = endpoints.reduce((newest, { registeredAt }) => Math.max(newest, registeredAt?.getTime() ?? 0), 0);
   if (newestMs > 0) return { unchangedMs: Math.max(0, clock.wallMs() - newestMs), changeSource: "registered" };
   return { unchangedMs: clock.nowMs() - view.sinceMs, changeSource: "watched" };
 }
@@ -212,25 +213,25 @@ async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Pro
 }
 
 /** If the list must be truncated, instances that receive no traffic are kept, because they need attention. */
-function shownInstances(instances: readonly InstanceInspection[]): readonly InstanceInspection[] {
+function shownInstances(instances: readonly LeasedInstance[]): readonly LeasedInstance[] {
   if (instances.length <= maxInstances) return instances;
-  const rank = ({ state }: InstanceInspection): number => (state === "listed" ? 1 : 0);
+  const rank = ({ state }: LeasedInstance): number => (state === "listed" ? 1 : 0);
   return [...instances].sort((a, b) => rank(a) - rank(b)).slice(0, maxInstances);
 }
 
-function toInstanceRow(instance: InstanceInspection, wallMs: number): InstanceRow {
-  const { key, instanceId, address, metadata, zone, weight, since, leaseId, remainingMs, ttlMs, revision } = instance;
+function toInstanceRow(instance: LeasedInstance, wallMs: number): InstanceRow {
+  const { key, address, metadata, zone, weight, registeredAt, leaseId, remainingMs, ttlMs, revision } = instance;
   const text = JSON.stringify(metadata ?? null);
   return {
     key,
-    instanceId,
+    instanceId: instance.registrationId,
     address,
     id: instance.id,
     kind: instance.kind,
     health: healthOf(instance),
     reason: instance.reason,
     checks: instance.checks.map(({ id, name = id, target, status, output }) => ({ id, name, status, output, target })),
-    ageMs: since === undefined ? undefined : Math.max(0, wallMs - since.getTime()),
+    ageMs: registeredAt === undefined ? undefined : Math.max(0, wallMs - registeredAt.getTime()),
     remainingMs,
     ttlMs,
     leaseId: leaseId === 0n ? undefined : formatLeaseId(leaseId),
@@ -244,7 +245,7 @@ function toInstanceRow(instance: InstanceInspection, wallMs: number): InstanceRo
   };
 }
 
-function healthOf({ state, kind, checks, remainingMs, ttlMs }: InstanceInspection): InstanceRow["health"] {
+function healthOf({ state, kind, checks, remainingMs, ttlMs }: LeasedInstance): InstanceRow["health"] {
   if (state !== "listed") return state;
   if (kind === "persistent" && checks.length > 0) return "alive";
   if (remainingMs === undefined || ttlMs === undefined) return "unbound";

@@ -4,12 +4,12 @@
 import {
   type Catalog,
   type CatalogChange,
-  type DrainResult,
   type Endpoint,
-  type InstanceInspection,
   type InstanceRef,
+  type InstanceRequestResult,
   Registry,
 } from "../../../../recipes/index.ts";
+import { inspectLeasedInstances, type LeasedInstance } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isDenied } from "../../diagnostics/client-errors.ts";
@@ -48,7 +48,7 @@ export class ServiceView implements PooledView {
   #totalDepartures = 0;
   readonly #inspections = new Map<
     string,
-    { readonly atMs: number; readonly result: Promise<readonly InstanceInspection[]> }
+    { readonly atMs: number; readonly result: Promise<readonly LeasedInstance[]> }
   >();
 
   private constructor(registry: Registry, catalog: Catalog, clock: Clock) {
@@ -56,13 +56,13 @@ export class ServiceView implements PooledView {
     this.catalog = catalog;
     this.#clock = clock;
     this.sinceMs = clock.nowMs();
-    for (const name of catalog.services) this.#before.set(name, catalog.instances(name));
+    for (const name of catalog.services) this.#before.set(name, catalog.mergedInstances(name));
     catalog.on("change", (change) => this.#onChange(change));
   }
 
   static async start(client: Client, prefix: string, clock: Clock): Promise<ServiceView> {
     const registry = new Registry(client);
-    const catalog = await registry.openCatalog({ prefix, includeParent: true, timeout: requestTimeoutMs });
+    const catalog = await registry.openCatalog({ namePrefix: prefix, includeParent: true, timeout: requestTimeoutMs });
     return new ServiceView(registry, catalog, clock);
   }
 
@@ -83,12 +83,12 @@ export class ServiceView implements PooledView {
   }
 
   /** Returns every instance of a service with its lease. */
-  inspect(service: string): Promise<readonly InstanceInspection[]> {
+  inspect(service: string): Promise<readonly LeasedInstance[]> {
     const known = this.#inspections.get(service);
     const nowMs = this.#clock.nowMs();
     if (known !== undefined && nowMs - known.atMs < freshMs) return known.result;
     // No abort signal is passed, because other requests share the result.
-    const result = this.#registry.inspect(service, { timeout: requestTimeoutMs });
+    const result = inspectLeasedInstances(this.#registry.client, service, { timeout: requestTimeoutMs });
     result.catch(() => this.#inspections.delete(service));
     for (const [name, { atMs }] of this.#inspections) if (nowMs - atMs >= freshMs) this.#inspections.delete(name);
     this.#inspections.set(service, { atMs: nowMs, result });
@@ -96,7 +96,7 @@ export class ServiceView implements PooledView {
   }
 
   /** Drains or resumes an instance. */
-  async request(action: "drain" | "resume", instance: InstanceRef): Promise<DrainResult> {
+  async request(action: "drain" | "resume", instance: InstanceRef): Promise<InstanceRequestResult> {
     const result = await this.#registry[action](instance);
     this.#inspections.delete(instance.service);
     this.#notify([instance.service]);
@@ -112,12 +112,12 @@ export class ServiceView implements PooledView {
     for (const listener of this.#listeners) listener.add(names);
   }
 
-  #onChange({ services }: CatalogChange): void {
+  #onChange({ services, deltas }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
-    for (const [name, { vanished, revision }] of services) {
+    for (const [name, { vanished, revision }] of deltas) {
       this.#inspections.delete(name);
       // An instance that turns unhealthy or is drained has not left.
-      const endpoints = this.catalog.instances(name);
+      const endpoints = this.catalog.mergedInstances(name);
       const presentKeys = new Set(endpoints.map(({ key }) => key));
       const gone = (this.#before.get(name) ?? []).filter(({ key }) => !presentKeys.has(key));
       if (endpoints.length === 0) this.#before.delete(name);
@@ -129,7 +129,7 @@ export class ServiceView implements PooledView {
       }
     }
     this.#evict();
-    this.#notify(services.keys());
+    this.#notify(services);
   }
 
   #record(service: string, departure: SeenDeparture): void {

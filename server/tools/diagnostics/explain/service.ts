@@ -1,5 +1,5 @@
 // Explains a service: its instances, and those that recently deregistered or expired.
-import { type InstanceInspection, Registry } from "../../../../recipes/index.ts";
+import { inspectLeasedInstances, type LeasedInstance } from "../../../../recipes/internal.ts";
 import { instancePrefix, isInstanceOf, readEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
@@ -21,7 +21,7 @@ const maxListedInstances = 20;
 export async function explainService(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, signal, nowMs } = context;
   const prefix = instancePrefix(client, name);
-  const instances = await new Registry(client).inspect(name, { signal, timeout: waitMs });
+  const instances = await inspectLeasedInstances(client, name, { signal, timeout: waitMs });
   const { departures, remarks } = await readPast(context, prefix);
   const gone = departures.flatMap(({ key, revision, last }) => {
     const record = last === undefined ? undefined : readEndpoint(last.value);
@@ -63,8 +63,8 @@ export async function explainService(context: ExplainContext): Promise<Explanati
   return { kind: "service", name, isThere: true, findings, parties };
 }
 
-function instanceFinding(instance: InstanceInspection, nowMs: number): Finding {
-  const { address, leaseId, remainingMs, since, state, kind, reason = "" } = instance;
+function instanceFinding(instance: LeasedInstance, nowMs: number): Finding {
+  const { address, leaseId, remainingMs, registeredAt, state, kind, reason = "" } = instance;
   if (state === "unhealthy") return finding("problem", "service.unhealthy", { address, reason });
   if (state === "drained") return finding("note", "service.drained", { address });
   if (state === "leaving") return finding("note", "service.leaving", { address });
@@ -72,17 +72,24 @@ function instanceFinding(instance: InstanceInspection, nowMs: number): Finding {
   if (remainingMs === undefined) return finding("warning", "service.permanent", { address });
   const lease = formatLeaseId(leaseId);
   const leftSeconds = remainingMs / 1000;
-  const listedSeconds = secondsSince(since?.toISOString(), nowMs);
+  const listedSeconds = secondsSince(registeredAt?.toISOString(), nowMs);
   return listedSeconds === undefined
     ? finding("good", "service.instance", { address, lease, leftSeconds })
     : finding("good", "service.instanceSince", { address, lease, leftSeconds, listedSeconds });
 }
 
-const toParticipant = ({ key, address, since, leaseId, remainingMs, revision }: InstanceInspection): Participant => ({
+const toParticipant = ({
+  key,
+  address,
+  registeredAt,
+  leaseId,
+  remainingMs,
+  revision,
+}: LeasedInstance): Participant => ({
   role: "present",
   key,
   who: address,
-  ...(since === undefined ? {} : { since: since.toISOString() }),
+  ...(registeredAt === undefined ? {} : { since: registeredAt.toISOString() }),
   token: Number(revision),
   ...(leaseId === 0n ? {} : { leaseId: formatLeaseId(leaseId) }),
   ...(remainingMs === undefined ? {} : { leftMs: remainingMs }),

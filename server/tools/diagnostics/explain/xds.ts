@@ -1,8 +1,7 @@
 // Explains what xDS clients get for a service, by the rules of the xDS server.
 import { isIP } from "node:net";
-import type { InstanceInspection } from "../../../../recipes/index.ts";
+import type { ServiceInstance } from "../../../../recipes/index.ts";
 import { formatDestination } from "../../../../recipes/registry/calls/destination.ts";
-import { splitAddress } from "../../../../recipes/registry/records/address.ts";
 import { type Instance, toInstance } from "../../discovery/instance.ts";
 import {
   type Backend,
@@ -17,13 +16,13 @@ import { type Finding, finding } from "../finding.ts";
 import { maxListed } from "./explanation.ts";
 
 /** Returns `undefined` for an address that has a meaning only on its own host. */
-function instanceOf(source: InstanceInspection): Instance | undefined {
-  const { host, port } = splitAddress(source.address);
-  return isIP(host) !== 0 && canonicalAddress(host) === undefined ? undefined : toInstance({ ...source, host, port });
+function instanceOf(source: ServiceInstance): Instance | undefined {
+  const { host } = source;
+  return isIP(host) !== 0 && canonicalAddress(host) === undefined ? undefined : toInstance(source);
 }
 
 /** The findings about unhealthy and drained instances already say that those get no traffic. */
-export function xdsFindings(service: string, all: readonly InstanceInspection[]): readonly Finding[] {
+export function xdsFindings(service: string, all: readonly ServiceInstance[]): readonly Finding[] {
   const listed = all.filter(({ state }) => state === "listed");
   const instances = listed.flatMap((source) => instanceOf(source) ?? []);
   const backends = (portName: Protocol, among = instances): readonly Backend[] =>
