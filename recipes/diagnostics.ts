@@ -1,7 +1,7 @@
 // `node:diagnostics_channel` hooks for metrics and tracing. They cost nothing without subscribers. Sessions are leases,
 // so their keepalives, losses and event loop stalls are published on the SDK's channel `quorate:lease`.
 import { channel } from "node:diagnostics_channel";
-import type { OwnershipKind } from "./errors.ts";
+import type { OwnershipLostError } from "./errors.ts";
 
 /**
  * The messages that recipes publish through `node:diagnostics_channel`, by channel name.
@@ -11,7 +11,7 @@ import type { OwnershipKind } from "./errors.ts";
 export interface RecipeDiagnostics {
   /** Published when a lock or leadership is acquired, released or lost, or an attempt fails. */
   "quorate:ownership": {
-    readonly kind: OwnershipKind;
+    readonly kind: OwnershipLostError["kind"];
     readonly event: "held" | "failed" | "released" | "lost";
     readonly name: string;
     /** Fencing token; `0n` if the key was never created. */

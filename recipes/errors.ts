@@ -1,9 +1,9 @@
 // The members of the error family (sdk/errors.ts) that only recipes throw.
 
 import { inspect } from "node:util";
-import { type LeaseLostReason, QuorateError, TimeoutError } from "../sdk/index.ts";
+import { AbortError, type LeaseLostError, type Outcome, QuorateError, TimeoutError } from "../sdk/index.ts";
 import { brand } from "../sdk/internal/copies.ts";
-import type { ErrorDetails } from "../sdk/internal.ts";
+import type { ErrorDetails, LeaseLostReason } from "../sdk/internal.ts";
 
 /** Returns the message of any thrown value, including values that are not errors. */
 export function reasonOf(error: unknown): string {
@@ -24,8 +24,9 @@ export class SessionLostError extends QuorateError {
   /** ID of the lease. */
   readonly leaseId: bigint;
   /** Why the lease was lost. */
-  readonly reason: LeaseLostReason;
+  readonly reason: LeaseLostError["reason"];
 
+  /** @internal */
   constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: ErrorDetails = {}) {
     super("SESSION_LOST", message, details);
     this.leaseId = leaseId;
@@ -33,32 +34,38 @@ export class SessionLostError extends QuorateError {
   }
 }
 
+/** @internal */
+export type OwnershipLostReason = OwnershipLostError["reason"];
+
+/** @internal */
+export type OwnershipKind = OwnershipLostError["kind"];
+
 /**
- * Why a lock or leadership ended.
- * - `session`: its session was lost; see the error's `cause`.
- * - `deleted`: its key was deleted or recreated, by another client or by a lease expiry that the session had not
- *   detected.
- * - `released`: the holder released it.
+ * A leadership (`LEADERSHIP_LOST`), or a lock, permit, barrier handle or queue item (`LOCK_LOST`), is no longer held. Also
+ * used as the abort reason of its `signal`. `outcome` is `unknown` if a callback was running under it.
  */
-export type OwnershipLostReason = "session" | "deleted" | "released";
-
-/** The kinds of resources that can be held. */
-export type OwnershipKind = "lock" | "read lock" | "write lock" | "permit" | "barrier" | "queue item" | "election";
-
-/** A lock or leadership is no longer held. Also used as the abort reason of its `signal`. */
 export class OwnershipLostError extends QuorateError {
   static {
     brand(OwnershipLostError, "OwnershipLostError");
   }
 
   override readonly name = "OwnershipLostError";
+  /** What was held. */
+  readonly kind: "lock" | "read lock" | "write lock" | "permit" | "barrier" | "queue item" | "election";
   /** Name of the lock or election. */
   readonly subject: string;
   /** Fencing token of the ownership that ended. */
   readonly token: bigint;
-  /** Why ownership ended. */
-  readonly reason: OwnershipLostReason;
+  /**
+   * Why ownership ended.
+   * - `session`: its session was lost; see `cause`.
+   * - `deleted`: its key was deleted or recreated, by another client or by a lease expiry that the session had not
+   *   detected.
+   * - `released`: the holder released it.
+   */
+  readonly reason: "session" | "deleted" | "released";
 
+  /** @internal */
   constructor(
     kind: OwnershipKind,
     subject: string,
@@ -71,6 +78,7 @@ export class OwnershipLostError extends QuorateError {
       reason === "session" && cause instanceof Error ? `: ${cause.message.replace(/^session lost: /, "")}` : "";
     const text = `${owned[kind]} ${subject} (token ${token}) ${endings[reason]}${why}`;
     super(kind === "election" ? "LEADERSHIP_LOST" : "LOCK_LOST", text, details);
+    this.kind = kind;
     this.subject = subject;
     this.token = token;
     this.reason = reason;
@@ -101,3 +109,15 @@ export function waitTimeoutError(subject: string, timeoutMs: number, cause?: unk
   const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
   return new TimeoutError(`timed out after ${timeoutMs} ms waiting for ${subject}${reason}`, { cause });
 }
+
+/**
+ * Returns a rejection handler for a wait whose change is not undone when the caller stops waiting. It gives a timeout or
+ * an abort that `outcome`, and rethrows any other error.
+ */
+export const withOutcome =
+  (outcome: Outcome) =>
+  (error: unknown): never => {
+    if (error instanceof TimeoutError) throw new TimeoutError(error.message, { cause: error.cause, outcome });
+    if (error instanceof AbortError) throw new AbortError(error.message, { cause: error.cause, outcome });
+    throw error;
+  };

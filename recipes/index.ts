@@ -56,7 +56,7 @@ export type {
 export type { RecipeDiagnostics } from "./diagnostics.ts";
 export { Election, type Leader, type Leadership } from "./election/election.ts";
 export type { LeaderWatch } from "./election/leader-watch.ts";
-export { type OwnershipKind, OwnershipLostError, type OwnershipLostReason, SessionLostError } from "./errors.ts";
+export { OwnershipLostError, SessionLostError } from "./errors.ts";
 export { Group, type GroupOptions } from "./group/group.ts";
 export type { GroupMember, GroupMemberList } from "./group/member-list.ts";
 export type { JoinOptions, Membership } from "./group/membership.ts";
@@ -82,7 +82,6 @@ export type { Consumer, ConsumerOptions } from "./queue/consumer.ts";
 export type { DeadLetterQueue } from "./queue/dead-letter-queue.ts";
 export type { QueueItem } from "./queue/item.ts";
 export { type AddOptions, Queue, type QueueOptions } from "./queue/queue.ts";
-export { ServiceFetchError, type ServiceFetchErrorCode } from "./registry/calls/fetch-error.ts";
 export type { GrpcChannelOptions, GrpcModule } from "./registry/calls/grpc-channel.ts";
 export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";

@@ -269,7 +269,7 @@ export class Client
   /**
    * Waits until a member is connected. `timeout` defaults to `connectTimeout`.
    *
-   * @throws {UnavailableError} If no member is reachable in time.
+   * @throws {QuorateError} `UNAVAILABLE` if no member is reachable in time.
    */
   async waitForReady(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames);

@@ -1,5 +1,8 @@
-// The error classes of the SDK. Each error has a `code`, the `outcome` of the requested change, and a `retryable` flag.
-// call/server-errors.ts maps gRPC statuses to them.
+// The error family of the SDK and the recipes. Each error has a `code`, the `outcome` of the requested change, and a
+// `retryable` flag. call/server-errors.ts maps gRPC statuses to them.
+//
+// A code has a subclass only if the error carries additional properties, or if it is one of the five that callers
+// of any method catch: TIMEOUT, ABORTED, CLOSED, INVALID_ARGUMENT and INDETERMINATE. Such a code always has its subclass.
 
 import { brand } from "./internal/copies.ts";
 
@@ -18,40 +21,56 @@ export type ErrorCode =
   | "ABORTED"
   /** The user, role, member or peer URL already exists. */
   | "ALREADY_EXISTS"
+  /** The last attempt of a call by name got no response within `attemptTimeout`. */
+  | "ATTEMPT_TIMEOUT"
   /** The username or password is wrong. */
   | "AUTH_FAILED"
-  /** The client, watch, lease or collection was closed. */
+  /** The client, or the object that was called, is closed. */
   | "CLOSED"
   /** An endpoint belongs to a different cluster than the one that the client first connected to. */
   | "CLUSTER_MISMATCH"
-  /** A value could not be encoded or decoded. */
+  /** A value could not be encoded or decoded, or does not satisfy its schema. */
   | "CODEC"
   /** The requested revision has been compacted. */
   | "COMPACTED"
+  /** The configuration is malformed or does not satisfy its schema. */
+  | "CONFIG_INVALID"
+  /** A configuration source could not be read, and there is no valid fallback. */
+  | "CONFIG_UNAVAILABLE"
+  /** Another caller changed or holds what the call needs, or a condition of the caller failed. */
+  | "CONFLICT"
+  /** The last attempt of a call by name could not connect to its instance, or its connection broke. */
+  | "CONNECTION_FAILED"
   /** A compare-and-swap lost to other writers on every attempt. */
   | "CONTENTION"
   /** The server detected corrupt data. */
   | "DATA_LOSS"
-  /** The call timed out. For a write, check `outcome`. */
-  | "TIMEOUT"
-  /** The cluster's state does not allow the request. */
+  /** The current state of the cluster or of the object does not allow the call. */
   | "FAILED_PRECONDITION"
   /** The requested revision is higher than the store's current revision. */
   | "FUTURE_REVISION"
+  /** The host of a call by name is neither a service name nor in `externalHosts`. */
+  | "HOST_NOT_ALLOWED"
   /** A write was sent but got no definite response, so it may have been applied. */
   | "INDETERMINATE"
   /** An unexpected server or protocol error. */
   | "INTERNAL"
   /** The request or an option is invalid. */
   | "INVALID_ARGUMENT"
+  /** The leadership has ended. */
+  | "LEADERSHIP_LOST"
   /** A lease with the requested ID already exists. */
   | "LEASE_EXISTS"
   /** A lease that the client kept alive has expired, or must be assumed to have. */
   | "LEASE_LOST"
   /** The lease does not exist. */
   | "LEASE_NOT_FOUND"
-  /** The key, user, role or member does not exist. */
+  /** The lock, permit, barrier handle or queue item is no longer held. */
+  | "LOCK_LOST"
+  /** The key, user, role, member or configuration release does not exist. */
   | "NOT_FOUND"
+  /** The service has no usable instance. */
+  | "NO_ENDPOINTS"
   /** The store's quota is exceeded or its disk is full. */
   | "NO_SPACE"
   /** The user lacks the required permission. */
@@ -60,45 +79,52 @@ export type ErrorCode =
   | "QUOTA_EXCEEDED"
   /** The user has exceeded its rate limit. */
   | "RATE_LIMITED"
+  /** A call by name could not follow a redirect. */
+  | "REDIRECT_FAILED"
+  /** The caller's key was deleted by another client while the caller was waiting. */
+  | "REMOVED"
+  /** Another process registered or joined with the same ID. */
+  | "REPLACED"
+  /** A call by name could not read the list of instances. */
+  | "RESOLVE_FAILED"
   /** The member is overloaded, or a limit on message size or memory was exceeded. */
   | "RESOURCE_EXHAUSTED"
   /** The store's revision is lower than one that the client has seen, as after a snapshot restore. */
   | "REVISION_REGRESSED"
+  /** A scheduled run was interrupted too often, so its slot is skipped. */
+  | "RUN_INTERRUPTED"
+  /** The session has expired, or must be assumed to have. */
+  | "SESSION_LOST"
+  /** The resolver's list is older than `maxStale`. */
+  | "STALE"
+  /** The call's `timeout` elapsed. For a write, check `outcome`. */
+  | "TIMEOUT"
   /** Auth is enabled, and the credentials are missing or the token is invalid. */
   | "UNAUTHENTICATED"
   /** No member is reachable or able to serve the request. */
   | "UNAVAILABLE"
-  /** The server does not support the method. */
+  /** The server does not support the method or feature. */
   | "UNIMPLEMENTED"
   /** The object was created by another version of this package in the same process. */
   | "VERSION_MISMATCH"
   /** The buffer of a watch with `overflow: "error"` is full. */
-  | "WATCH_OVERFLOW"
-  /** The configuration is malformed or does not satisfy its schema. */
-  | "CONFIG_INVALID"
-  /** A configuration source could not be read, and there is no valid fallback. */
-  | "CONFIG_UNAVAILABLE"
-  /** The stored state conflicts with the call, such as a semaphore with a different number of permits. */
-  | "CONFLICT"
-  /** The leadership has ended. */
-  | "LEADERSHIP_LOST"
-  /** The lock, permit, barrier handle or queue item is no longer held. */
-  | "LOCK_LOST"
-  /** The service has no usable instance. */
-  | "NO_ENDPOINTS"
-  /** The caller's key was deleted by another client. */
-  | "REMOVED"
-  /** Another process registered or joined with the same ID. */
-  | "REPLACED"
-  /** The session has expired, or must be assumed to have. */
-  | "SESSION_LOST"
-  /** The resolver's list is older than `maxStale`. */
-  | "STALE";
+  | "WATCH_OVERFLOW";
 
-/** The optional properties of a {@link QuorateError}. */
+/** The codes that are retryable by default. */
+const transientCodes: ReadonlySet<ErrorCode> = new Set([
+  "CONTENTION",
+  "NO_ENDPOINTS",
+  "RATE_LIMITED",
+  "REMOVED",
+  "STALE",
+  "TIMEOUT",
+  "UNAVAILABLE",
+]);
+
+/** @internal The optional properties of a {@link QuorateError}. */
 export interface ErrorDetails {
   readonly outcome?: Outcome;
-  readonly retryable?: boolean;
+  readonly retryable?: boolean | undefined;
   readonly cause?: unknown;
   /** URL of the endpoint that the call was sent to. */
   readonly endpoint?: string | undefined;
@@ -107,8 +133,8 @@ export interface ErrorDetails {
 }
 
 /**
- * The base class of all SDK errors. Check `code`, or use `instanceof` with a subclass, for the cause, and `outcome`
- * for the effect of a write.
+ * The base class of all errors of the client and the recipes. Check `code`, or use `instanceof` with a subclass, for the
+ * cause, and `outcome` for the effect of a write. `instanceof` also recognizes errors from other copies of the package.
  *
  * @example
  * try {
@@ -128,38 +154,30 @@ export class QuorateError extends Error {
   readonly code: ErrorCode;
   /** Whether the failed call changed the store. */
   readonly outcome: Outcome;
-  /** True if retrying the call is safe and may succeed. */
+  /** True if the call had no effect, and the same call may succeed later. */
   readonly retryable: boolean;
   /** URL of the endpoint that the call was sent to, if any. */
   readonly endpoint: string | undefined;
   /** The gRPC status code, if there is one. */
   readonly grpcStatus: number | undefined;
 
+  /** @internal */
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
     this.outcome = details.outcome ?? "notApplied";
-    this.retryable = details.retryable ?? false;
+    this.retryable = this.outcome === "notApplied" && (details.retryable ?? transientCodes.has(code));
     this.endpoint = details.endpoint;
     this.grpcStatus = details.grpcStatus;
   }
 }
 
-/** No member is reachable, or the member cannot serve requests at the moment. The store was not changed. */
-export class UnavailableError extends QuorateError {
-  static {
-    brand(UnavailableError, "UnavailableError");
-  }
-
-  override readonly name = "UnavailableError";
-  constructor(message: string, details: ErrorDetails = {}) {
-    super("UNAVAILABLE", message, { retryable: true, ...details });
-  }
-}
-
 /**
- * A write was sent but not confirmed. It may have been applied, or may be applied later. The SDK never retries it. To
- * find out, read back data that only this write could have produced.
+ * A write was sent but not confirmed. It may have been applied, or may be applied later. To find out, read back data that
+ * only this write could have produced.
+ *
+ * If the call was releasing a lock or leaving a wait queue, its key is still being deleted in the background and expires
+ * with the session at the latest. Until then it may block other waiters.
  */
 export class IndeterminateError extends QuorateError {
   static {
@@ -167,20 +185,27 @@ export class IndeterminateError extends QuorateError {
   }
 
   override readonly name = "IndeterminateError";
+
+  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
-    super("INDETERMINATE", message, { ...details, outcome: "unknown", retryable: false });
+    super("INDETERMINATE", message, { ...details, outcome: "unknown" });
   }
 }
 
-/** The call timed out. If a write had already been sent, `outcome` is `unknown`; otherwise the call is retryable. */
+/**
+ * The call's `timeout` elapsed. `outcome` is `unknown` if a write had been sent or continues in the background. A call
+ * that waited in a queue, as for a lock, has left it. If the cluster was unavailable, `cause` holds the last error.
+ */
 export class TimeoutError extends QuorateError {
   static {
     brand(TimeoutError, "TimeoutError");
   }
 
   override readonly name = "TimeoutError";
+
+  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
-    super("TIMEOUT", message, { retryable: details.outcome !== "unknown", ...details });
+    super("TIMEOUT", message, details);
   }
 }
 
@@ -194,18 +219,22 @@ export class AbortError extends QuorateError {
   }
 
   override readonly name = "AbortError";
+
+  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("ABORTED", message, details);
   }
 }
 
-/** The client, watch or collection is closed. */
+/** The client, or the object that was called, is closed. */
 export class ClosedError extends QuorateError {
   static {
     brand(ClosedError, "ClosedError");
   }
 
   override readonly name = "ClosedError";
+
+  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("CLOSED", message, details);
   }
@@ -218,6 +247,8 @@ export class InvalidArgumentError extends QuorateError {
   }
 
   override readonly name = "InvalidArgumentError";
+
+  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("INVALID_ARGUMENT", message, details);
   }
@@ -232,6 +263,8 @@ export class CompactedError extends QuorateError {
   override readonly name = "CompactedError";
   /** The oldest available revision, if the server reported it. */
   readonly compactRevision: bigint | undefined;
+
+  /** @internal */
   constructor(message: string, compactRevision: bigint | undefined, details: ErrorDetails = {}) {
     super("COMPACTED", message, details);
     this.compactRevision = compactRevision;
@@ -250,6 +283,8 @@ export class AuthError extends QuorateError {
   override readonly name = "AuthError";
   /** What a denied key-value request or watch needs, such as `write permission on key "a"`. For display only. */
   readonly requiredPermissions: string | undefined;
+
+  /** @internal */
   constructor(
     code: ErrorCode,
     message: string,
@@ -257,21 +292,6 @@ export class AuthError extends QuorateError {
   ) {
     super(code, message, details);
     this.requiredPermissions = details.requiredPermissions;
-  }
-}
-
-/**
- * The write would exceed the quota of a key prefix, which the message names. It was not applied. It can succeed once keys
- * under the prefix are deleted or the quota is raised (`quorate quota set`).
- */
-export class QuotaExceededError extends QuorateError {
-  static {
-    brand(QuotaExceededError, "QuotaExceededError");
-  }
-
-  override readonly name = "QuotaExceededError";
-  constructor(message: string, details: ErrorDetails = {}) {
-    super("QUOTA_EXCEEDED", message, details);
   }
 }
 
@@ -287,8 +307,10 @@ export class RateLimitError extends QuorateError {
   override readonly name = "RateLimitError";
   /** Milliseconds until the member can accept another request from this user. */
   readonly retryAfterMs: number;
+
+  /** @internal */
   constructor(message: string, retryAfterMs: number, details: ErrorDetails = {}) {
-    super("RATE_LIMITED", message, { ...details, retryable: true });
+    super("RATE_LIMITED", message, details);
     this.retryAfterMs = retryAfterMs;
   }
 }
@@ -304,8 +326,18 @@ export class StoreMismatchError extends QuorateError {
   }
 
   override readonly name = "StoreMismatchError";
-  /** The store that the member has. */
-  readonly found: StoreIdentity;
+  /** The cluster ID and revision that the member reported. */
+  readonly found: {
+    readonly clusterId: bigint;
+    readonly revision: bigint;
+    /**
+     * Identifies a Quorate cluster together with its restores. Absent for etcd, and if the mismatch was detected on an open
+     * connection.
+     */
+    readonly lineageId?: number;
+  };
+
+  /** @internal */
   constructor(
     code: "CLUSTER_MISMATCH" | "REVISION_REGRESSED",
     message: string,
@@ -317,32 +349,10 @@ export class StoreMismatchError extends QuorateError {
   }
 }
 
-/** The cluster ID and revision that a member reported. */
-export interface StoreIdentity {
-  readonly clusterId: bigint;
-  readonly revision: bigint;
-  /**
-   * Identifies a Quorate cluster together with its restores. Absent for etcd, and if the mismatch was detected on an open
-   * connection.
-   */
-  readonly lineageId?: number;
-}
+/** @internal */
+export type StoreIdentity = StoreMismatchError["found"];
 
-/** A compare-and-swap conflicted with other writers on every attempt. */
-export class ContentionError extends QuorateError {
-  static {
-    brand(ContentionError, "ContentionError");
-  }
-
-  override readonly name = "ContentionError";
-  readonly attempts: number;
-  constructor(message: string, attempts: number) {
-    super("CONTENTION", message, { retryable: true });
-    this.attempts = attempts;
-  }
-}
-
-/** A value could not be encoded or decoded. */
+/** A value could not be encoded or decoded, or does not satisfy its schema. */
 export class CodecError extends QuorateError {
   static {
     brand(CodecError, "CodecError");
@@ -351,22 +361,19 @@ export class CodecError extends QuorateError {
   override readonly name = "CodecError";
   /** The key of the value, if known. */
   readonly key: string | undefined;
-  constructor(message: string, details: ErrorDetails & { readonly key?: string | undefined } = {}) {
+  /** What the schema reported, if it rejected the value. `path` leads from the root of the value to the problem. */
+  readonly issues: readonly { readonly path: readonly string[]; readonly message: string }[] | undefined;
+
+  /** @internal */
+  constructor(message: string, details: ErrorDetails & Partial<Pick<CodecError, "key" | "issues">> = {}) {
     super("CODEC", message, details);
     this.key = details.key;
+    this.issues = details.issues ?? (details.cause instanceof CodecError ? details.cause.issues : undefined);
   }
 }
 
-/** Why a lease was lost. A loss is permanent. */
-export type LeaseLostReason =
-  /** No keepalive was acknowledged before the client-side deadline. */
-  | "deadline"
-  /** The server reports that the lease has expired or was revoked. */
-  | "notFound"
-  /** The cluster's store was replaced. See {@link StoreMismatchError}. */
-  | "storeMismatch"
-  /** The holder revoked or detached the lease. */
-  | "released";
+/** @internal */
+export type LeaseLostReason = LeaseLostError["reason"];
 
 /** The lease has expired, or must be assumed to have. This is the abort reason of `lease.signal`. */
 export class LeaseLostError extends QuorateError {
@@ -376,9 +383,18 @@ export class LeaseLostError extends QuorateError {
 
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
-  readonly reason: LeaseLostReason;
+  /**
+   * Why the lease was lost. A loss is permanent.
+   * - `deadline`: no keepalive was acknowledged before the client-side deadline.
+   * - `notFound`: the server reports that the lease has expired or was revoked.
+   * - `storeMismatch`: the cluster's store was replaced. See {@link StoreMismatchError}.
+   * - `released`: the holder revoked or detached the lease.
+   */
+  readonly reason: "deadline" | "notFound" | "storeMismatch" | "released";
   /** For how many milliseconds, at least, the event loop was stalled, if that contributed to the loss; otherwise 0. */
   readonly stalledMs: number;
+
+  /** @internal */
   constructor(
     leaseId: bigint,
     reason: LeaseLostReason,
@@ -389,17 +405,5 @@ export class LeaseLostError extends QuorateError {
     this.stalledMs = details.stalledMs ?? 0;
     this.leaseId = leaseId;
     this.reason = reason;
-  }
-}
-
-/** The buffer of a watch with `overflow: "error"` is full. */
-export class WatchOverflowError extends QuorateError {
-  static {
-    brand(WatchOverflowError, "WatchOverflowError");
-  }
-
-  override readonly name = "WatchOverflowError";
-  constructor(message: string) {
-    super("WATCH_OVERFLOW", message);
   }
 }

@@ -9,7 +9,7 @@ export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";
 export { readTls } from "./connection/tls-source.ts";
 export type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "./diagnostics.ts";
 export { toMs } from "./duration.ts";
-export type { ErrorDetails } from "./errors.ts";
+export type { ErrorDetails, LeaseLostReason } from "./errors.ts";
 export { decodeValue, encodeValue, validate } from "./keys/codec.ts";
 export { prefixEnd } from "./keys/keys.ts";
 export type { OpResults } from "./keys/txn.ts";

@@ -630,7 +630,7 @@ const classesPerCopy = [
 test("the SDK and the recipes recognize the objects of another copy of the package", () => {
   const namesOf = (pattern: RegExp) => new Set(clientMatches(pattern).map((match) => match.split(" ")[1]!));
   const declared = namesOf(/\bclass (\w+)/g);
-  const branded = namesOf(/\bbrand\((\w+), "\1"\)/g);
+  const branded = namesOf(/\bbrand\((\w+), "\w+"\)/g);
   const errors = [...namesOf(/\bclass (\w+Error)\b/g)];
   const tested = [...namesOf(/\binstanceof (\w+)/g)].filter((name) => declared.has(name));
   const unbranded = [...new Set([...errors, ...tested])].filter((name) => !branded.has(name));
@@ -644,6 +644,15 @@ test("the SDK and the recipes recognize the objects of another copy of the packa
   const others = new Set(clientMatches(/\b(?!this\b|[A-Z])(\w+)[!?]?\.#/g));
   assert.deepEqual([...others].sort(), ownObjects, "use an @internal member");
   assert.deepEqual(clientMatches(/(#\w+) in /g), [], "use brand of sdk/internal/copies.ts");
+});
+
+test("the SDK and the recipes throw each code that has a subclass as that subclass", () => {
+  const hasSubclass = new Set(clientMatches(/\bsuper\(\s*"([A-Z_]+)"/g).map((match) => match.split(" ")[1]));
+  const plain = clientMatches(/\bnew QuorateError\(\s*"([A-Z_]+)"/g).filter((match) =>
+    hasSubclass.has(match.split(" ")[1]),
+  );
+  assert.deepEqual(plain, []);
+  assert.deepEqual(clientFilesWith(/\bnew RangeError\b/), [], "use InvalidArgumentError");
 });
 
 test("product code contains no mutant switches", () => {

@@ -8,6 +8,7 @@ import {
   type Client,
   CompactedError,
   compare,
+  InvalidArgumentError,
   type KeyInfo,
   op,
   QuorateError,
@@ -60,13 +61,13 @@ export class DoubleBarrier {
   /**
    * Sends no requests.
    *
-   * @throws {RangeError} `count` is not an integer from 1 to 100.
+   * @throws {InvalidArgumentError} `count` is not an integer from 1 to 100.
    */
   constructor(client: Client, name: string, options: DoubleBarrierOptions) {
     checkOptions(options, ["count", "session", "label"], "DoubleBarrier");
     this.name = checkedName(name);
     if (!Number.isInteger(options.count) || options.count < 1 || options.count > maxCount) {
-      throw new RangeError(`invalid count: expected an integer from 1 to ${maxCount}, got ${options.count}`);
+      throw new InvalidArgumentError(`invalid count: expected an integer from 1 to ${maxCount}, got ${options.count}`);
     }
     this.count = options.count;
     this.#client = client;
@@ -77,7 +78,8 @@ export class DoubleBarrier {
   /**
    * Enters the barrier and waits until `count` participants have entered.
    *
-   * @throws {QuorateError} `CONFLICT` if the round is already full, or if a compaction prevents checking that. Otherwise
+   * @throws {QuorateError} `CONFLICT` if the round is already full, or `FAILED_PRECONDITION` if a compaction prevents
+   *   checking that. Otherwise
    *   rejects like {@link Lockable.acquire}.
    */
   async enter(options: CallOptions = {}): Promise<BarrierHandle> {
@@ -129,7 +131,7 @@ export class DoubleBarrier {
     const { others, readyRevision } = await this.#readPosition(entry, deadline, { revision: entry.token });
     if (readyRevision > entry.token) {
       throw new QuorateError(
-        "CONFLICT",
+        "FAILED_PRECONDITION",
         `failed to enter barrier ${this.name}: the round has started and its history was compacted, so it may have been full. ` +
           "Enter the next round",
       );

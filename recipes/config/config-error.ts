@@ -23,6 +23,7 @@ export class ConfigError extends QuorateError {
   /** The individual problems; empty if the error is not about specific values. */
   readonly issues: readonly ConfigIssue[];
 
+  /** @internal */
   constructor(
     code: "CONFIG_INVALID" | "CONFIG_UNAVAILABLE",
     message: string,
@@ -33,7 +34,7 @@ export class ConfigError extends QuorateError {
     this.issues = issues;
   }
 
-  /** Creates a `CONFIG_INVALID` error whose message lists `issues`. */
+  /** @internal Creates a `CONFIG_INVALID` error whose message lists `issues`. */
   static of(issues: readonly ConfigIssue[], source?: string): ConfigError {
     const texts = issues.map(({ path, message, source: origin }) => {
       // The name of a source cannot be reworded itself, because it identifies the source in `lastGood` files.

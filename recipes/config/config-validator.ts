@@ -1,5 +1,5 @@
 // Validates the merged sources of a configuration. It has no side effects, and its errors contain no secrets.
-import { SchemaError, type StandardSchema } from "../../sdk/index.ts";
+import { CodecError, type StandardSchema } from "../../sdk/index.ts";
 import { validate } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
@@ -74,7 +74,8 @@ export class ConfigValidator<T> {
 
   #problemOf(slots: readonly Slot[], states: readonly (ConfigSourceState | undefined)[]): ConfigError | undefined {
     const silent = slots.filter((_, index) => states[index] === undefined).map(describeUnavailable);
-    if (silent.length > 0) return new ConfigError("CONFIG_UNAVAILABLE", `no response from ${silent.join(", ")}`, []);
+    if (silent.length > 0)
+      return new ConfigError("CONFIG_UNAVAILABLE", `no response from ${silent.join(", ")}`, [], { retryable: true });
     for (const [index, slot] of slots.entries()) {
       const state = states[index]!;
       if (state.problems.length > 0) {
@@ -96,16 +97,13 @@ export class ConfigValidator<T> {
     try {
       return { value: (await validate(this.#schema, mergeTrees(states.map(({ tree }) => tree)))) as T };
     } catch (error) {
-      if (!(error instanceof SchemaError)) {
+      if (!(error instanceof CodecError) || error.issues === undefined) {
         // The schema threw instead of reporting issues. Its message may contain a secret, so only the error name is
         // used.
         const message = `failed to validate configuration: the schema threw ${error instanceof Error ? error.name : typeof error}`;
         return { issues: [{ path: [], message }] };
       }
-      const issues = error.issues.map(({ path = [], message }) => ({
-        path: path.map((step) => String(typeof step === "object" ? step.key : step)),
-        message,
-      }));
+      const { issues } = error;
       return { issues };
     }
   }

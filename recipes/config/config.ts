@@ -314,7 +314,10 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     );
     if (failure !== undefined) {
       const text = `${reason.message}; the remaining sources are not sufficient: ${failure.message}`;
-      return new ConfigError("CONFIG_UNAVAILABLE", text, failure.issues, { cause: reason });
+      return new ConfigError("CONFIG_UNAVAILABLE", text, failure.issues, {
+        cause: reason,
+        retryable: reason.retryable,
+      });
     }
     const missing = this.#slots.filter((_, index) => states[index] === undefined).map(({ source }) => source.name);
     this.#origin = { kind: "incomplete", missing, reason };

@@ -50,7 +50,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
    * Joins the group. Resolves once the membership is stored.
    *
    * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
-   * @throws {SchemaError} `data` does not match the schema.
+   * @throws {CodecError} `data` does not match the schema.
    */
   async join(options: JoinOptions<SchemaInput<S>> & CallOptions = {}): Promise<Membership<SchemaInput<S>>> {
     checkOptions(options, ["id", "data", "signal", "timeout"], "join");

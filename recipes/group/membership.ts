@@ -1,7 +1,9 @@
 // This process's membership in a group. Like a registration, it is restored automatically after an outage.
+
 import { EventEmitter } from "node:events";
 import { type CallOptions, type Client, ClosedError } from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
+import { withOutcome } from "../errors.ts";
 import type { Authorship } from "../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../internal/leased-key/presence.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -112,12 +114,14 @@ export class Membership<T = unknown>
   /**
    * Replaces the member's data and resolves once it is stored. If the server rejects it, the previous data is kept.
    *
-   * @throws {SchemaError} `data` does not match the group's schema.
+   * @throws {CodecError} `data` does not match the group's schema.
    * @throws {TimeoutError} `timeout` elapsed. The update is still applied later.
    */
   async update(data: T, options: CallOptions = {}): Promise<void> {
     await this.#check(data);
-    await this.#waitFor(options, (signal) => this.#presence.reconciler.setValue(() => data, signal));
+    await this.#waitFor(options, (signal) => this.#presence.reconciler.setValue(() => data, signal)).catch(
+      withOutcome("unknown"),
+    );
   }
 
   /**

@@ -15,7 +15,7 @@ import { type Clock, keepAliveDuring, sleep, systemClock, type Timer } from "../
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { type Random, systemRandom } from "../../sdk/internal/random.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { reasonOf, waitTimeoutError } from "../errors.ts";
+import { reasonOf, waitTimeoutError, withOutcome } from "../errors.ts";
 
 /** A signal that aborts when any of its sources does. */
 export interface CombinedSignal {
@@ -65,10 +65,10 @@ export const maxConflictBackoffMs = 50;
 
 /**
  * Returns whether a retry can succeed: the member is unavailable, overloaded or leaderless, or the response was lost.
+ * It is meant for the errors of single requests. The error of a call that has its own retries and deadline is final.
  */
 export const isRetryable = (error: unknown): error is QuorateError =>
-  error instanceof QuorateError &&
-  (error.retryable || error.outcome === "unknown" || error.code === "TIMEOUT" || error.code === "COMPACTED");
+  error instanceof QuorateError && (error.retryable || error.outcome === "unknown" || error.code === "COMPACTED");
 
 /** Returns whether a write was rejected because the store or a prefix is full. Deletes still succeed then. */
 export const isFull = (error: unknown): boolean =>
@@ -318,5 +318,5 @@ export async function waitForCompletion<T>(
   work.catch(() => undefined);
   checkOptions(options, callOptionNames);
   if (options.timeout === undefined && options.signal === undefined) return work;
-  return waitForOthers(client, subject, options, ({ signal }) => raceAbort(work, signal));
+  return waitForOthers(client, subject, options, ({ signal }) => raceAbort(work, signal)).catch(withOutcome("unknown"));
 }

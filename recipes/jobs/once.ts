@@ -56,7 +56,10 @@ export async function runOnce(
     let isFinished = false;
     const finish = async (txn: AnyTxn): Promise<void> => {
       if (isFinished)
-        throw new QuorateError("CONFLICT", `failed to finish ${name}: already finished; nothing was written`);
+        throw new QuorateError(
+          "FAILED_PRECONDITION",
+          `failed to finish ${name}: already finished; nothing was written`,
+        );
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };

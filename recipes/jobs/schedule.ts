@@ -6,7 +6,15 @@
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
-import { type CallOptions, type Client, compare, type Duration, op, QuorateError } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  compare,
+  type Duration,
+  InvalidArgumentError,
+  op,
+  QuorateError,
+} from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
@@ -195,7 +203,7 @@ export class Schedule
       if (last.scheduledAt.getTime() - this.#client.clock.wallMs() > maxClockDifferenceMs) {
         const text = `clock skew detected: the last run, on ${last.by}, was for ${last.scheduledAt.toISOString()}, which is in the future`;
         this.#reportFailure(
-          new QuorateError("CONFLICT", `${text}. No slot will run before that time`),
+          new QuorateError("FAILED_PRECONDITION", `${text}. No slot will run before that time`),
           last.scheduledAt,
         );
       }
@@ -228,7 +236,7 @@ export class Schedule
       context.leadership,
     );
     const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
-    this.#reportFailure(new QuorateError("CONFLICT", text), last.scheduledAt);
+    this.#reportFailure(new QuorateError("RUN_INTERRUPTED", text, { outcome: "unknown" }), last.scheduledAt);
   }
 
   /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
@@ -308,8 +316,7 @@ function parsed(pattern: string, timeZone: string): Cron {
     cron.nextRun();
     return cron;
   } catch (cause) {
-    throw new QuorateError(
-      "CONFLICT",
+    throw new InvalidArgumentError(
       `invalid cron pattern or time zone: expected a pattern such as "0 3 * * *", got "${pattern}" in ${timeZone}: ${reasonOf(cause)}`,
       {
         cause,
@@ -325,7 +332,7 @@ function parsed(pattern: string, timeZone: string): Cron {
  * Runs do not overlap: a slot that becomes due during a run counts as missed. If an instance crashes during a run,
  * another instance continues with the following slots.
  *
- * @throws {QuorateError} `CONFLICT` if the pattern or time zone is invalid.
+ * @throws {InvalidArgumentError} The pattern or time zone is invalid.
  *
  * @example
  * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ scheduledAt, signal }) => {

@@ -4,6 +4,7 @@ import {
   type Client,
   type Compare,
   IndeterminateError,
+  InvalidArgumentError,
   type Op,
   op,
   QuorateError,
@@ -84,7 +85,7 @@ export class HeldLocks implements AsyncDisposable {
     }
     this.throwIfLost();
     throw new QuorateError(
-      "CONFLICT",
+      "INTERNAL",
       `failed to commit under ${namesOf(this.locks)}: the ownership check failed although all locks are held`,
     );
   }
@@ -125,7 +126,7 @@ export class HeldLocks implements AsyncDisposable {
  * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
  * callers. `timeout` applies to the whole call.
  *
- * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `CONFLICT` if `locks` is empty or
+ * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty or
  *   contains a name twice.
  *
  * @example
@@ -136,9 +137,9 @@ export class HeldLocks implements AsyncDisposable {
 export async function acquireLocks(locks: readonly Lockable[], options: CallOptions = {}): Promise<HeldLocks> {
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
-  if (ordered.length === 0) throw new QuorateError("CONFLICT", "invalid locks: expected at least one lock");
+  if (ordered.length === 0) throw new InvalidArgumentError("invalid locks: expected at least one lock");
   if (twice !== undefined) {
-    throw new QuorateError("CONFLICT", `invalid locks: ${twice.name} is listed twice, which would deadlock`);
+    throw new InvalidArgumentError(`invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
   const deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), options);
   const held: HeldLock[] = [];

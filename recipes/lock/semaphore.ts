@@ -2,7 +2,15 @@
 //   <name>/permits                    permit count as a big-endian int32, written by the first user, not leased
 //   <name>/holders/<lease>-<random>   one leased key per holder or waiter, served in create revision order
 
-import { type CallOptions, type Client, type Codec, compare, op, QuorateError } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  type Codec,
+  compare,
+  InvalidArgumentError,
+  op,
+  QuorateError,
+} from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
@@ -77,14 +85,14 @@ export class Semaphore extends Lockable {
   /**
    * Sends no requests.
    *
-   * @throws {RangeError} `permits` is not a positive 32-bit integer.
+   * @throws {InvalidArgumentError} `permits` is not a positive 32-bit integer.
    */
   constructor(client: Client, name: string, options: SemaphoreOptions) {
     super(name);
     checkOptions(options, ["permits", "previousPermits", "session", "label"], "Semaphore");
     const { permits } = options;
     if (!Number.isInteger(permits) || permits < 1 || permits > maxPermits) {
-      throw new RangeError(`invalid permits: expected an integer from 1 to ${maxPermits}, got ${permits}`);
+      throw new InvalidArgumentError(`invalid permits: expected an integer from 1 to ${maxPermits}, got ${permits}`);
     }
     this.permits = permits;
     this.#previousPermits = options.previousPermits;

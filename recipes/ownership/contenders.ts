@@ -1,8 +1,9 @@
 // Key layout of locks and elections, as in etcd's clients: one key `<name>/<lease ID in hex>` per contender. The key
 // with the lowest create revision is the owner.
+
 import { hostname } from "node:os";
 import type { CallOptions, Client, Codec, KeyValue } from "../../sdk/index.ts";
-import { QuorateError } from "../../sdk/index.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { readFromCluster } from "../internal/waiting.ts";
 import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
@@ -51,7 +52,7 @@ export const uniquePart = (client: Client, leaseId: bigint): string =>
 
 /** Rejects the empty name, whose keys would not have a prefix of their own. */
 export function checkedName(name: string): string {
-  if (name === "") throw new QuorateError("CONFLICT", "invalid name: expected a non-empty string");
+  if (name === "") throw new InvalidArgumentError("invalid name: expected a non-empty string");
   return name;
 }
 

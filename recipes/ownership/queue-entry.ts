@@ -204,7 +204,7 @@ export class QueueEntry {
   #checkOwnKey(keys: readonly KeyWithLease[]): void {
     if (!keys.some((info) => info.key === this.key && !this.#place.isWaiter(info))) return;
     throw new QuorateError(
-      "CONFLICT",
+      "UNIMPLEMENTED",
       `failed to acquire ${this.name}: the server returned ${this.key} without its lease. ` +
         "Use a server or proxy that returns lease IDs in range responses",
     );

@@ -1,5 +1,5 @@
 // Runs a function while holding a lock or leadership.
-import type { OwnershipLostError } from "../errors.ts";
+import { OwnershipLostError } from "../errors.ts";
 
 export interface Releasable {
   readonly name: string;
@@ -21,7 +21,9 @@ export async function runOwning<O extends Releasable, T>(owned: O, body: (owned:
     const { lost } = owned;
     if (lost !== undefined && lost.reason !== "released") {
       if (isEcho(failures[0], lost)) failures.pop();
-      failures.push(lost);
+      // The body may have done part or all of its work, so the caller must not assume that nothing happened.
+      const { kind, subject, token, reason, cause } = lost;
+      failures.push(new OwnershipLostError(kind, subject, token, reason, { cause, outcome: "unknown" }));
     }
   } catch (error) {
     failures.push(error);

@@ -1,7 +1,7 @@
 // A pool of workers that process queue items.
 
 import { EventEmitter, setMaxListeners } from "node:events";
-import { type CallOptions, ClosedError, type Duration } from "../../sdk/index.ts";
+import { type CallOptions, ClosedError, type Duration, InvalidArgumentError } from "../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
@@ -73,7 +73,7 @@ export class Consumer<T = string>
     checkOptions(options, ["concurrency", "gracePeriod", "signal"], "consume");
     const { concurrency = 1, gracePeriod = "15s", signal } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1) {
-      throw new RangeError(`invalid concurrency: expected a positive integer, got ${concurrency}`);
+      throw new InvalidArgumentError(`invalid concurrency: expected a positive integer, got ${concurrency}`);
     }
     this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
     // Every worker adds a listener to this signal.

@@ -1,6 +1,6 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
-import { bytesCodec, type CallOptions, type Client, type Codec, op } from "../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, type Codec, InvalidArgumentError, op } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
@@ -82,7 +82,7 @@ export class DeadLetterQueue<T> {
     const waitOptions = checkCallOptions(options, ["limit"]);
     const { limit = 100 } = options;
     if (!Number.isInteger(limit) || limit < 1) {
-      throw new RangeError(`invalid limit: expected a positive integer, got ${limit}`);
+      throw new InvalidArgumentError(`invalid limit: expected a positive integer, got ${limit}`);
     }
     const { client, name, layout, marker } = this.#context;
     const letters = await waitForCluster(client, `queue ${name}`, waitOptions, async (deadline) => {

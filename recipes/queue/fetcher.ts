@@ -1,7 +1,7 @@
 // Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
 // has crashed.
 
-import { type Client, ClosedError, compare, op, QuorateError, QuotaExceededError } from "../../sdk/index.ts";
+import { type Client, ClosedError, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { connectionError, isRetryable, retry, retryDelayMs, WaitDeadline } from "../internal/waiting.ts";
 import { type ChangedKey, follow } from "../internal/watch-changes.ts";
@@ -240,7 +240,7 @@ export class Fetcher {
    * only a claim leads to their removal. Rethrows `error` if it is another one, or if there are no reasons.
    */
   async #freeQuota(error: unknown, { signal }: WaitDeadline): Promise<undefined> {
-    if (!(error instanceof QuotaExceededError)) throw error;
+    if (!(error instanceof QuorateError) || error.code !== "QUOTA_EXCEEDED") throw error;
     const reasons = await this.#client.kv.keys({ prefix: this.#context.layout.reasons }, { limit: maxClaims, signal });
     if (reasons.length === 0) throw error;
     const deletes = reasons.map(({ keyBytes }) => op.delete(keyBytes));

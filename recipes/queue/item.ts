@@ -6,6 +6,7 @@ import {
   compare,
   type Duration,
   IndeterminateError,
+  InvalidArgumentError,
   type Op,
   op,
   QuorateError,
@@ -97,7 +98,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * `idRetention` does not apply to the item and a process warning is emitted.
    *
    * @throws {OwnershipLostError} The claim was lost; nothing was written.
-   * @throws {QuorateError} `CONFLICT` if the item is already settled.
+   * @throws {QuorateError} `FAILED_PRECONDITION` if the item is already settled.
    */
   done(options?: CallOptions): Promise<void>;
   /**
@@ -105,7 +106,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    *
    * @throws {OwnershipLostError} The claim was lost; nothing was written.
    * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
-   *   claimed), or if the item is already settled.
+   *   claimed), or `FAILED_PRECONDITION` if the item is already settled.
    */
   done(txn: AnyTxn | undefined, options?: CallOptions): Promise<void>;
   async done(first?: AnyTxn | CallOptions, second: CallOptions = {}): Promise<void> {
@@ -161,7 +162,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     const { maxAttempts, retryMs } = this.#context;
     const delayMs = toMs(options.delay ?? retryMs(this.attempt), "delay");
     if (delayMs > maxDelayMs) {
-      throw new RangeError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
+      throw new InvalidArgumentError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
     }
     await this.#fail(
       reason,
@@ -251,7 +252,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   async #settle(kind: Settlement, options: CallOptions, work: (deadline: WaitDeadline) => Promise<void>) {
-    if (this.#isSettled) throw new QuorateError("CONFLICT", `${this.#subject} is already settled`);
+    if (this.#isSettled) throw new QuorateError("FAILED_PRECONDITION", `${this.#subject} is already settled`);
     this.#isSettled = true;
     const { session, end } = this.#claim;
     const subject = `${kind}() of ${this.#subject}`;

@@ -113,7 +113,7 @@ export class Queue<T = string> {
   /**
    * Sends no requests.
    *
-   * @throws {RangeError} `retry.maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
+   * @throws {InvalidArgumentError} `retry.maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
    */
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
     checkOptions(options, ["codec", "retry", "session", "idRetention", "keyLayout"], "Queue");
@@ -122,7 +122,7 @@ export class Queue<T = string> {
     const { maxAttempts = 5, backoff = "1s" } = options.retry ?? {};
     const { idRetention } = options;
     if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
-      throw new RangeError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
+      throw new InvalidArgumentError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
     }
     this.name = checkedName(name);
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
@@ -173,13 +173,14 @@ export class Queue<T = string> {
     const waitOptions = checkCallOptions(options, addOptionNames);
     const { priority = defaultPriority, delay = 0, id: idOf } = options;
     if (!Number.isInteger(priority) || priority < 0 || priority > maxPriority) {
-      throw new RangeError(`invalid priority: expected an integer from 0 to ${maxPriority}, got ${priority}`);
+      throw new InvalidArgumentError(`invalid priority: expected an integer from 0 to ${maxPriority}, got ${priority}`);
     }
     if (idOf !== undefined && typeof idOf !== "function") {
       throw new InvalidArgumentError("invalid id: addAll expects a function that returns the ID of a value");
     }
     const delayMs = toMs(delay, "delay");
-    if (delayMs > maxDelayMs) throw new RangeError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
+    if (delayMs > maxDelayMs)
+      throw new InvalidArgumentError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
     const dueMs = delayMs === 0 ? undefined : Math.round(this.#context.client.clock.wallMs() + delayMs);
     const items = [...values].map((value, index) => {
       const id = idOf === undefined ? generateId(this.#context.client.random) : checkedId(idOf(value, index));

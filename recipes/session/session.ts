@@ -8,13 +8,12 @@ import type {
   Duration,
   DurationString,
   LeaseHandle,
-  LeaseLostReason,
   LeaseState,
   OpenLeaseOptions,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
-import { createDeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
+import { createDeadlineSignal, formatLeaseId, type LeaseLostReason } from "../../sdk/internal.ts";
 import { SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { backoff, isRetryable } from "../internal/waiting.ts";

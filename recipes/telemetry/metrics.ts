@@ -1,8 +1,8 @@
 // Prometheus metrics for the clients and recipes in this process. The caller passes in prom-client, because the metrics
 // must be registered with the same copy that serves the program's `/metrics` endpoint.
 
-import type { LeaseLostReason } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import type { LeaseLostReason } from "../../sdk/internal.ts";
 import { type Listeners, listen } from "./listen.ts";
 import { requestCode } from "./status-names.ts";
 

@@ -2,6 +2,7 @@
 // period, across topics, so messages are retained up to 25% longer than requested.
 
 import type { Client, DurationString } from "../../sdk/index.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
@@ -19,7 +20,9 @@ const minRetentionMs = 10_000;
 export function toRetentionMs(retention: DurationString, name: string): number {
   const ms = ttlToMs(retention, name);
   if (ms >= minRetentionMs && Number.isFinite(ms)) return ms;
-  throw new RangeError(`invalid ${name}: expected a finite duration of at least ${minRetentionMs} ms, got ${ms} ms`);
+  throw new InvalidArgumentError(
+    `invalid ${name}: expected a finite duration of at least ${minRetentionMs} ms, got ${ms} ms`,
+  );
 }
 
 export class RetentionLeases {

@@ -156,7 +156,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    *
    * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted. The reader stays
    *   usable and no message is skipped.
-   * @throws {QuorateError} `CONFLICT` if the position is ahead of the store, which happens after a snapshot restore.
+   * @throws {QuorateError} `FUTURE_REVISION` if the position is ahead of the store, which happens after a snapshot restore.
    */
   async next(options?: CallOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
     this.#pending ??= this.#next().catch((error) => {
@@ -343,7 +343,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
     if (revision < position) {
       throw new QuorateError(
-        "CONFLICT",
+        "FUTURE_REVISION",
         `failed to read topic ${this.#name}: position ${position} is ahead of store revision ${revision}, ` +
           "so the store was restored or copied. Delete the saved position, if any, and start a new reader",
       );

@@ -55,7 +55,7 @@ export class Topic<T = string> {
   /**
    * Sends no requests.
    *
-   * @throws {RangeError} `retention` is less than 10 s.
+   * @throws {InvalidArgumentError} `retention` is less than 10 s.
    */
   constructor(client: Client, name: string, options: TopicOptions<T> = {}) {
     checkOptions(options, ["codec", "retention"], "Topic");

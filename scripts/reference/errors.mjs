@@ -23,7 +23,8 @@ function statusTable() {
 export async function render() {
   return `# Error codes
 
-Errors of the SDK and the recipes have a stable \`code\`; messages may change. Their \`outcome\` reports what happened to a write:
+Errors of the SDK and the recipes have a stable \`code\`; messages may change. \`retryable\` is \`true\` if the call had no
+effect and the same call may succeed later. \`outcome\` reports what happened to a write:
 
 | Outcome | Meaning |
 |---|---|

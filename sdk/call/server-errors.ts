@@ -13,10 +13,8 @@ import {
   InvalidArgumentError,
   type Outcome,
   QuorateError,
-  QuotaExceededError,
   RateLimitError,
   TimeoutError,
-  UnavailableError,
 } from "../errors.ts";
 
 /** Whether a call can modify the store. Only reads are retried after a lost response. */
@@ -148,13 +146,12 @@ export function toClientError(
     if (failure.status === grpcStatus.resourceExhausted)
       return new QuorateError("RESOURCE_EXHAUSTED", message, details);
     if (failure.status !== grpcStatus.unavailable) return new QuorateError("INTERNAL", message, details);
-    return new UnavailableError(message, details);
+    return new QuorateError("UNAVAILABLE", message, details);
   }
-  const { code, retryable = false } = codeOf(failure);
+  const { code, retryable } = codeOf(failure);
   if (outcome === "unknown" && code !== "TIMEOUT") {
     return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
-  if (code === "QUOTA_EXCEEDED") return new QuotaExceededError(message, details);
   if (code === "RATE_LIMITED") return new RateLimitError(message, retryAfterMsOf(failure) ?? 0, details);
   if (/user name is empty/.test(message)) {
     const advice =
@@ -179,10 +176,8 @@ function errorFor(code: ErrorCode, message: string, details: ErrorDetails): Quor
     case "AUTH_FAILED":
     case "PERMISSION_DENIED":
       return new AuthError(code, message, details);
-    case "UNAVAILABLE":
-      return new UnavailableError(message, { ...details, retryable: true });
     case "TIMEOUT":
-      return new TimeoutError(message, { ...details, retryable: details.outcome !== "unknown" });
+      return new TimeoutError(message, details);
     default:
       return new QuorateError(code, message, details);
   }

@@ -1,7 +1,6 @@
 // Codecs convert between stored bytes and application values.
 
 import { CodecError } from "../errors.ts";
-import { brand } from "../internal/copies.ts";
 import { encodeText, isWellFormed } from "./keys.ts";
 
 /**
@@ -71,24 +70,6 @@ export type SchemaInput<S> = S extends StandardSchema<infer Input, infer _Output
 /** The output type of a Standard Schema. */
 export type SchemaOutput<S> = S extends StandardSchema<infer _Input, infer Output> ? Output : never;
 
-/** A value failed schema validation. `issues` lists the paths and messages. */
-export class SchemaError extends CodecError {
-  static {
-    brand(SchemaError, "SchemaError");
-  }
-
-  readonly issues: readonly StandardIssue[];
-  constructor(issues: readonly StandardIssue[]) {
-    super(`schema validation failed: ${issues.map(describeIssue).join("; ")}`);
-    this.issues = issues;
-  }
-}
-
-function describeIssue(issue: StandardIssue): string {
-  const path = (issue.path ?? []).map((step) => String(typeof step === "object" ? step.key : step)).join(".");
-  return path === "" ? issue.message : `${path}: ${issue.message}`;
-}
-
 /** JSON without validation. Values decode to `unknown`. */
 export function jsonCodec(): Codec<unknown>;
 /** JSON that is validated with a Standard Schema on every read. Values decode to the schema's output type. */
@@ -111,7 +92,7 @@ export function jsonCodec(schema?: StandardSchema): Codec<unknown> {
 /**
  * Validates a value with a Standard Schema and returns its output, as a promise if the schema is asynchronous.
  *
- * @throws {SchemaError} If the value is invalid.
+ * @throws {CodecError} If the value is invalid.
  */
 export function validate<Output>(schema: StandardSchema<unknown, Output>, value: unknown): Output | Promise<Output> {
   const result = schema["~standard"].validate(value);
@@ -119,8 +100,13 @@ export function validate<Output>(schema: StandardSchema<unknown, Output>, value:
 }
 
 function outputOf<Output>(result: StandardResult<Output>): Output {
-  if (result.issues !== undefined) throw new SchemaError(result.issues);
-  return result.value;
+  if (result.issues === undefined) return result.value;
+  const issues = result.issues.map(({ path = [], message }) => ({
+    path: path.map((step) => String(typeof step === "object" ? step.key : step)),
+    message,
+  }));
+  const texts = issues.map(({ path, message }) => (path.length === 0 ? message : `${path.join(".")}: ${message}`));
+  throw new CodecError(`schema validation failed: ${texts.join("; ")}`, { issues });
 }
 
 /** Encodes a value. Throws a {@link CodecError} that names `key` on failure. */

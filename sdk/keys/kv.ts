@@ -4,7 +4,7 @@ import { kvMethods } from "../call/methods.ts";
 import { abortError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
-import { CompactedError, ContentionError, InvalidArgumentError, TimeoutError } from "../errors.ts";
+import { CompactedError, InvalidArgumentError, QuorateError, TimeoutError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
@@ -51,7 +51,7 @@ export type CreateResult<T> =
 
 /** Options of {@link Kv.update}. `timeout` limits all attempts together. */
 export interface UpdateOptions extends CallOptions {
-  /** `maxAttempts` is the number of conflicts after which the call fails with `ContentionError`. Default 16. */
+  /** `maxAttempts` is the number of conflicts after which the call fails with `CONTENTION`. Default 16. */
   readonly retry?: Pick<RetryOptions, "maxAttempts">;
   /** The lease to attach. Default: keep the current lease. */
   readonly leaseId?: bigint;
@@ -238,7 +238,7 @@ export class Kv {
   /**
    * Updates a key with compare-and-swap. Reads the key, calls `change` with its current version (`undefined` if it
    * does not exist), and writes the result unless the key was modified meanwhile. Conflicts are retried with
-   * backoff, so `change` may run several times. It can return `undefined` to write nothing. Throws `ContentionError`
+   * backoff, so `change` may run several times. It can return `undefined` to write nothing. Throws `CONTENTION`
    * after `retry.maxAttempts` conflicts, and `IndeterminateError`, without retrying, if the response to a write is lost.
    *
    * @example
@@ -289,7 +289,10 @@ export class Kv {
         .commit(callOptions());
       if (result.succeeded) return { updated: true, revision: result.revision, value, attempts };
       if (attempts >= maxAttempts) {
-        throw new ContentionError(`failed to update the key: conflicting writes in all ${attempts} attempts`, attempts);
+        throw new QuorateError(
+          "CONTENTION",
+          `failed to update the key: conflicting writes in all ${attempts} attempts`,
+        );
       }
       await sleep(clock, Math.min(backoffMs(updateBackoff, attempts, random), endMs - clock.nowMs()), signal, {
         ref: false,

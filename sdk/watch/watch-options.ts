@@ -26,7 +26,7 @@ export interface WatchOptions<T> {
   readonly resync?: "diff" | "error";
   /**
    * What to do when the buffer is full. `block` (default) pauses the watch and resumes it without losing events.
-   * `latest` first drops all but the newest event of each key. `error` fails with `WatchOverflowError`.
+   * `latest` first drops all but the newest event of each key. `error` fails with `WATCH_OVERFLOW`.
    */
   readonly overflow?: "block" | "latest" | "error";
   /** Capacity of the buffer in events. Default 4096. A batch is always accepted whole, even if it exceeds this. */

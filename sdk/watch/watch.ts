@@ -9,7 +9,7 @@ import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
 import { abortError, closedError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { watchChannel } from "../diagnostics.ts";
-import { CompactedError, type QuorateError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
+import { CompactedError, QuorateError, type StoreMismatchError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../internal/clock.ts";
@@ -429,7 +429,9 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   #onFull(): void {
     if (this.#options.overflow === "error") {
-      this.#end(new WatchOverflowError(`watch buffer overflow: the reader is ${this.#buffer.events} events behind`));
+      this.#end(
+        new QuorateError("WATCH_OVERFLOW", `watch buffer overflow: the reader is ${this.#buffer.events} events behind`),
+      );
       return;
     }
     // The server keeps the history, so the watch can resume later instead of buffering without bound.

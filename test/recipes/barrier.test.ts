@@ -100,8 +100,8 @@ eachTarget((world) => {
 eachTarget(
   (world) => {
     for (const [round, count, isOpened, error] of [
-      ["is full", 1, false, /already has \d+ participants/],
-      ["has opened", 1, true, /history was compacted/],
+      ["is full", 1, false, { code: "CONFLICT", message: /already has \d+ participants/ }],
+      ["has opened", 1, true, { code: "FAILED_PRECONDITION", message: /history was compacted/ }],
       ["has a free place", 2, false, undefined],
     ] as const) {
       test(`a compaction right after arrival admits no extra party when the round ${round}`, async (t) => {
@@ -120,7 +120,7 @@ eachTarget(
           return result;
         });
         const entering = new DoubleBarrier(client, name, { count }).enter().then((place) => place.release());
-        await (error === undefined ? entering : assert.rejects(entering, { code: "CONFLICT", message: error }));
+        await (error === undefined ? entering : assert.rejects(entering, error));
       });
     }
   },

@@ -49,7 +49,7 @@ eachTarget((world) => {
       await using held = await create(a, name).acquire();
       const { decode } = KeyValue;
       t.mock.method(KeyValue, "decode", (...args: Parameters<typeof decode>) => ({ ...decode(...args), lease: 0n }));
-      await assert.rejects(create(b, name).acquire(), { code: "CONFLICT", message: /without its lease/ });
+      await assert.rejects(create(b, name).acquire(), { code: "UNIMPLEMENTED", message: /without its lease/ });
       assert.deepEqual(await a.kv.keys({ prefix: name }, { createRevision: { min: held.token + 1n } }), []);
     });
   }

@@ -1,4 +1,5 @@
 // Tests of `createFetch` with real HTTP servers: routing, conformance with the global fetch, retries and ejection.
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
@@ -16,8 +17,8 @@ import { buffer, text } from "node:stream/consumers";
 import { test } from "node:test";
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import axios from "axios";
-import { type FetchOptions, Registry, ServiceFetchError } from "../../recipes/index.ts";
-import { InvalidArgumentError } from "../../sdk/index.ts";
+import { type FetchOptions, Registry } from "../../recipes/index.ts";
+import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
 import { tempDir } from "../support/temp-dir.ts";
@@ -34,7 +35,9 @@ const bodyOf = async (response: Promise<Response>): Promise<string> => (await re
 /** Returns `CODE outcome` of a request that fails. */
 async function failureOf(response: Promise<unknown>): Promise<string> {
   const error = await rejection(response);
-  assert(error instanceof ServiceFetchError && error instanceof TypeError, String(error));
+  assert(error instanceof QuorateError && error instanceof TypeError, String(error));
+  if (error.outcome === "unknown") assert(!error.retryable, "a request that was sent is not safe to repeat");
+  else if (["NO_ENDPOINTS", "CONNECTION_FAILED"].includes(error.code)) assert(error.retryable);
   return `${error.code} ${error.outcome}`;
 }
 
@@ -467,7 +470,7 @@ eachTarget((world) => {
     await waitFor("two watches remain", () => finish !== undefined && watches() === 2);
     await fetch.close();
     assert.equal(watches(), 0);
-    assert.equal(await failureOf(fetch("http://billing/")), "CLOSED notApplied");
+    await assert.rejects(fetch("http://billing/"), { name: "ClosedError", code: "CLOSED", outcome: "notApplied" });
     finish!();
     assert.equal(await slow, "finished");
     // During shutdown, known services stay callable after the client is closed.

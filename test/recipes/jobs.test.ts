@@ -237,7 +237,7 @@ eachTarget((world) => {
     await runOnce(client, name, async ({ finish }) => {
       await finish(put("1"));
       const error = await rejection(finish(put("2")));
-      assert(error instanceof QuorateError && error.code === "CONFLICT", String(error));
+      assert(error instanceof QuorateError && error.code === "FAILED_PRECONDITION", String(error));
     });
     assert.equal((await client.kv.get(`${name}-data`))?.value, "1");
   });

@@ -2,7 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { openSession, type Registration, type RegistrationState, Registry } from "../../recipes/index.ts";
+import {
+  openSession,
+  type Registration,
+  type RegistrationState,
+  Registry,
+  SessionLostError,
+} from "../../recipes/index.ts";
 import { AbortError, type Client, connect, InvalidArgumentError, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection, type World } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
@@ -339,7 +345,7 @@ eachTarget((world) => {
     await waitFor("it has failed", () => registration.state === "failed");
     assert.equal(await client.kv.get(registration.key), undefined);
     const error = await rejection(new Registry(client, { session }).register({ service, address: "b:1" }));
-    assert(error instanceof QuorateError && error.code === "SESSION_LOST");
+    assert(error instanceof SessionLostError);
   });
 });
 

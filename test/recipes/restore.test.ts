@@ -234,7 +234,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await using reader = new Topic(client, "news").read({ signal: AbortSignal.timeout(30_000) });
       await reader.ready;
       await restore();
-      await assert.rejects(reader.next(), { code: "CONFLICT", message: /is ahead of store revision/ });
+      await assert.rejects(reader.next(), { code: "FUTURE_REVISION", message: /is ahead of store revision/ });
     });
 
     // Leases and mirrors end when the cluster ID changes, so only a restored etcd can keep them.

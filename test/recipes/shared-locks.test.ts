@@ -12,7 +12,7 @@ import {
   ReadWriteLock,
   Semaphore,
 } from "../../recipes/index.ts";
-import { AbortError, type Client, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
+import { AbortError, type Client, InvalidArgumentError, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -63,7 +63,7 @@ eachTarget((world) => {
     const error = await rejection(new Semaphore(client, name, { permits: 3 }).acquire());
     assert(error instanceof QuorateError && error.code === "CONFLICT");
     assert.match(error.message, /has 2 permits, not 3: .*delete the key/);
-    assert.throws(() => new Semaphore(client, name, { permits: 0 }), RangeError);
+    assert.throws(() => new Semaphore(client, name, { permits: 0 }), InvalidArgumentError);
     // While nobody uses it the number may be changed, also for those who used it before.
     const before = new Semaphore(client, name, { permits: 2 });
     await (await before.acquire()).release();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Topic, type TopicReader } from "../../recipes/index.ts";
-import { jsonCodec } from "../../sdk/index.ts";
+import { InvalidArgumentError, jsonCodec } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { Faults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
@@ -109,7 +109,7 @@ eachTarget((world) => {
     assert.equal(invalid.length, 1);
     await reader.close();
     assert((await rejection(topic.publish({ article: 1n as unknown as number }))) instanceof Error);
-    assert.throws(() => new Topic(client, name, { retention: "1s" }), RangeError);
+    assert.throws(() => new Topic(client, name, { retention: "1s" }), InvalidArgumentError);
   });
 
   test("a named reader that restarts before its first next() misses nothing", async () => {

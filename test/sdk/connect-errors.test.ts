@@ -1,4 +1,5 @@
 // Connection errors must state the cause and the remedy.
+
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,8 +10,8 @@ import {
   type ClientOptions,
   connect,
   InvalidArgumentError,
+  QuorateError,
   type TlsOptions,
-  UnavailableError,
 } from "../../sdk/index.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
@@ -23,7 +24,7 @@ async function failureOf(client: Client): Promise<string> {
   void client.waitForReady().catch(() => undefined);
   await waitFor("an attempt has failed", () => client.inspect().endpoints[0]?.lastFailure !== undefined, 60_000);
   const error = await rejection(client.waitForReady({ timeout: "10ms" }));
-  assert(error instanceof UnavailableError, String(error));
+  assert(error instanceof QuorateError && error.code === "UNAVAILABLE", String(error));
   return error.message;
 }
 

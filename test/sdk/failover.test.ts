@@ -14,8 +14,8 @@ import {
   type ClientOptions,
   ClosedError,
   connect,
+  QuorateError,
   TimeoutError,
-  UnavailableError,
 } from "../../sdk/index.ts";
 import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { Faults } from "../support/faults.ts";
@@ -101,7 +101,7 @@ eachTarget(
       await client.kv.get("a");
       await proxy.refuse();
       const error = await rejection(client.kv.get("a", { timeout: "5s" }));
-      assert(error instanceof UnavailableError);
+      assert(error instanceof QuorateError && error.code === "UNAVAILABLE");
       assert.deepEqual([error.outcome, error.retryable], ["notApplied", true]);
       assert.match(error.message, /ECONNREFUSED/);
       await proxy.accept();
@@ -183,7 +183,7 @@ eachTarget(
 test("connect fails with UNAVAILABLE if no member is reachable", async () => {
   const [port] = await freePorts(1);
   const error = await rejection(connect({ endpoints: `http://127.0.0.1:${port}`, connectTimeout: "200ms" }));
-  assert(error instanceof UnavailableError);
+  assert(error instanceof QuorateError && error.code === "UNAVAILABLE");
   assert.deepEqual([error.code, error.outcome], ["UNAVAILABLE", "notApplied"]);
   assert.match(error.message, /^no member could be reached within 200 ms/);
   await using client = await connect({ endpoints: `127.0.0.1:${port}`, connectTimeout: "20s", lazy: true });
@@ -203,7 +203,7 @@ test("a server that does not speak HTTP/2 is rejected", async () => {
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", () => resolve()));
     const { port } = server.address() as AddressInfo;
     const error = await rejection(connect({ endpoints: `http://127.0.0.1:${port}`, connectTimeout: "300ms" }));
-    assert(error instanceof UnavailableError, String(error));
+    assert(error instanceof QuorateError && error.code === "UNAVAILABLE", String(error));
     await new Promise((resolve) => server.close(resolve));
   }
 });
@@ -261,7 +261,12 @@ test("TLS: an untrusted certificate is rejected unless rejectUnauthorized is fal
     rejection(connect(refused)),
     rejection(connect({ ...refused, tls: wrongName })),
   ]);
-  assert(error instanceof UnavailableError && nameError instanceof UnavailableError);
+  assert(
+    error instanceof QuorateError &&
+      error.code === "UNAVAILABLE" &&
+      nameError instanceof QuorateError &&
+      nameError.code === "UNAVAILABLE",
+  );
   assert.match(error.message, /certificate/i);
   assert.match(nameError.message, /certificate/i);
   await using careless = await connect({ endpoints: server.endpoint, tls: { rejectUnauthorized: false } });

@@ -8,13 +8,11 @@ import {
   CodecError,
   CompactedError,
   type Compare,
-  ContentionError,
   compare,
   InvalidArgumentError,
   jsonCodec,
   op,
   QuorateError,
-  SchemaError,
 } from "../../sdk/index.ts";
 import { eachTarget, rejection } from "./harness.ts";
 
@@ -110,7 +108,7 @@ eachTarget((world) => {
     assert.equal(age, 0);
     await kv.put(key, '{"name": 7}');
     const error = await rejection(kv.get(key, { codec: user }));
-    assert(error instanceof CodecError && error.cause instanceof SchemaError);
+    assert(error instanceof CodecError && error.issues?.length === 1);
     assert.match(error.message, /name/);
     await kv.put(key, "{");
     await assert.rejects(kv.get(key, { codec: user }), CodecError);
@@ -227,8 +225,9 @@ eachTarget((world) => {
         { retry: { maxAttempts: 3 } },
       ),
     );
-    assert(beaten instanceof ContentionError);
-    assert.deepEqual([beaten.attempts, beaten.retryable, beaten.outcome], [3, true, "notApplied"]);
+    assert(beaten instanceof QuorateError && beaten.code === "CONTENTION");
+    assert.match(beaten.message, /in all 3 attempts/);
+    assert.deepEqual([beaten.retryable, beaten.outcome], [true, "notApplied"]);
     const kept = await kv.update(key, () => undefined);
     assert.deepEqual([kept.updated, kept.value], [false, undefined]);
   });

@@ -8,16 +8,7 @@ import {
   PutResponse,
   RangeResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import {
-  AbortError,
-  compare,
-  connect,
-  IndeterminateError,
-  op,
-  QuorateError,
-  TimeoutError,
-  UnavailableError,
-} from "../../sdk/index.ts";
+import { AbortError, compare, connect, IndeterminateError, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { waitFor } from "../support/wait.ts";
@@ -186,7 +177,7 @@ test("the retry budget limits retries in a long outage", () =>
     const total = 150;
     for (let index = 0; index < total; index++) {
       const error = await rejection(client.kv.get("a", { timeout: "20s" }));
-      assert(error instanceof UnavailableError && error.retryable, String(error));
+      assert(error instanceof QuorateError && error.code === "UNAVAILABLE" && error.retryable, String(error));
     }
     const made = server.calls.filter((path) => path === rangePath).length;
     // The initial budget allows twenty retries, and no success replenishes it.

@@ -1,4 +1,5 @@
 // Watches against real servers: events, start revisions, slow readers and compaction.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -10,9 +11,9 @@ import {
   InvalidArgumentError,
   jsonCodec,
   op,
+  QuorateError,
   type Watch,
   type WatchBatch,
-  WatchOverflowError,
 } from "../../sdk/index.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
@@ -296,7 +297,7 @@ eachTarget((world) => {
         for await (const batch of watch) seen.push(brief(batch));
       })(),
     );
-    assert(error instanceof WatchOverflowError);
+    assert(error instanceof QuorateError && error.code === "WATCH_OVERFLOW");
     assert.equal(seen[0], "delta +k=0");
   });
 

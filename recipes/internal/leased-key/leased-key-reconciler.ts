@@ -95,6 +95,7 @@ export class LeasedKeyReconciler<C> {
   #deletedRevision = 0n;
   #watch: Watch<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
+  #isOutOfSessions = false;
   #isChanged = false;
   readonly #changed = new Condition();
 
@@ -253,7 +254,7 @@ export class LeasedKeyReconciler<C> {
         await this.#untilChanged();
       } catch (error) {
         if (signal.aborted) return;
-        if (isPermanent(error)) {
+        if (this.#isOutOfSessions || isPermanent(error)) {
           this.#fail(error);
           this.#options.onFailed(error);
         }
@@ -312,7 +313,7 @@ export class LeasedKeyReconciler<C> {
       return await this.#options.sessions.get(this.#ending.signal, this.#options.onError);
     } catch (error) {
       // A fixed session cannot be replaced, so this is permanent.
-      if (error instanceof SessionLostError) throw new QuorateError("SESSION_LOST", error.message, { cause: error });
+      if (error instanceof SessionLostError) this.#isOutOfSessions = true;
       throw error;
     }
   }

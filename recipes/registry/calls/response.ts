@@ -3,7 +3,7 @@
 import type { IncomingMessage } from "node:http";
 import { pipeline, type Readable, type Transform } from "node:stream";
 import zlib from "node:zlib";
-import { ServiceFetchError } from "./fetch-error.ts";
+import { FetchError } from "./fetch-error.ts";
 import { StreamedBody } from "./request-body.ts";
 import type { OutgoingRequest } from "./transport.ts";
 
@@ -34,13 +34,7 @@ export function toResponse(message: IncomingMessage, request: OutgoingRequest, i
     return located(response, request.url.origin + request.url.pathname + request.url.search, isRedirected);
   } catch (error) {
     message.destroy();
-    throw new ServiceFetchError(
-      "CONNECTION_FAILED",
-      request.url,
-      `invalid response with status ${status}`,
-      true,
-      error,
-    );
+    throw new FetchError("CONNECTION_FAILED", request.url, `invalid response with status ${status}`, true, error);
   }
 }
 
@@ -79,7 +73,7 @@ function toWebStream(message: IncomingMessage, { url, signal }: OutgoingRequest)
         const onError = (error: Error): void => {
           const reason = `the response body is incomplete: ${error.message}`;
           controller.error(
-            signal?.aborted ? signal.reason : new ServiceFetchError("CONNECTION_FAILED", url, reason, true, error),
+            signal?.aborted ? signal.reason : new FetchError("CONNECTION_FAILED", url, reason, true, error),
           );
         };
         if (source.errored) return onError(source.errored);
@@ -117,7 +111,7 @@ const credentialHeaders = ["authorization", "cookie", "proxy-authorization"];
 /** Returns the request that follows a redirect. */
 export function redirected(request: OutgoingRequest, { statusCode, headers }: IncomingMessage): OutgoingRequest {
   const reject = (reason: string): never => {
-    throw new ServiceFetchError("REDIRECT_FAILED", request.url, reason, true);
+    throw new FetchError("REDIRECT_FAILED", request.url, reason, true);
   };
   // Node.js decodes headers as Latin-1, but servers send unescaped locations in UTF-8.
   const location = Buffer.from(headers.location!, "latin1").toString();

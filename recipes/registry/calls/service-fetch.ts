@@ -3,7 +3,7 @@
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
-import { type Duration, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
+import { ClosedError, type Duration, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
@@ -12,7 +12,7 @@ import { checkedService } from "../records/endpoint-record.ts";
 import { httpVerdict } from "../resolver/outlier-detection.ts";
 import type { Attempt, AttemptEnd } from "./connection-race.ts";
 import { destinationOf, formatDestination } from "./destination.ts";
-import { ServiceFetchError } from "./fetch-error.ts";
+import { FetchError } from "./fetch-error.ts";
 import { readAhead, StreamedBody } from "./request-body.ts";
 import { discard, isRedirect, located, redirected, toResponse } from "./response.ts";
 import {
@@ -68,7 +68,8 @@ export interface ServiceFetch extends AsyncDisposable {
   /**
    * Sends a request and resolves when the response headers arrive, whatever the status.
    *
-   * @throws {ServiceFetchError} There is no response. After an abort, it rejects with the signal's reason instead.
+   * @throws {QuorateError} There is no response. Like a network error of `fetch`, the error is also a `TypeError`. After
+   *   an abort, it rejects with the signal's reason instead.
    */
   (input: string | URL | Request, init?: ServiceRequestInit): Promise<Response>;
   /** Stops watching the services and rejects new requests. Requests in flight finish. Idempotent. */
@@ -145,7 +146,7 @@ class FetchClient {
         discard(message);
         if (request.redirect === "error" || redirects === maxRedirects) {
           const reason = redirects === 0 ? 'redirected, but `redirect` is "error"' : "too many redirects";
-          throw new ServiceFetchError("REDIRECT_FAILED", outgoing.url, reason, true);
+          throw new FetchError("REDIRECT_FAILED", outgoing.url, reason, true);
         }
         outgoing = redirected(outgoing, message);
         service = this.#route(outgoing.url, true);
@@ -174,12 +175,12 @@ class FetchClient {
    * contents of the registry, so a service without instances is not looked up in DNS.
    */
   #route(url: URL, isSent: boolean): string | undefined {
-    if (this.#isClosed && !isSent) throw new ServiceFetchError("CLOSED", url, "this fetch function is closed", false);
+    if (this.#isClosed && !isSent) throw new ClosedError("failed to fetch: this fetch function is closed");
     const { protocol, hostname, port } = url;
     if (protocol === "data:" || protocol === "blob:") return undefined;
     // The global fetch of Bun and Deno also reads `file:` URLs.
     if (protocol !== "http:" && protocol !== "https:") {
-      throw new ServiceFetchError("HOST_NOT_ALLOWED", url, `the scheme ${protocol} is not supported`, isSent);
+      throw new FetchError("HOST_NOT_ALLOWED", url, `the scheme ${protocol} is not supported`, isSent);
     }
     const mapped = this.#services.get(hostname);
     if (mapped === undefined && this.#isExternal(url)) return undefined;
@@ -188,7 +189,7 @@ class FetchClient {
     const reason = isService
       ? "the URL of a service has no port; remove it, or add the host to `externalHosts`"
       : `${hostname} is not a service name; add it to \`externalHosts\`${isIP(hostname) ? "" : " or `serviceHosts`"}`;
-    throw new ServiceFetchError("HOST_NOT_ALLOWED", url, reason, isSent);
+    throw new FetchError("HOST_NOT_ALLOWED", url, reason, isSent);
   }
 
   #callerOf(service: string): ServiceCaller {
@@ -261,10 +262,11 @@ class FetchClient {
       const code = last.end === "timeout" ? "ATTEMPT_TIMEOUT" : "CONNECTION_FAILED";
       const remedy = last.end === "timeout" ? "; for a slow request, raise `attemptTimeout`" : "";
       const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
-      throw new ServiceFetchError(code, url, reason, isSent, exchange.error);
+      throw new FetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
-      const code = cause instanceof QuorateError && cause.code === "NO_ENDPOINTS" ? cause.code : "RESOLVE_FAILED";
-      const failure = attempts > 0 ? cause : new ServiceFetchError(code, url, reasonOf(cause), isSent, cause);
+      const hasOwnCode = cause instanceof QuorateError && (cause.code === "NO_ENDPOINTS" || cause.code === "STALE");
+      const code = hasOwnCode ? cause.code : "RESOLVE_FAILED";
+      const failure = attempts > 0 ? cause : new FetchError(code, url, reasonOf(cause), isSent, cause);
       const error = signal?.aborted ? signal.reason : failure;
       publish({ status: undefined, error });
       throw error;

@@ -8,7 +8,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
-import { waitTimeoutError } from "../../errors.ts";
+import { waitTimeoutError, withOutcome } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../../internal/leased-key/presence.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
@@ -250,7 +250,9 @@ export class Registration
       () => this.#showStatus(),
       () => undefined,
     );
-    await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(updating, signal));
+    await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(updating, signal)).catch(
+      withOutcome("unknown"),
+    );
   }
 
   /**
@@ -281,7 +283,10 @@ export class Registration
     this.#drainedBy = undefined;
     this.#report(undefined);
     const applying = this.#apply();
-    if (this.#isHealthy) await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(applying, signal));
+    if (this.#isHealthy)
+      await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(applying, signal)).catch(
+        withOutcome("unknown"),
+      );
     else applying.catch(() => undefined);
   }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
-import { connect, QuotaExceededError } from "../../../sdk/index.ts";
+import { connect } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -89,7 +89,7 @@ test("all members enforce a quota on a large prefix, also after a restart and a 
     members[2] = await start(specs[2]!, "existing");
     for (const { clientUrl } of specs) {
       await using direct = await connect({ endpoints: clientUrl, requestTimeout: "60s" });
-      await assert.rejects(direct.kv.put("big/more", ""), QuotaExceededError);
+      await assert.rejects(direct.kv.put("big/more", ""), { code: "QUOTA_EXCEEDED" });
       assert.deepEqual((await json(clientUrl, "quota list")).quotas, quotas);
     }
     await client.kv.delete({ prefix: "big/0/" }, { timeout: "600s" });

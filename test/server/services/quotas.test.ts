@@ -1,9 +1,10 @@
 // Prefix quotas, rate limits and `top` on a member, through the SDK, the CLI and the HTTP APIs. The member's clock is
 // stopped, so token buckets refill only when the test advances it.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Mutex, openSession, Queue } from "../../../recipes/index.ts";
-import { type Client, connect, op, QuotaExceededError, RateLimitError } from "../../../sdk/index.ts";
+import { type Client, connect, op, QuorateError, RateLimitError } from "../../../sdk/index.ts";
 import { groupOf, PrefixGroups } from "../../../server/lib/collections/prefix-groups.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { nextTurn } from "../../../server/lib/sleep.ts";
@@ -84,7 +85,7 @@ test("quotas and rate limits", async (t) => {
     const lease = await app.lease.grant({ ttl: "1h" });
     await app.kv.put("app/a/2", "", { leaseId: lease.id });
     const exceeded = (text: RegExp) => (error: unknown) => {
-      assert(error instanceof QuotaExceededError, String(error));
+      assert(error instanceof QuorateError && error.code === "QUOTA_EXCEEDED", String(error));
       assert.deepEqual([error.outcome, error.retryable], ["notApplied", false]);
       assert.match(error.message, text);
       return true;
@@ -121,7 +122,7 @@ test("quotas and rate limits", async (t) => {
     const queue = new Queue(client, "app/jobs", { idRetention: "1m", retry: { backoff: 0 } });
     for (let n = 0; n < 30; n++) await queue.add("x".repeat(100), { id: `${n}` });
     await must("root", "quota set app/jobs/ --max-keys=5 --max-bytes=1000");
-    await assert.rejects(queue.add("more"), QuotaExceededError);
+    await assert.rejects(queue.add("more"), { code: "QUOTA_EXCEEDED" });
     await (await queue.take()).fail("once", { delay: 0 });
     await (await queue.take()).release();
     for (let n = 0; n < 30; n++) await (await queue.take()).done();

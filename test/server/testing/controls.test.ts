@@ -113,7 +113,7 @@ test("a partition resets existing and new connections until it is healed", async
   const { server, client } = pair;
   await client.kv.put("a", "1");
   server.partition();
-  assert.match((await rejection(client.kv.get("a", { timeout: 200 }))).name, /UnavailableError|TimeoutError/);
+  await assert.rejects(client.kv.get("a", { timeout: 200 }), { code: /^(UNAVAILABLE|TIMEOUT)$/ });
   assert.match((await rejection(connect({ endpoints: server.endpoint, connectTimeout: 200 }))).name, /Unavailable/);
   server.heal();
   server.heal();

@@ -111,7 +111,7 @@ test("a fatal error resets connections and is reported to the test", async (t) =
   // Advance far enough to trigger a flush.
   assert.match((await rejection(server.advance("10s"))).message, text);
   mock.restore();
-  assert.match((await rejection(client.kv.get("key", { timeout: 200 }))).name, /UnavailableError|TimeoutError/);
+  await assert.rejects(client.kv.get("key", { timeout: 200 }), { code: /^(UNAVAILABLE|TIMEOUT)$/ });
   assert.match((await rejection(server.compact())).message, text);
   assert.match((await rejection(server.close())).message, text);
 });

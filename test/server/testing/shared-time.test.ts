@@ -55,7 +55,7 @@ test("timeouts fire for the clients while the server is paused", async (t) => {
   await server.advance("1m");
   await waiting;
   server.pause();
-  const reading = assert.rejects(client.kv.get("a", { timeout: "10m" }), /TimeoutError|UnavailableError/);
+  const reading = assert.rejects(client.kv.get("a", { timeout: "10m" }), { code: /^(TIMEOUT|UNAVAILABLE)$/ });
   await server.advance("30s");
   await reading;
 });

@@ -93,8 +93,8 @@ export const jobs: Workload = (cluster) => {
 async function passDoubleBarrier(app: App): Promise<void> {
   const barrier = new DoubleBarrier(app.client, "barrier", { ...app.options, count: 2 });
   const handle = await barrier.enter({ timeout: 2000 }).catch((error: unknown) => {
-    // The round is full.
-    if (!(error instanceof QuorateError && error.code === "CONFLICT")) throw error;
+    // The round is full, or may have been before a compaction.
+    if (!(error instanceof QuorateError && ["CONFLICT", "FAILED_PRECONDITION"].includes(error.code))) throw error;
   });
   await app.dwell();
   await handle?.leave({ timeout: 2000 });
