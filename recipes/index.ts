@@ -54,8 +54,8 @@ export type {
   WidenOptions,
 } from "./config/releases/release-types.ts";
 export type { RecipeDiagnostics } from "./diagnostics.ts";
-export { Election, type Leader, type Leadership } from "./election/election.ts";
-export type { LeaderWatch } from "./election/leader-watch.ts";
+export { Election, type Leadership } from "./election/election.ts";
+export type { Leader, LeaderWatch } from "./election/leader-watch.ts";
 export { OwnershipLostError, SessionLostError } from "./errors.ts";
 export { Group, type GroupOptions } from "./group/group.ts";
 export type { GroupMember, GroupMemberList } from "./group/member-list.ts";

@@ -10,6 +10,8 @@ export { readTls } from "./connection/tls-source.ts";
 export type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "./diagnostics.ts";
 export { toMs } from "./duration.ts";
 export type { ErrorDetails, LeaseLostReason } from "./errors.ts";
+export { checkOptions } from "./internal/options.ts";
+export { ttlToMs } from "./internal/ttl.ts";
 export { decodeValue, encodeValue, validate } from "./keys/codec.ts";
 export { prefixEnd } from "./keys/keys.ts";
 export type { OpResults } from "./keys/txn.ts";

@@ -7,7 +7,11 @@ import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";
 
-/** A fully resolved configuration. The documented defaults are those of the `quorate serve` flags. */
+/**
+ * A fully resolved configuration. The documented defaults are those of the `quorate serve` flags.
+ *
+ * @experimental
+ */
 export interface MemberConfig
   extends StorageConfig,
     BootstrapConfig,

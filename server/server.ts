@@ -89,8 +89,12 @@ export interface StartOptions {
   readonly signal?: AbortSignal;
 }
 
-/** A running member. */
-export interface Member {
+/**
+ * A running member.
+ *
+ * @experimental
+ */
+export interface RunningMember {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   /** URLs of the client listeners, with the ports that were bound. */
@@ -107,7 +111,7 @@ export interface Member {
 }
 
 /** A member with access to its replica, for in-process use. */
-export interface OpenMember extends Member {
+export interface OpenMember extends RunningMember {
   readonly replica: Replica;
 }
 
@@ -133,7 +137,7 @@ const removedText = "this member was permanently removed from its cluster and ca
  * @throws FeatureVersionError if the cluster or the data requires a newer build.
  * @throws WalError or StorageError if the WAL or the store is corrupt or cannot be read.
  */
-export async function startMember(config: MemberConfig, options: StartOptions): Promise<Member> {
+export async function startMember(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
   // Imported lazily, because other environments do not need LMDB.
   const { systemEnv } = await import("./member/system-env.ts");
   return startMemberOn(systemEnv, config, options);

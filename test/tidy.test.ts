@@ -317,6 +317,7 @@ const rules: readonly Rule[] = [
       "package:nice-grpc-common",
     ],
   },
+  { prefix: "server/embedded.ts", may: ["server/", "sdk/index.ts"] },
   { prefix: "server/", may: ["server/", "node:"] },
   {
     prefix: "sdk/",

@@ -11,19 +11,7 @@ import { Ownership } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { LeaderWatch } from "./leader-watch.ts";
-
-/** The leader of an election, or a candidate. */
-export interface Leader {
-  /** The key in the store. */
-  readonly key: string;
-  /** ID of the lease. */
-  readonly leaseId: bigint;
-  /** Fencing token: the create revision of the key, which increases with every new leader. */
-  readonly token: bigint;
-  /** The most recently proclaimed value. */
-  readonly value: string;
-}
+import { LeaderWatch, type Leader } from "./leader-watch.ts";
 
 /**
  * A won election, returned by {@link Election.campaign}. Use `commit` for leader-only writes, and pass

@@ -3,7 +3,18 @@
 
 import type { Client, Watch, WatchBatch, WatchEvent } from "../../sdk/index.ts";
 import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
-import type { Leader } from "./election.ts";
+
+/** The leader of an election, or a candidate. */
+export interface Leader {
+  /** The key in the store. */
+  readonly key: string;
+  /** ID of the lease. */
+  readonly leaseId: bigint;
+  /** Fencing token: the create revision of the key, which increases with every new leader. */
+  readonly token: bigint;
+  /** The most recently proclaimed value. */
+  readonly value: string;
+}
 
 /**
  * An async iterator of leader changes, returned by {@link Election.observe}. Each has the store `revision`, which never

@@ -9,7 +9,11 @@ import { GroupMemberList } from "./member-list.ts";
 import { type MemberRecord, memberCodec } from "./member-record.ts";
 import { type JoinOptions, Membership } from "./membership.ts";
 
-/** Options of {@link Group}. */
+/**
+ * Options of {@link Group}.
+ *
+ * @experimental
+ */
 export interface GroupOptions<S extends StandardSchema = StandardSchema> {
   /** Standard Schema (zod, valibot, arktype, ...) that validates member data. Default: any JSON value. */
   readonly schema?: S;
@@ -23,6 +27,7 @@ export interface GroupOptions<S extends StandardSchema = StandardSchema> {
  *
  * Members observe changes at slightly different times. Use a {@link Mutex} or an {@link Election} for mutual exclusion.
  *
+ * @experimental
  * @example
  * const workers = new Group(client, "workers", { schema: z.object({ slots: z.number() }) });
  * await using membership = await workers.join({ data: { slots: 4 } });

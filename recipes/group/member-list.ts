@@ -5,7 +5,11 @@ import { ListWatch } from "../internal/list-watch.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import type { MemberRecord } from "./member-record.ts";
 
-/** A member of a {@link Group}. */
+/**
+ * A member of a {@link Group}.
+ *
+ * @experimental
+ */
 export interface GroupMember<T = unknown> {
   /** The member ID, unique within the group. */
   readonly id: string;
@@ -22,6 +26,8 @@ export interface GroupMember<T = unknown> {
 /**
  * A live list of a group's members, returned by {@link Group.members}. While the cluster is unreachable the list keeps
  * its last state, and {@link staleForMs} reports its age.
+ *
+ * @experimental
  */
 export class GroupMemberList<T = unknown>
   extends EventEmitter<{

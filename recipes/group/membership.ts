@@ -12,7 +12,11 @@ import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { type Author, checkedMemberId, encodeMember, readMember } from "./member-record.ts";
 
-/** Options of {@link Group.join}. */
+/**
+ * Options of {@link Group.join}.
+ *
+ * @experimental
+ */
 export interface JoinOptions<T = unknown> {
   /**
    * Member ID, without slashes. If another process later joins with the same ID, this membership becomes `replaced`.
@@ -28,6 +32,8 @@ const states = { absent: "joining", present: "joined", suspended: "suspended" } 
 /**
  * A membership in a group, returned by {@link Group.join}. It is not a lock: during a partition, the other members may
  * see this one expire and redistribute its work before this process notices.
+ *
+ * @experimental
  */
 export class Membership<T = unknown>
   extends EventEmitter<{

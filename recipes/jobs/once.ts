@@ -22,6 +22,7 @@ type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
  * @throws {TimeoutError} `timeout` elapsed before the lock was acquired. By default the call waits 30 s for the
  *   cluster, and without limit for an instance that is running the task.
  *
+ * @experimental
  * @example
  * await runOnce(client, "migrations/2026-12-orders", async ({ finish }) => {
  *   const { items } = await client.kv.list({ prefix: "order/" });

@@ -1,6 +1,10 @@
 // The value of a schedule's key: one flat JSON object with the last run and the pattern in effect.
 
-/** The stored record of a run. */
+/**
+ * The stored record of a run.
+ *
+ * @experimental
+ */
 export interface ScheduleRun {
   /** The scheduled time of the run. */
   readonly scheduledAt: Date;

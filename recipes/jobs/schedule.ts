@@ -33,7 +33,11 @@ import {
   type SingletonState,
 } from "./singleton.ts";
 
-/** Options of {@link startSchedule}. */
+/**
+ * Options of {@link startSchedule}.
+ *
+ * @experimental
+ */
 export interface ScheduleOptions extends SingletonOptions {
   /** IANA time zone of the pattern, such as `Europe/Berlin`. Default: `UTC`, so that all instances agree. */
   readonly timeZone?: string;
@@ -56,7 +60,11 @@ export interface ScheduleOptions extends SingletonOptions {
   readonly gracePeriod?: Duration;
 }
 
-/** The argument of the job passed to {@link startSchedule}. */
+/**
+ * The argument of the job passed to {@link startSchedule}.
+ *
+ * @experimental
+ */
 export interface ScheduleContext extends SingletonContext {
   /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
   readonly scheduledAt: Date;
@@ -69,7 +77,11 @@ const maxClockDifferenceMs = 60_000;
 /** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */
 const maxCrashes = 3;
 
-/** A scheduled job, returned by {@link startSchedule}. */
+/**
+ * A scheduled job, returned by {@link startSchedule}.
+ *
+ * @experimental
+ */
 export class Schedule
   extends EventEmitter<{
     /** Emitted on every state transition. */
@@ -334,6 +346,7 @@ function parsed(pattern: string, timeZone: string): Cron {
  *
  * @throws {InvalidArgumentError} The pattern or time zone is invalid.
  *
+ * @experimental
  * @example
  * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ scheduledAt, signal }) => {
  *   await fetch(`https://reports.example/${scheduledAt.toISOString()}`, { method: "POST", signal });

@@ -23,10 +23,16 @@ import type { SessionInit } from "../session/session-source.ts";
  * - `running`: the task is running here.
  * - `backoff`: the task ended here, and this instance waits before it campaigns again.
  * - `closed`: stopped. Final.
+ *
+ * @experimental
  */
 export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
-/** Options of {@link startSingleton}. */
+/**
+ * Options of {@link startSingleton}.
+ *
+ * @experimental
+ */
 export interface SingletonOptions extends RecipeOptions {
   /** A label stored with this instance's host name and process ID, visible to other clients. */
   readonly label?: string;
@@ -37,7 +43,11 @@ export interface SingletonOptions extends RecipeOptions {
   readonly restartDelay?: Duration;
 }
 
-/** The argument of the task passed to {@link startSingleton}. */
+/**
+ * The argument of the task passed to {@link startSingleton}.
+ *
+ * @experimental
+ */
 export interface SingletonContext {
   /**
    * Aborts when the task must stop: either leadership was lost and another instance may start, or `close()` was called.
@@ -51,7 +61,11 @@ export interface SingletonContext {
 const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
-/** A task that runs on one instance at a time, returned by {@link startSingleton}. */
+/**
+ * A task that runs on one instance at a time, returned by {@link startSingleton}.
+ *
+ * @experimental
+ */
 export class Singleton
   extends EventEmitter<{
     /** Emitted on every state transition. */
@@ -211,6 +225,7 @@ export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
  * running. Use `leadership` for writes that must not overlap. If `options.session` is a {@link Session}, the singleton
  * closes when that session is lost; otherwise it opens a new one.
  *
+ * @experimental
  * @example
  * import { setTimeout } from "node:timers/promises";
  * await using cleanup = startSingleton(client, "jobs/cleanup", async ({ signal, leadership }) => {

@@ -13,7 +13,11 @@ import { type QueueItem, whileSessionLives } from "./item.ts";
 
 const maxTakeBackoffMs = 10_000;
 
-/** Options of {@link Queue.consume}. */
+/**
+ * Options of {@link Queue.consume}.
+ *
+ * @experimental
+ */
 export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
@@ -33,7 +37,11 @@ export interface ItemSource<T> {
   close(): Promise<void>;
 }
 
-/** Delivers the items of a queue to a handler. Returned by {@link Queue.consume}. */
+/**
+ * Delivers the items of a queue to a handler. Returned by {@link Queue.consume}.
+ *
+ * @experimental
+ */
 export class Consumer<T = string>
   extends EventEmitter<{
     /** The state has changed. */

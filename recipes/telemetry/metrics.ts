@@ -56,6 +56,7 @@ const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeM
  * @param prometheus The `prom-client` module, version 15.
  * @returns A subscription. Disposing of it stops collecting and removes the metrics from the registry.
  *
+ * @experimental
  * @example
  * import * as prometheus from "prom-client";
  * import { collectMetrics } from "quorate-client";

@@ -30,7 +30,11 @@ import {
 } from "../internal/waiting.ts";
 import { isChildKey, lenientText } from "../ownership/contenders.ts";
 
-/** Options of {@link Topic.read}. */
+/**
+ * Options of {@link Topic.read}.
+ *
+ * @experimental
+ */
 export interface TopicReadOptions {
   /**
    * Makes the reader durable: its position is stored under this name, and reading resumes from there. Use a name in one
@@ -58,7 +62,11 @@ export interface TopicReadOptions {
   readonly onMissed?: (count: number) => unknown;
 }
 
-/** A message read from a {@link Topic}. */
+/**
+ * A message read from a {@link Topic}.
+ *
+ * @experimental
+ */
 export interface TopicMessage<T = string> {
   /** The message's create revision, greater than that of every earlier message. */
   readonly position: bigint;
@@ -93,6 +101,8 @@ const defaultSaveTimeoutMs = 3000;
 /**
  * An async iterator of messages, returned by {@link Topic.read}. A message is acknowledged when the next one is
  * requested, so a named reader receives the last message again after a crash or after leaving the loop.
+ *
+ * @experimental
  */
 export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessage<T>>, AsyncDisposable {
   readonly #client: Client;

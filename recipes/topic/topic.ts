@@ -22,7 +22,11 @@ import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
 import { messageKeyPrefix, publishedKey, TopicReader, type TopicReadOptions } from "./topic-reader.ts";
 
-/** Options of {@link Topic}. */
+/**
+ * Options of {@link Topic}.
+ *
+ * @experimental
+ */
 export interface TopicOptions<T> {
   /** Codec for message values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
@@ -37,6 +41,7 @@ export interface TopicOptions<T> {
  * and is deleted after `retention`, whether or not it was read. Use a {@link Queue} to distribute work and a
  * {@link SharedValue} to share state.
  *
+ * @experimental
  * @example Cache invalidation
  * const changes = new Topic(client, "topics/prices");
  * for await (const { value: article } of changes.read()) cache.delete(article);

@@ -10,13 +10,21 @@ import type { RecipeOptions } from "../options.ts";
 import { sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
 
-/** Options of {@link SharedValue}. */
+/**
+ * Options of {@link SharedValue}.
+ *
+ * @experimental
+ */
 export interface SharedValueOptions<T> extends RecipeOptions {
   /** Codec for the value. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
 }
 
-/** A snapshot of a {@link SharedValue}. */
+/**
+ * A snapshot of a {@link SharedValue}.
+ *
+ * @experimental
+ */
 export interface ValueSnapshot<T> {
   /** The value; `undefined` if the key does not exist. */
   readonly value: T | undefined;
@@ -31,6 +39,7 @@ export interface ValueSnapshot<T> {
  * Reads and writes reject with {@link TimeoutError} after `timeout`, and with `CodecError` if the codec rejects a
  * value. Writes reject with {@link IndeterminateError} if their outcome cannot be determined.
  *
+ * @experimental
  * @example
  * const limit = new SharedValue(client, "limits/uploads", { codec: jsonCodec(z.number()) });
  * await limit.update((megabytes = 10) => megabytes * 2);

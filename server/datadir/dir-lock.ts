@@ -11,7 +11,11 @@ import type { Clock, Timer } from "../lib/clock.ts";
 import { sleep } from "../lib/sleep.ts";
 import { keepProcessAlive } from "../lib/system/system-clock.ts";
 
-/** The data directory or WAL directory is locked by another member, in this process or another one. */
+/**
+ * The data directory or WAL directory is locked by another member, in this process or another one.
+ *
+ * @experimental
+ */
 export class DataDirLockedError extends Error {
   override readonly name = "DataDirLockedError";
 }

@@ -37,6 +37,8 @@ export interface InitialPeer {
 
 /**
  * The member cannot start with its configuration or the contents of its data directory. The message gives the remedy.
+ *
+ * @experimental
  */
 export class StartError extends Error {
   override readonly name = "StartError";

@@ -42,3 +42,15 @@ export const silentLogger: Logger = {
   log: () => undefined,
   child: () => silentLogger,
 };
+
+/** The methods of an application's logger, as in pino and the SDK. */
+type ApplicationLogger = { readonly [Level in Exclude<LogLevel, "fatal">]: (fields: object, message: string) => void };
+
+/** Adapts the logger of a program that embeds a member. Without one, messages are discarded. */
+export function toServerLogger(logger: ApplicationLogger | undefined, bindings: LogFields = {}): Logger {
+  if (logger === undefined) return silentLogger;
+  return {
+    log: (level, message, fields) => logger[level === "fatal" ? "error" : level]({ ...bindings, ...fields }, message),
+    child: (caller) => toServerLogger(logger, { caller }),
+  };
+}

@@ -5,35 +5,8 @@ import { maintenanceIntervals } from "../core/replica/maintenance/maintenance-in
 import { defaultKeepalive } from "../transport/http2/keepalive.ts";
 import { defaultLimits } from "../transport/limits.ts";
 
-/**
- * Server settings that a test can override, for example to hit a limit quickly. All are optional.
- *
- * - `apiVersion`: the etcd version that the server reports. Default: `"3.6.0"`.
- * - `authTokenTtlMs`: how long an auth token stays valid after its last use. Default: 300,000 (5 minutes).
- * - `autoCompaction`: `{ mode: "periodic", retentionMs }` or `{ mode: "revision", retentionRevisions }`; undefined
- *   disables it. Default: `{ mode: "adaptive", retentionMs }` with 24 hours, which compacts earlier near the quota.
- * - `quotaBytes`: the storage quota, above which the NOSPACE alarm is raised; 0 for none. Default: 2 GiB.
- * - `maxRequestBytes`: the maximum size of a request. Default: 1.5 MiB.
- * - `maxTxnOps`: the maximum number of comparisons, or of operations in one branch, of a txn. Default: 128.
- * - `httpAccess`: the origins of web pages that may use the HTTP APIs, and further host names. Default: none.
- * - `watchProgressIntervalMs`: the interval of watch progress notifications. Default: 600,000 (10 minutes).
- */
-export type TestSettings = Partial<
-  Pick<
-    MemberConfig,
-    | "apiVersion"
-    | "authTokenTtlMs"
-    | "autoCompaction"
-    | "httpAccess"
-    | "quotaBytes"
-    | "maxRequestBytes"
-    | "maxTxnOps"
-    | "watchProgressIntervalMs"
-  >
->;
-
 /** @param clientUrl The advertised client URL. This is the proxy's address; the member listens on another port. */
-export function memberConfigOf(clientUrl: string, settings: TestSettings): MemberConfig {
+export function memberConfigOf(clientUrl: string, settings: Partial<MemberConfig>): MemberConfig {
   const name = "test";
   // Never dialed, since there are no other members.
   const peerUrls = ["http://127.0.0.1:0"];

@@ -1,16 +1,17 @@
 // An in-process server for tests, with control over time and injected faults.
 
-import type { Clock, Duration } from "../../sdk/index.ts";
-import { toMs } from "../../sdk/internal.ts";
+import type { Clock, Duration, DurationString, Logger } from "../../sdk/index.ts";
+import { checkOptions, toMs, ttlToMs } from "../../sdk/internal.ts";
+import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { encodeCompaction } from "../core/state/request-codec.ts";
-import { type Logger, silentLogger } from "../lib/logger.ts";
+import { toServerLogger } from "../lib/logger.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system/system-clock.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { FaultProxy } from "./fault-proxy.ts";
-import { memberConfigOf, type TestSettings } from "./member-config.ts";
+import { memberConfigOf } from "./member-config.ts";
 import { MemoryEnv } from "./memory-env.ts";
 import { TestClock } from "./test-clock.ts";
 
@@ -22,23 +23,23 @@ const quietTurns = 5;
 
 /** Options of {@link startTestServer}. */
 export interface TestServerOptions {
-  /** Receives the server's log entries. Default: they are discarded. */
+  /** Receives the server's log entries: any logger with pino's methods. Default: they are discarded. */
   readonly logger?: Logger;
-  /** Overrides for server limits and intervals. Default: the values of `quorate serve`. */
-  readonly settings?: TestSettings;
-}
-
-/** Options of {@link TestServer.partition}. */
-export interface PartitionOptions {
-  /**
-   * How the partition appears to clients:
-   * - `reset`: open connections are reset, and so are new ones.
-   * - `silence`: connections stay open but nothing is delivered, as with packet loss. Data that was sent meanwhile
-   *   arrives after {@link TestServer.heal}.
-   *
-   * Default: `reset`.
-   */
-  readonly as?: "reset" | "silence";
+  /** Overrides for server limits and intervals, for example to hit a limit quickly. The defaults are those of `quorate serve`. */
+  readonly settings?: {
+    /** The etcd version that the server reports. Default: `"3.6.0"`. */
+    readonly apiVersion?: string;
+    /** How long an auth token stays valid after its last use. Default: `"5m"`. */
+    readonly authTokenTtl?: DurationString;
+    /** The storage quota, above which the NOSPACE alarm is raised; 0 for none. Default: 2 GiB. */
+    readonly quotaBytes?: number;
+    /** The maximum size of a request. Default: 1.5 MiB. */
+    readonly maxRequestBytes?: number;
+    /** The maximum number of comparisons, or of operations in one branch, of a txn. Default: 128. */
+    readonly maxTxnOps?: number;
+    /** The interval of watch progress notifications. Default: `"10m"`. */
+    readonly watchProgressInterval?: Duration;
+  };
 }
 
 /**
@@ -48,6 +49,7 @@ export interface PartitionOptions {
  * Works with `node:test`, Vitest and Jest. Jest projects that use ES modules need
  * `NODE_OPTIONS=--experimental-vm-modules`.
  *
+ * @throws {InvalidArgumentError} An option or setting is unknown or invalid.
  * @returns The server, ready to accept requests. Close it with {@link TestServer.close} or `await using`.
  * @example
  * await using server = await startTestServer();
@@ -70,7 +72,8 @@ export class TestServer implements AsyncDisposable {
    * clock also follows real time, so a test that never advances it needs no care.
    */
   readonly clientOptions: { readonly endpoints: string; readonly clock: Clock };
-  readonly #options: TestServerOptions;
+  readonly #logger: Logger | undefined;
+  readonly #settings: Partial<MemberConfig>;
   readonly #proxy: FaultProxy;
   readonly #clock = new TestClock();
   /** Separate from the server's clock, because the clients keep running while the server is paused. */
@@ -81,14 +84,15 @@ export class TestServer implements AsyncDisposable {
   /** The running member, or the one that is starting. */
   #member: Promise<OpenMember>;
   #isPaused = false;
-  #partition: PartitionOptions["as"];
+  #partition: "reset" | "silence" | undefined;
   /** The fatal error that stopped the member, if any. */
   #failure: Error | undefined;
   #closing: Promise<void> | undefined;
 
-  private constructor(proxy: FaultProxy, options: TestServerOptions) {
+  private constructor(proxy: FaultProxy, logger: Logger | undefined, settings: Partial<MemberConfig>) {
     this.#proxy = proxy;
-    this.#options = options;
+    this.#logger = logger;
+    this.#settings = settings;
     this.endpoint = proxy.url;
     this.clientOptions = { endpoints: proxy.url, clock: this.#clientClock };
     this.#member = this.#startMember();
@@ -96,7 +100,9 @@ export class TestServer implements AsyncDisposable {
 
   /** @internal */
   static async start(options: TestServerOptions): Promise<TestServer> {
-    const server = new TestServer(await FaultProxy.open(), options);
+    checkOptions(options, ["logger", "settings"], "startTestServer");
+    const settings = toMemberSettings(options.settings);
+    const server = new TestServer(await FaultProxy.open(), options.logger, settings);
     try {
       await server.#member;
     } catch (error) {
@@ -276,7 +282,19 @@ export class TestServer implements AsyncDisposable {
    * server.heal();
    * await client.waitForReady();
    */
-  partition({ as = "reset" }: PartitionOptions = {}): void {
+  partition({
+    as = "reset",
+  }: {
+    /**
+     * How the partition appears to clients:
+     * - `reset`: open connections are reset, and so are new ones.
+     * - `silence`: connections stay open but nothing is delivered, as with packet loss. Data that was sent meanwhile
+     *   arrives after {@link TestServer.heal}.
+     *
+     * Default: `reset`.
+     */
+    readonly as?: "reset" | "silence";
+  } = {}): void {
     this.#assertOpen();
     this.#partition = as;
     this.#setRule();
@@ -336,9 +354,8 @@ export class TestServer implements AsyncDisposable {
   }
 
   async #startMember(): Promise<OpenMember> {
-    const { logger = silentLogger, settings = {} } = this.#options;
-    const member = await startMemberOn(this.#env, memberConfigOf(this.endpoint, settings), {
-      logger,
+    const member = await startMemberOn(this.#env, memberConfigOf(this.endpoint, this.#settings), {
+      logger: toServerLogger(this.#logger),
       onFailed: (error) => this.#onFailed(error),
       onRemoved: () => this.#onFailed(new Error("the member was removed from the cluster")),
     });
@@ -398,4 +415,20 @@ export class TestServer implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
+}
+
+function toMemberSettings(settings: TestServerOptions["settings"] = {}): Partial<MemberConfig> {
+  checkOptions(
+    settings,
+    ["apiVersion", "authTokenTtl", "quotaBytes", "maxRequestBytes", "maxTxnOps", "watchProgressInterval"],
+    "settings",
+  );
+  const { authTokenTtl, watchProgressInterval, ...limits } = settings;
+  return {
+    ...limits,
+    ...(authTokenTtl === undefined ? {} : { authTokenTtlMs: ttlToMs(authTokenTtl, "authTokenTtl") }),
+    ...(watchProgressInterval === undefined
+      ? {}
+      : { watchProgressIntervalMs: toMs(watchProgressInterval, "watchProgressInterval") }),
+  };
 }

@@ -4,7 +4,7 @@ import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
 import { type Logger, silentLogger } from "../../server/lib/logger.ts";
-import { type Member, startMember } from "../../server/server.ts";
+import { type RunningMember, startMember } from "../../server/server.ts";
 
 /** Starts a member on ephemeral ports and resolves when it is ready. `more` lists additional flags. */
 export async function startLocalMember(
@@ -12,7 +12,7 @@ export async function startLocalMember(
   onFailed: (error: unknown) => void = (error) => assert.fail(String(error)),
   more: readonly string[] = [],
   logger: Logger = silentLogger,
-): Promise<Member> {
+): Promise<RunningMember> {
   const url = "http://127.0.0.1:0";
   const flags = ["--data-dir", dataDir, "--listen-client-urls", url, "--advertise-client-urls", url];
   const resolved = await resolveConfig([...flags, "--listen-peer-urls", url, ...more], {});

@@ -11,7 +11,7 @@ import { systemClock } from "../../lib/system/system-clock.ts";
 import type { LogFormat } from "../../lib/system/system-logger.ts";
 import { createSystemLogger } from "../../lib/system/system-logger.ts";
 import { SystemTimer } from "../../lib/system/system-timer.ts";
-import type { Member } from "../../server.ts";
+import type { RunningMember } from "../../server.ts";
 import { gitSha, productVersion } from "../../version.ts";
 import { programName } from "../program-name.ts";
 import type { LogSettings, WriteLine } from "./log-output.ts";
@@ -105,7 +105,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   process.on("unhandledRejection", (error) => crash(error));
 
   let explain: typeof ExplainFailure = (error) => ({ message: String(error), advice: "" });
-  let member: Member | undefined;
+  let member: RunningMember | undefined;
   let sidecars: SidecarProcess[] = [];
   onStopSignal((signal) => {
     own.log("info", "received signal, stopping", { signal });
@@ -225,7 +225,11 @@ interface LogTarget {
 }
 
 /** Reports that the member is ready. Tools wait for "ready to serve client requests", so every format includes it. */
-async function announce(member: Member, config: MemberConfig, { logger, format, write }: LogTarget): Promise<void> {
+async function announce(
+  member: RunningMember,
+  config: MemberConfig,
+  { logger, format, write }: LogTarget,
+): Promise<void> {
   const { name, dataDir, pki } = config;
   const managed = pki && (await (await import("./announce-pki.ts")).announcePki(config, member.joinToken));
   const client = managed?.clientCommand;
@@ -247,7 +251,7 @@ async function announce(member: Member, config: MemberConfig, { logger, format, 
   }
 }
 
-type WelcomeInfo = Pick<MemberConfig, "name" | "dataDir"> & Pick<Member, "clientUrls" | "metricsUrls">;
+type WelcomeInfo = Pick<MemberConfig, "name" | "dataDir"> & Pick<RunningMember, "clientUrls" | "metricsUrls">;
 
 /** Returns the welcome banner, with the listen URLs and example commands that start with `client` or `program`. */
 export function welcome(

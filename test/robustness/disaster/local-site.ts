@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "../../../sdk/index.ts";
-import type { Member } from "../../../server/server.ts";
+import type { RunningMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
@@ -35,7 +35,7 @@ export async function startLocalSite(dir: string): Promise<LocalSite> {
     `--advertise-client-urls=${endpoint}`,
     `--listen-peer-urls=${peerUrl}`,
   ];
-  let member: Member | undefined;
+  let member: RunningMember | undefined;
   const start = async (): Promise<void> => {
     member = await startLocalMember(dataDir, undefined, [...identity, ...urls, "--bcrypt-cost=4"]);
   };

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import type { Member } from "../../../server/server.ts";
+import type { RunningMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -32,7 +32,7 @@ test("three members restored from one snapshot are one cluster, with its keys, h
   const ports = await freePorts(3);
   const members = ports.map((port, index) => ({ name: `m${index + 1}`, peerUrls: [`http://127.0.0.1:${port}`] }));
   const initialCluster = members.map(({ name, peerUrls }) => `${name}=${peerUrls[0]}`).join(",");
-  const started: Member[] = [];
+  const started: RunningMember[] = [];
   t.after(() => Promise.all(started.map((member) => member.close())));
   await Promise.all(
     members.map(async ({ name, peerUrls }) => {
@@ -82,7 +82,7 @@ test("three members are restored at their old addresses, one after another, with
     ...[`--name=m${index}`, `--initial-cluster=${initialCluster}`],
     `--initial-advertise-peer-urls=${url(ports[index])}`,
   ];
-  const running: Promise<Member>[] = [];
+  const running: Promise<RunningMember>[] = [];
   const start = (index: number, name: string): void => {
     const urls = [`--listen-peer-urls=${url(ports[index])}`, `--listen-client-urls=${url(ports[3 + index])}`];
     running.push(startLocalMember(join(dir, `${name}-${index}`), undefined, [...identityOf(index), ...urls]));

@@ -235,6 +235,18 @@ test("settings override the server's limits", async () => {
   assert.match((await rejection(client.kv.put("a", "x".repeat(2000)))).message, /too large/);
 });
 
+test("an unknown setting and a TTL without a unit are rejected", async () => {
+  await assert.rejects(startTestServer({ settings: { authTokenTtlMs: 1000 } as never }), /did you mean "authTokenTtl"/);
+  await assert.rejects(startTestServer({ settings: { authTokenTtl: 30 as never } }), /use "30s" for seconds/);
+});
+
+test("the server logs through the same logger as a client", async () => {
+  const entries: (readonly [object, string])[] = [];
+  const log = (fields: object, message: string): void => void entries.push([fields, message]);
+  await using _server = await startTestServer({ logger: { debug: log, info: log, warn: log, error: log } });
+  assert(entries.some(([fields, message]) => "caller" in fields && typeof message === "string"));
+});
+
 test("a client that syncs its endpoints from the member list stays connected", async () => {
   await using pair = await start();
   const { server, client } = pair;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import type { Logger } from "../../../../server/lib/logger.ts";
-import type { Member } from "../../../../server/server.ts";
+import type { RunningMember } from "../../../../server/server.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
@@ -23,7 +23,7 @@ class ClusterMember {
   readonly peerUrl: string;
   readonly messages: string[] = [];
   readonly #folder: string;
-  #member: Member | undefined;
+  #member: RunningMember | undefined;
   #client: WireClient | undefined;
 
   constructor(folder: string, name: string, port: number) {

@@ -14,7 +14,7 @@ import {
   type Watch,
 } from "../../../../sdk/index.ts";
 import { type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
-import type { Member } from "../../../../server/server.ts";
+import type { RunningMember } from "../../../../server/server.ts";
 import type { GrpcProxy } from "../../../../server/tools/proxy/grpc-proxy.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { targets } from "../../../support/server-under-test.ts";
@@ -25,7 +25,7 @@ import { frame, RawGrpc } from "../../limits/raw-grpc.ts";
 import { listOf, rangeStreamPath, watchOf, watchPath } from "../../limits/slow-loads.ts";
 import { startProxy } from "./support.ts";
 
-async function startMemberHere(t: TestContext): Promise<Member> {
+async function startMemberHere(t: TestContext): Promise<RunningMember> {
   const member = await startLocalMember(tempDir(t));
   t.after(() => member.close());
   return member;
