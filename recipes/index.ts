@@ -104,15 +104,10 @@ export type { EjectionOptions } from "./registry/resolver/outlier-detection.ts";
 export type { LoadBalancingStrategy } from "./registry/resolver/pick.ts";
 export type { LoadBalancingOptions, ResolveOptions } from "./registry/resolver/resolve-options.ts";
 export type { Resolver, ResolverChange } from "./registry/resolver/resolver.ts";
-export {
-  gracefulShutdown,
-  type ShutdownHandle,
-  type ShutdownOptions,
-} from "./service/graceful-shutdown.ts";
-export { connectService, QuorateService, type ServiceOptions } from "./service/service.ts";
+export { connectService, QuorateService, type ServiceOptions, type ServiceState } from "./service/service.ts";
 export type { Stoppable } from "./service/stoppable.ts";
-export { openSession, Session, type SessionEvents, type SessionOptions, type SessionState } from "./session/session.ts";
-export { type SessionInit, SessionSource, sharedSession } from "./session/session-source.ts";
+export { openSession, type Session, type SessionState } from "./session/session.ts";
+export { type SessionInit, sharedSession } from "./session/session-source.ts";
 export { collectMetrics } from "./telemetry/metrics.ts";
 export { traceSpans } from "./telemetry/tracing.ts";
 export { Topic, type TopicOptions } from "./topic/topic.ts";

@@ -22,12 +22,15 @@ import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
-import { InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
+import { ClosedError, InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
+import { createDeferred, raceAbort } from "./internal/abort.ts";
 import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSignal } from "./internal/clock.ts";
 import { brand } from "./internal/copies.ts";
+import { callbackTimeoutMs, GuardedWork, type Registered } from "./internal/guarded-work.ts";
 import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
+import { ttlToMs } from "./internal/ttl.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
@@ -36,7 +39,7 @@ import { Keyspace } from "./keyspace.ts";
 import { Leases } from "./lease/lease.ts";
 import { formatLeaseId } from "./lease/lease-handle.ts";
 import { childLogger, type Logger, silentLogger } from "./logger.ts";
-import type { CallOptions, ClientOptions } from "./options.ts";
+import type { CallOptions, ClientOptions, SessionOptions } from "./options.ts";
 import { RetryBudget } from "./retry.ts";
 import type { Collection } from "./watch/collection.ts";
 import type { Watch } from "./watch/watch.ts";
@@ -56,7 +59,7 @@ export type ClientState = "connecting" | "connected" | "suspended" | "rejected" 
 
 /** Options of {@link Client.close}. */
 export interface CloseOptions {
-  /** Time limit for revoking the leases. Default 2 s. */
+  /** Time limit for running callbacks to return (default: 30 s), and then for revoking the leases (default: 2 s). */
   readonly timeout?: Duration;
   /**
    * Whether to revoke the leases that the client keeps alive, newest first. With `false` they expire. Default `true`.
@@ -105,6 +108,10 @@ export class Client
   readonly random: Random;
   /** @internal The key prefix that the `servicePrefix` option selects; empty for none. */
   readonly servicePrefix: string;
+  /** @internal The callbacks, jobs and registrations that depend on this client's leases. */
+  readonly work: GuardedWork;
+  /** @internal See {@link ClientOptions.session}. */
+  readonly sessionOptions: SessionOptions;
   readonly #options: ClientOptions;
   readonly #root: Keyspace;
   readonly #pool: EndpointPool;
@@ -121,6 +128,7 @@ export class Client
   /** Set between `ref()` and `unref()`. */
   #processRef: Timer | undefined;
   #closing: Promise<void> | undefined;
+  #isClosing = false;
 
   /** @internal Creates a client that connects on first use. Applications use {@link connect}. */
   constructor(options: ClientOptions) {
@@ -130,6 +138,8 @@ export class Client
     this.servicePrefix = parseServicePrefix(options.servicePrefix);
     this.clock = settings.connection.clock;
     this.random = settings.connection.random;
+    this.work = new GuardedWork(this.clock);
+    this.sessionOptions = options.session ?? {};
     this.#connectTimeoutMs = settings.connectTimeoutMs;
     this.#logger = childLogger(options.logger ?? silentLogger, { component: "quorate-sdk" });
     this.#budget = new RetryBudget(settings.retryShare);
@@ -209,9 +219,9 @@ export class Client
     return this.#state;
   }
 
-  /** @internal Whether `close()` has been called. The state changes only after the leases are revoked. */
+  /** @internal Whether `close()` has stopped the recipes. The state changes only after the leases are revoked. */
   get isClosing(): boolean {
-    return this.#closing !== undefined;
+    return this.#isClosing;
   }
 
   /** The reason while the state is `rejected`; otherwise `undefined`. */
@@ -367,13 +377,25 @@ export class Client
   }
 
   /**
-   * Closes the watches, revokes the leases that the client keeps alive, fails pending calls and closes the connections.
-   * Idempotent.
+   * Stops the recipes, closes the watches, revokes the leases that the client keeps alive, fails pending calls and closes
+   * the connections. Idempotent.
+   *
+   * The signals of running lock and leadership callbacks abort, and the client stays open until they have returned. Called
+   * from such a callback, it resolves at once. Jobs and consumers are closed, and instances are deregistered. To let work
+   * finish undisturbed, use `connectService`.
+   *
+   * @throws {TimeoutError} A callback is still running after `timeout`. It keeps its lock, and closing continues.
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkOptions(options, ["timeout", "release"]);
-    this.#closing ??= this.#close(options);
-    return this.#closing;
+    const timeoutMs = toMs(options.timeout ?? callbackTimeoutMs, "timeout");
+    if (this.#closing === undefined) {
+      // Closing aborts signals, whose listeners may call this method again.
+      const closed = createDeferred<void>();
+      this.#closing = closed.promise;
+      this.#close(options).then(closed.resolve, closed.reject);
+    }
+    return this.work.waitForClose("the client", this.#closing, { timeoutMs });
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -383,8 +405,19 @@ export class Client
 
   async #close(options: CloseOptions): Promise<void> {
     const timeoutMs = toMs(options.timeout ?? 2000, "timeout");
+    const { release = true } = options;
+    const { work } = this;
+    work.seal();
+    const stopping: Promise<unknown>[] = [...work.jobs].map((job) => job.stop(AbortSignal.abort()));
+    // Callers stop using the instance while its callbacks finish.
+    if (release) stopping.push(...[...work.registrations].map((one) => this.#deregister(one, timeoutMs)));
+    if (work.callbacks().length > 0) await work.interrupt(new ClosedError("the client is closing"));
+    const limit = timeoutSignal(this.clock, timeoutMs);
+    // What is still unconfirmed at the limit expires with its lease.
+    if (release && stopping.length > 0) await raceAbort(Promise.all(stopping), limit).catch(() => undefined);
+    this.#isClosing = true;
     for (const watch of [...this.#watches]) watch.endWith(undefined);
-    if (options.release ?? true) await this.#releaseLeases(timeoutMs);
+    if (release) await this.#releaseLeases(limit);
     if (this.#renewer !== undefined) await this.#renewer.close(timeoutMs);
     this.lease.close();
     this.#mux.close();
@@ -394,9 +427,16 @@ export class Client
     this.#setState("closed");
   }
 
+  async #deregister(registration: Registered, timeoutMs: number): Promise<void> {
+    try {
+      await registration.close({ timeout: timeoutMs });
+    } catch (error) {
+      this.#logger.warn({ reason: String(error) }, `failed to deregister ${registration.service}`);
+    }
+  }
+
   /** Revokes the newest lease first, because later leases may depend on earlier ones. */
-  async #releaseLeases(timeoutMs: number): Promise<void> {
-    const signal = timeoutSignal(this.clock, timeoutMs);
+  async #releaseLeases(signal: AbortSignal): Promise<void> {
     for (const lease of [...this.lease.handles].reverse()) {
       try {
         await lease.close({ signal });
@@ -498,15 +538,8 @@ const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
   ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
-  ...{
-    pipeline: true,
-    logger: true,
-    clock: true,
-    random: true,
-    dial: true,
-    followMembership: true,
-    servicePrefix: true,
-  },
+  ...{ pipeline: true, logger: true, clock: true, random: true, dial: true, followMembership: true },
+  ...{ servicePrefix: true, session: true },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {
@@ -515,6 +548,8 @@ function checkNames(options: ClientOptions): void {
     throw new InvalidArgumentError('unknown credentials option "rootCertificate": did you mean "tls.ca"?');
   }
   checkOptions(options.credentials, ["username", "password"], "credentials");
+  checkOptions(options.session, ["ttl", "margin", "revokeOnDisconnect"], "session");
+  if (options.session?.ttl !== undefined) ttlToMs(options.session.ttl);
   checkOptions(options.liveness, ["probeAfter", "deadAfter"], "liveness");
   checkOptions(options.retry, ["maxAttempts", "budget", "backoff"], "retry");
   const { middleware = [], channelOptions = {} } = options;

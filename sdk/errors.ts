@@ -95,6 +95,8 @@ export type ErrorCode =
   | "RUN_INTERRUPTED"
   /** The session has expired, or must be assumed to have. */
   | "SESSION_LOST"
+  /** A service has closed, but a step of its shutdown failed or was cut off. */
+  | "SHUTDOWN_INCOMPLETE"
   /** The resolver's list is older than `maxStale`. */
   | "STALE"
   /** The call's `timeout` elapsed. For a write, check `outcome`. */

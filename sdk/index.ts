@@ -57,7 +57,7 @@ export type { Keyspace } from "./keyspace.ts";
 export type { GrantOptions, Leases, OpenLeaseOptions } from "./lease/lease.ts";
 export type { LeaseHandle, LeaseState } from "./lease/lease-handle.ts";
 export type { Logger } from "./logger.ts";
-export type { CallOptions, ClientOptions, RetryOptions, TlsOptions } from "./options.ts";
+export type { CallOptions, ClientOptions, RetryOptions, SessionOptions, TlsOptions } from "./options.ts";
 export type { Collection } from "./watch/collection.ts";
 export type { Watch } from "./watch/watch.ts";
 export type { WatchBatch, WatchEvent } from "./watch/watch-event.ts";

@@ -2,7 +2,7 @@
 
 import type { ClientMiddleware } from "nice-grpc-common";
 import type { Clock } from "./clock.ts";
-import type { Duration } from "./duration.ts";
+import type { Duration, DurationString } from "./duration.ts";
 import type { Random } from "./internal/random.ts";
 import type { Dial } from "./internal/transport.ts";
 import type { Logger } from "./logger.ts";
@@ -31,6 +31,27 @@ export interface TlsOptions {
   readonly serverName?: string;
   /** `false` accepts any certificate: for tests only. Default `true`. */
   readonly rejectUnauthorized?: boolean;
+}
+
+/** Options of a session: the lease that locks, leaderships, registrations and claimed queue items are attached to. */
+export interface SessionOptions {
+  /**
+   * Lease TTL, rounded up to whole seconds. The session expires if keepalives stop for this long. An event loop
+   * stall of 40% of it can lose the session. Default: `"15s"`.
+   */
+  readonly ttl?: DurationString | undefined;
+  /**
+   * How long before the earliest possible expiry on the server the client treats the session as lost. Default and
+   * minimum: a quarter of the TTL.
+   */
+  readonly margin?: Duration | undefined;
+  /**
+   * Ends the session when the client's connection has closed and the client has not returned to any member within
+   * `grace` (default: `"500ms"`), so that a crashed process loses its locks and registrations in under a second. A reset
+   * by a proxy or firewall can then end the session before its holder notices, so guard writes with
+   * the lock's `commit`. On etcd only the TTL applies. Default: false.
+   */
+  readonly revokeOnDisconnect?: boolean | { readonly grace?: Duration | undefined } | undefined;
 }
 
 /** Options of {@link connect}. Unknown options are rejected. */
@@ -94,6 +115,11 @@ export interface ClientOptions {
    * warning, or emits the process warning `QuorateClusterWarning` if it has no logger.
    */
   readonly onStoreReplaced?: "followRestore" | "reject" | "follow";
+  /**
+   * The default session, which every recipe of this client uses. The `session` option of a recipe, and the options of
+   * `openSession`, override single fields.
+   */
+  readonly session?: SessionOptions | undefined;
   /** With `true`, `connect()` returns without waiting for a connection. Default `false`. */
   readonly lazy?: boolean;
   /**

@@ -1,7 +1,7 @@
 // The shop service, on NestJS. GET /articles/ARTICLE returns the price, and POST /orders/ARTICLE places an order.
 import { BadGatewayException, Controller, Get, Inject, Injectable, Module, Param, Post } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { Client, Counter, gracefulShutdown, jsonCodec, op, Queue, type ScheduleContext } from "quorate-client";
+import { Client, Counter, jsonCodec, op, Queue, type ScheduleContext } from "quorate-client";
 import { ClusterCron, InjectFetch, QuorateModule, WithLock } from "quorate-client/nestjs";
 import { order } from "./order.ts";
 
@@ -49,5 +49,4 @@ class Reports {
 class ShopModule {}
 
 const app = await NestFactory.create(ShopModule, { logger: ["warn", "error"] });
-gracefulShutdown({ servers: [app] });
 await app.listen(0, "127.0.0.1");

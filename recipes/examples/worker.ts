@@ -1,10 +1,10 @@
 // A worker that ships orders. Any number can run.
-import { clientOptionsFromEnv, connect, gracefulShutdown, jsonCodec, op, Queue } from "quorate-client";
+import { connectService, jsonCodec, op, Queue } from "quorate-client";
 import { order } from "./order.ts";
 
-const client = await connect(clientOptionsFromEnv());
+const { client } = await connectService();
 const orders = new Queue(client, "queues/orders", { codec: jsonCodec(order) });
-const shipping = orders.consume(async (item) => {
+orders.consume(async (item) => {
   const { number, article } = item.value;
   // Ship and acknowledge in one transaction, so that no order is shipped twice after a crash.
   await item.done(client.txn().then(op.put(`shipped/${number}`, article)));
@@ -12,4 +12,3 @@ const shipping = orders.consume(async (item) => {
 });
 
 client.ref(); // nothing else keeps the process alive
-gracefulShutdown({ servers: [shipping], resources: [client] });

@@ -12,11 +12,11 @@ import { connectService, type QuorateService, type ServiceOptions } from "../eve
 export interface QuorateTypes {}
 
 /** The configuration type that the application declared in {@link QuorateTypes}; `unknown` without a declaration. */
-export type DeclaredConfig = QuorateTypes extends { config: infer T } ? T : unknown;
+type DeclaredConfig = QuorateTypes extends { config: infer T } ? T : unknown;
 
 declare module "fastify" {
   interface FastifyInstance {
-    /** The client, `fetch`, locks and configuration of the Quorate plugin. */
+    /** The client, `fetch` and configuration of the Quorate plugin. */
     readonly quorate: QuorateService<DeclaredConfig>;
   }
 }
@@ -31,15 +31,13 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
   // Close hooks run in reverse order, so those of later plugins can still use the client.
   app.addHook("onClose", () => service.close());
   app.decorate("quorate", service);
+  service.attachApplication(() => app.close());
   app.addHook("onReady", async () => {
     // `preClose` is too late for the drain: Fastify already responds with 503 then. This hook is added after Fastify's
     // own, and therefore runs before it.
     (app as unknown as BootLoader).onClose(async () => service.drain());
   });
-  app.addHook("onListen", async () => {
-    service.handleSignals(app);
-    service.registerInBackground(app.server);
-  });
+  app.addHook("onListen", async () => service.registerInBackground(app.server));
 }
 
 /**

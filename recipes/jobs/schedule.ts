@@ -56,7 +56,7 @@ export interface ScheduleOptions extends SingletonOptions {
    * progress.
    */
   readonly retryInterrupted?: boolean;
-  /** How long a run in progress may continue after `close()` before its signal aborts. Default: `"10s"`. */
+  /** How long a run in progress may continue after `close()` before its signal aborts. Default: `"10s"`; during the shutdown of a service, as long as its grace period allows. */
   readonly gracePeriod?: Duration;
 }
 
@@ -70,6 +70,7 @@ export interface ScheduleContext extends SingletonContext {
   readonly scheduledAt: Date;
 }
 
+const defaultGracePeriodMs = 10_000;
 /** Longest single sleep. Bounds the time to notice a clock change or a system suspend. */
 const sleepMs = 10_000;
 /** How far in the future the last recorded slot may be before clock skew is reported. */
@@ -107,11 +108,11 @@ export class Schedule
   readonly #body: (context: ScheduleContext) => unknown;
   readonly #missed: "latest" | "all" | "none";
   readonly #retriesInterrupted: boolean;
-  readonly #gracePeriodMs: number;
+  readonly #gracePeriodMs: number | undefined;
   readonly #singleton: Singleton;
   /** Settles when the run in progress has been recorded. */
   #running: Promise<unknown> = Promise.resolve();
-  #closing: Promise<void> | undefined;
+  #closing: Promise<boolean> | undefined;
   /** The mod revision of the record when this instance last wrote it or found it changed. */
   #revision = 0n;
 
@@ -129,13 +130,7 @@ export class Schedule
       ["timeZone", "missed", "retryInterrupted", "gracePeriod", "session", "label", "restartDelay"],
       "startSchedule",
     );
-    const {
-      timeZone = "UTC",
-      missed = "latest",
-      retryInterrupted = false,
-      gracePeriod = "10s",
-      ...singletonOptions
-    } = options;
+    const { timeZone = "UTC", missed = "latest", retryInterrupted = false, gracePeriod, ...singletonOptions } = options;
     checkChoice(missed, ["latest", "all", "none"], "missed");
     this.name = name;
     this.#client = client;
@@ -144,8 +139,12 @@ export class Schedule
     this.#body = body;
     this.#missed = missed;
     this.#retriesInterrupted = retryInterrupted;
-    this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
-    this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions);
+    this.#gracePeriodMs = gracePeriod === undefined ? undefined : toMs(gracePeriod, "gracePeriod");
+    this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions, {
+      label: `job ${name}`,
+      // The shutdown interrupts the run when its own time is up.
+      stop: () => (this.#closing ??= this.#close(this.#gracePeriodMs ?? Number.POSITIVE_INFINITY)),
+    });
     this.#singleton.on("state", (state, previous) => safeEmit(() => this.emit("state", state, previous)));
     this.#singleton.on("close", (error) => safeEmit(() => this.emit("close", error)));
     this.#singleton.on("failure", (error) => this.#reportFailure(error, undefined));
@@ -181,7 +180,8 @@ export class Schedule
    * @throws {TimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
    */
   async close(options: CallOptions = {}): Promise<void> {
-    await waitForCompletion(this.#client, `job ${this.name} to stop`, options, (this.#closing ??= this.#close()));
+    this.#closing ??= this.#close(this.#gracePeriodMs ?? defaultGracePeriodMs);
+    await waitForCompletion(this.#client, `job ${this.name} to stop`, options, this.#closing);
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -189,11 +189,16 @@ export class Schedule
     await this.close();
   }
 
-  async #close(): Promise<void> {
+  /** Resolves with whether the run in progress finished within `gracePeriodMs`. */
+  async #close(gracePeriodMs: number): Promise<boolean> {
     const finished = new AbortController();
-    await Promise.race([this.#running, sleep(this.#client.clock, this.#gracePeriodMs, finished.signal)]);
+    const hasFinished = await Promise.race([
+      this.#running.then(() => true),
+      sleep(this.#client.clock, gracePeriodMs, finished.signal).then(() => false),
+    ]);
     finished.abort();
     await this.#singleton.close();
+    return hasFinished;
   }
 
   #read(options: CallOptions): Promise<ScheduleRecord> {

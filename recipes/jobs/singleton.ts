@@ -6,6 +6,7 @@ import type { CallOptions, Client, Duration } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
+import type { Job } from "../../sdk/internal/guarded-work.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type Leadership } from "../election/election.ts";
@@ -89,12 +90,13 @@ export class Singleton
   readonly #running: Promise<void>;
   #state: SingletonState = "waiting";
 
-  /** @internal Use {@link startSingleton}. */
+  /** @internal Use {@link startSingleton}. `job` is how a shutdown stops it. */
   constructor(
     client: Client,
     name: string,
     body: (context: SingletonContext) => unknown,
     options: SingletonOptions = {},
+    job: Job = { label: `job ${name}`, stop: () => this.close().then(() => true) },
   ) {
     super();
     checkOptions(options, ["session", "label", "restartDelay"], "startSingleton");
@@ -106,7 +108,8 @@ export class Singleton
     this.#label = options.label;
     this.#restartDelayMs = toMs(options.restartDelay ?? "1s", "restartDelay");
     // Keep the process alive both on standby and while running.
-    this.#running = keepAliveDuring(this.#run());
+    client.work.jobs.add(job);
+    this.#running = keepAliveDuring(this.#run().finally(() => client.work.jobs.delete(job)));
   }
 
   /** The current state. */
@@ -175,12 +178,17 @@ export class Singleton
     const onLost = (): void => deadlineSignal.abort(leadership.lost!);
     const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
     const listeners = [onAbort(leadership.signal, onLost), onAbort(this.#closing.signal, onClosing)];
-    this.#report("running");
+    const run = async (): Promise<void> => {
+      this.#report("running");
+      try {
+        await this.#body({ signal: deadlineSignal.signal, leadership });
+      } catch (error) {
+        // An error caused by the abort is not a task failure.
+        if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
+      }
+    };
     try {
-      await this.#body({ signal: deadlineSignal.signal, leadership });
-    } catch (error) {
-      // An error caused by the abort is not a task failure.
-      if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
+      await leadership.runGuarded(run, { label: `job ${this.name}`, interrupt: deadlineSignal.abort });
     } finally {
       for (const remove of listeners) remove();
       // An unconfirmed resignation is retried in the background, and the key expires with the session at the latest.

@@ -19,7 +19,7 @@ export const QUORATE_FETCH = "QUORATE_FETCH";
 export const InjectFetch = (): PropertyDecorator & ParameterDecorator => Inject(QUORATE_FETCH);
 
 /** A decorator for methods that are assignable to `Method`. */
-export type DecoratorOf<Method> = (
+type DecoratorOf<Method> = (
   prototype: object,
   key: string | symbol,
   descriptor: Pick<TypedPropertyDescriptor<Method>, "value">,

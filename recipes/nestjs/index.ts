@@ -1,4 +1,4 @@
 // Entry point of `quorate-client/nestjs`. Values are imported only through `everything.ts`, which the CommonJS build replaces
 // with the main bundle, so that each class, and therefore each injection token, exists once.
-export { ClusterCron, currentLock, type DecoratorOf, InjectFetch, QUORATE_FETCH, WithLock } from "./decorators.ts";
+export { ClusterCron, currentLock, InjectFetch, QUORATE_FETCH, WithLock } from "./decorators.ts";
 export { QuorateModule, type QuorateModuleAsyncOptions } from "./module.ts";

@@ -1,6 +1,7 @@
 // The NestJS module: providers for injection, and hooks that drive the lifecycle of the service.
 
 import { Server } from "node:net";
+import { constants } from "node:os";
 import {
   type DynamicModule,
   type FactoryProvider,
@@ -22,9 +23,9 @@ import {
   Registry,
   type ScheduleContext,
   type ServiceOptions,
-  type Stoppable,
   startSchedule,
 } from "../everything.ts";
+import { applicationOf, recordApplications } from "./application.ts";
 import { type CronJob, cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
 
 /** Options of {@link QuorateModule.forRootAsync}. */
@@ -88,7 +89,8 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
   readonly #options: ServiceOptions;
   readonly #host: HttpAdapterHost;
   readonly #discovery: DiscoveryService;
-  #removeSignalHandlers: (() => void) | undefined;
+  /** Whether `app.close()` has been called. */
+  #isClosing = false;
 
   constructor(
     modules: ModulesContainer,
@@ -125,19 +127,18 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     // A hybrid application registers its HTTP server.
     if (this.#host.httpAdapter) this.#attachToHttpServer();
     else if (transport !== undefined) this.#attachToMicroservice(transport);
-    else this.#attachToContext(jobs.size > 0);
+    else this.#rejectName();
+    const { signals, gracePeriod } = this.#options;
+    const hasServer = Boolean(this.#host.httpAdapter) || transport !== undefined;
+    this.#closeOnSignal(!hasServer && jobs.size === 0 && signals === undefined && gracePeriod === undefined);
     for (const [name, { pattern, run, options }] of jobs) {
-      const job = startSchedule(this.#service.client, name, pattern, run, {
-        session: this.#options.session,
-        ...options,
-      });
+      const job = startSchedule(this.#service.client, name, pattern, run, options);
       job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
-      this.#service.addWorker(job);
     }
   }
 
   async onModuleDestroy(): Promise<void> {
-    this.#removeSignalHandlers?.();
+    this.#isClosing = true;
     await this.#service.drain();
   }
 
@@ -150,10 +151,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
       await beforeClose?.();
     };
     // Not the server's `listening` event, which test clients such as supertest also cause.
-    this.#host.listen$.subscribe(() => {
-      this.#handleUnclaimedSignals(adapter);
-      this.#service.registerInBackground(adapter.getHttpServer());
-    });
+    this.#host.listen$.subscribe(() => this.#service.registerInBackground(adapter.getHttpServer()));
   }
 
   /** A microservice has no hook after it listens, and closes its transport before any shutdown hook. */
@@ -171,7 +169,6 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
       listen((error, ...results) => {
         if (!error) {
           transport.listen = listen;
-          this.#handleUnclaimedSignals(() => close());
           // NestJS only logs the errors of its server.
           this.#service.registerInBackground(server, (failure) => {
             throw failure;
@@ -181,42 +178,25 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
       });
   }
 
-  #attachToContext(hasJobs: boolean): void {
-    const { name, signals, gracePeriod } = this.#options;
-    if (name !== undefined) {
-      throw new InvalidArgumentError(
-        `failed to register ${name}: the application has no server; omit the option name in a standalone application`,
-      );
-    }
-    // A script that is interrupted must not exit with 0.
-    if (hasJobs || signals !== undefined || gracePeriod !== undefined) this.#handleUnclaimedSignals(() => undefined);
+  #rejectName(): void {
+    const { name } = this.#options;
+    if (name === undefined) return;
+    throw new InvalidArgumentError(
+      `failed to register ${name}: the application has no server; omit the option name in a standalone application`,
+    );
   }
 
-  /**
-   * A module cannot close its application, so `enableShutdownHooks` or `gracefulShutdown` should handle the signals. If
-   * neither does, the process still drains and finishes its requests, without the application's hooks.
-   */
-  #handleUnclaimedSignals(server: Stoppable): void {
-    const { signals = ["SIGTERM", "SIGINT"] } = this.#options;
-    const onSignal = (signal: NodeJS.Signals): void => {
-      this.#removeSignalHandlers?.();
-      if (process.listenerCount(signal) > 0) this.#service.limitShutdown();
-      else void this.#service.handleSignals(server).shutdown();
-    };
-    // First in line, so that other one-time listeners are still there to be counted.
-    for (const signal of signals) process.prependOnceListener(signal, onSignal);
-    // NestJS ignores the message that PM2 can send instead of a signal. The application's own handler goes first.
-    const onMessage = (message: unknown): void => {
-      if (message === "shutdown")
-        this.#service.client.clock.nextTurn(
-          () => this.#service.signal.aborted || process.emit(signals[0]!, signals[0]!),
-        );
-    };
-    if (signals.length > 0 && this.#service.expectsShutdownMessage) process.on("message", onMessage);
-    this.#removeSignalHandlers = () => {
-      process.off("message", onMessage);
-      for (const signal of signals) process.off(signal, onSignal);
-    };
+  /** Makes a signal close the application, so that its hooks run without `enableShutdownHooks`. */
+  #closeOnSignal(isScript: boolean): void {
+    const app = applicationOf(this.#modules);
+    this.#service.attachApplication(async (signal) => {
+      // `enableShutdownHooks` or the application's own handler is closing it, and ends the process after the last hook.
+      // Before NestJS 12, a second `close` would run the hooks again.
+      if (this.#isClosing) return new Promise(() => undefined);
+      await app.close(signal);
+      // A script that is interrupted must not exit with 0.
+      return isScript ? 128 + constants.signals[signal] : undefined;
+    });
   }
 
   /** Returns the jobs by name. */
@@ -269,6 +249,7 @@ Module({
         // NestJS orders hooks by a module's distance from the root. Nearer than the root means last at startup and
         // first at shutdown, so jobs and requests never see a provider that is not initialized or already destroyed.
         for (const module of modules.values()) if (module.metatype === QuorateLifecycleModule) module.distance = -1;
+        recordApplications();
         return new Lifecycle(...dependencies);
       },
     },
@@ -285,8 +266,9 @@ const fromService = (provide: FactoryProvider["provide"], pick: (service: Quorat
  * The global module for NestJS 11 and 12. It provides {@link QuorateService}, {@link Client}, {@link Registry},
  * {@link QUORATE_FETCH} and, with the `config` option, {@link Config}.
  *
- * It registers the instance once the application or microservice listens. `app.close()` deregisters, drains and stops the cron jobs
- * before any other shutdown hook runs, and closes the client after the server has stopped. If the registration fails
+ * It registers the instance once the application or microservice listens. `app.close()` deregisters, drains and waits for jobs and lock
+ * callbacks before any other shutdown hook runs, and closes the client after the server has stopped. SIGTERM and SIGINT
+ * close the application and exit. If the registration fails
  * permanently, the HTTP server emits `error`, which ends the process unless it is handled.
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: NestJS modules are classes

@@ -13,6 +13,7 @@ import {
   type TxnResult,
 } from "../../sdk/index.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
+import type { Callback } from "../../sdk/internal/guarded-work.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
@@ -55,6 +56,7 @@ export abstract class Ownership implements AsyncDisposable {
   readonly #removeLocalHolder: () => void;
   readonly #watchTimer: Timer;
   #lost: OwnershipLostError | undefined;
+  #interruption: Error | undefined;
   #releasing: Promise<void> | undefined;
 
   /** @internal `revision` is the revision at which ownership was observed. */
@@ -74,11 +76,15 @@ export abstract class Ownership implements AsyncDisposable {
 
   /**
    * Aborts with an {@link OwnershipLostError} when ownership ends. Reading `aborted` checks the session deadline first.
+   *
+   * It aborts with a `ClosedError` when a shutdown tells the running callback to stop. Ownership then lasts until the
+   * callback has returned.
    */
   get signal(): AbortSignal {
     if (this.#deadlineSignal === undefined) {
       this.#deadlineSignal = createDeadlineSignal(() => this.#check());
-      if (this.#lost !== undefined) this.#deadlineSignal.abort(this.#lost);
+      const reason = this.#interruption ?? this.#lost;
+      if (reason !== undefined) this.#deadlineSignal.abort(reason);
     }
     return this.#deadlineSignal.signal;
   }
@@ -147,6 +153,22 @@ export abstract class Ownership implements AsyncDisposable {
   /** Gives up ownership at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
+  }
+
+  /**
+   * @internal Runs `body` such that closing the session, the client or the service waits for it.
+   * @throws {ClosedError} One of them is already closing. `body` was not called.
+   */
+  async runGuarded<T>(body: () => Promise<T>, as: Partial<Pick<Callback, "label" | "interrupt">> = {}): Promise<T> {
+    const { label = `${this.#kind} ${this.name}`, interrupt = (reason) => this.#interrupt(reason) } = as;
+    if (this.session.isClosing)
+      throw new ClosedError(`failed to start the callback of ${label}: the session is closing`);
+    return this.client.work.run({ label, leaseId: this.session.id, interrupt }, body);
+  }
+
+  #interrupt(reason: Error): void {
+    if (this.#lost === undefined) this.#interruption ??= reason;
+    this.#deadlineSignal?.abort(reason);
   }
 
   /** @internal Marks ownership as lost after the server reported that the key is gone. */

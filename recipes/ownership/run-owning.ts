@@ -1,14 +1,22 @@
 // Runs a function while holding a lock or leadership.
 import { OwnershipLostError } from "../errors.ts";
-
-export interface Releasable {
-  readonly name: string;
-  readonly lost: OwnershipLostError | undefined;
-  release(): Promise<void>;
-}
+import type { Ownership } from "./ownership.ts";
 
 /** Runs `body`, releases `owned`, and rejects if either failed or ownership was lost. */
-export async function runOwning<O extends Releasable, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
+export async function runOwning<O extends Ownership, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
+  let hasStarted = false;
+  try {
+    return await owned.runGuarded(() => {
+      hasStarted = true;
+      return runAndRelease(owned, body);
+    });
+  } finally {
+    // The session is about to be revoked, which also deletes a key whose release fails.
+    if (!hasStarted) await Promise.allSettled([owned.release()]);
+  }
+}
+
+async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
   const failures: unknown[] = [];
   let value: T | undefined;
   try {

@@ -4,6 +4,7 @@ import { EventEmitter, setMaxListeners } from "node:events";
 import { type CallOptions, ClosedError, type Duration, InvalidArgumentError } from "../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import type { GuardedWork, Job } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
@@ -22,8 +23,8 @@ export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
   /**
-   * How long {@link Consumer.close} waits for handlers before it releases their items. Default: `"15s"`, which fits
-   * into the grace period of {@link gracefulShutdown}.
+   * How long {@link Consumer.close} waits for handlers before it releases their items. Default: `"15s"`; during the
+   * shutdown of a service, as long as its grace period allows.
    */
   readonly gracePeriod?: Duration | undefined;
   /** Closes the consumer when aborted. */
@@ -32,6 +33,7 @@ export interface ConsumerOptions {
 
 export interface ItemSource<T> {
   readonly timing: Timing;
+  readonly work: GuardedWork;
   take(): Promise<QueueItem<T>>;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
@@ -74,6 +76,7 @@ export class Consumer<T = string>
   #isInterrupted = false;
   #state: Consumer["state"] = "running";
   #lostSession: SessionLostError | undefined;
+  #hasCutOffItems = false;
 
   /** @internal */
   constructor(name: string, source: ItemSource<T>, body: (item: QueueItem<T>) => unknown, options: ConsumerOptions) {
@@ -89,10 +92,19 @@ export class Consumer<T = string>
     this.name = name;
     this.#source = source;
     this.#body = body;
+    const job: Job = {
+      label: `the consumer of queue ${name}`,
+      stop: async (limit) => {
+        await this.close({ signal: limit, timeout: options.gracePeriod ?? Number.POSITIVE_INFINITY });
+        return !this.#hasCutOffItems;
+      },
+    };
+    source.work.jobs.add(job);
     const stopped = createDeferred<void>();
     this.#onStopped = stopped.resolve;
     this.#stopped = stopped.promise.then(() => {
       stopListening();
+      source.work.jobs.delete(job);
       this.#report("closed");
       safeEmit(() => this.emit("close", this.#lostSession));
     });
@@ -161,6 +173,7 @@ export class Consumer<T = string>
     const reason = new ClosedError(`consumer of queue ${this.name} is closed`);
     for (const item of items) item.abort(reason);
     if (unfinished.length > 0) {
+      this.#hasCutOffItems = true;
       const text = `${reason.message}: releasing the unfinished items ${unfinished.join(", ")}`;
       emitOrWarn(this, "warning", [new ClosedError(text)], text);
     }
@@ -197,7 +210,7 @@ export class Consumer<T = string>
 
   async #handle(item: QueueItem<T>): Promise<void> {
     try {
-      await this.#body(item);
+      await this.#source.work.within(() => this.#body(item));
       if (!item.isSettled && !this.#isInterrupted) await item.done(whileSessionLives);
     } catch (error) {
       if (this.#isInterrupted) return;

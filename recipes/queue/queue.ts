@@ -237,6 +237,7 @@ export class Queue<T = string> {
     const fetcher = new Fetcher(this.#context, { isolatesSuspects: true });
     const source = {
       timing: this.#context.client,
+      work: this.#context.client.work,
       take: () => this.#take(fetcher, {}),
       close: () => fetcher.close(),
     };

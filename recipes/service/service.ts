@@ -1,8 +1,8 @@
 // The lifecycle of an application process: connect, register after listening, drain, close. The NestJS module and the
 // Fastify plugin only call it from their framework's hooks.
 
-import { once } from "node:events";
-import type { Server } from "node:net";
+import { EventEmitter, once, setMaxListeners } from "node:events";
+import type { AddressInfo, Server } from "node:net";
 import {
   type CallOptions,
   type Client,
@@ -10,11 +10,13 @@ import {
   ClosedError,
   clientOptionsFromEnv,
   connect,
+  type Duration,
   InvalidArgumentError,
   type Logger,
   QuorateError,
+  type SessionOptions,
 } from "../../sdk/index.ts";
-import { sleep, type Timer } from "../../sdk/internal/clock.ts";
+import type { Timer } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import type { Config } from "../config/config.ts";
@@ -27,22 +29,14 @@ import { checkedService } from "../registry/records/endpoint-record.ts";
 import type { RegisterOptions, Registration } from "../registry/registration/registration.ts";
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import { configuredAddress, detectAddress, isComplete, isLoopback, remoteHosts } from "./detect-address.ts";
-import {
-  deregister,
-  enforceGracePeriod,
-  gracefulShutdown,
-  type ShutdownHandle,
-  type ShutdownOptions,
-  toDrainDelayMs,
-} from "./graceful-shutdown.ts";
-import { pm2SendsMessage } from "./pm2.ts";
+import { deregister, Shutdown, toDrainDelayMs } from "./shutdown.ts";
+import { SignalHandler, type StopApplication } from "./signal-handler.ts";
 import { Connections, ShutdownStep, type Stoppable } from "./stoppable.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
 export interface ServiceOptions<T = unknown>
   extends Omit<RegisterOptions, "service" | "address" | "port" | "signal" | "timeout">,
-    RegistryOptions,
-    Pick<ShutdownOptions, "drainDelay" | "gracePeriod"> {
+    Omit<RegistryOptions, "session"> {
   /**
    * The service name to register. Default: none; the process uses the cluster but is not registered, and the
    * options that describe the instance are rejected.
@@ -56,19 +50,42 @@ export interface ServiceOptions<T = unknown>
    */
   readonly address?: string | undefined;
   /** Client options, which take precedence over the environment; see {@link clientOptionsFromEnv}. */
-  readonly connection?: Partial<ClientOptions>;
+  readonly connection?: Partial<Omit<ClientOptions, "session">>;
+  /** The client's default session, which the registration and all recipes use; see {@link ClientOptions.session}. */
+  readonly session?: SessionOptions | undefined;
   /** Loads {@link QuorateService.config} at startup, usually with {@link loadConfig}. Default: no configuration. */
   readonly config?: (client: Client) => Promise<Config<T>>;
   /** Options of {@link QuorateService.fetch}. */
   readonly fetch?: FetchOptions;
   /**
-   * Signals that start a graceful shutdown once the server listens. With `[]`, the application handles them and closes
-   * the service or its framework, and `gracePeriod` is rejected. Default: `SIGTERM` and `SIGINT`.
+   * How long a deregistered instance keeps serving, so that its callers can notice. Default: `"2s"`; under PM2, at most a
+   * quarter of its `kill_timeout`. Without a registration, there is no delay unless this is set.
+   */
+  readonly drainDelay?: Duration;
+  /**
+   * Time limit of the whole shutdown. When a fifth of it is left, or 5 s if that is less, the remaining connections are
+   * closed and the signals of running callbacks abort; the exit code is then 1. Default: `"25s"`, below the 30 s after
+   * which Kubernetes sends SIGKILL.
+   */
+  readonly gracePeriod?: Duration;
+  /**
+   * Signals that shut the service down and exit the process. A second signal exits at once, unless it follows within
+   * 500 ms. With `[]`, the application handles them and closes the service or its framework. Default: `SIGTERM` and
+   * `SIGINT`.
    */
   readonly signals?: readonly NodeJS.Signals[];
   /** Receives the messages of the registration and the client. Default: the framework's logger, or process warnings. */
   readonly logger?: Logger;
 }
+
+/**
+ * The state of a {@link QuorateService}. It only moves forward.
+ * - `running`: the shutdown has not started.
+ * - `draining`: the instance deregisters, and keeps serving while its callers notice.
+ * - `stopping`: `signal` has aborted, and requests, jobs and callbacks are finishing.
+ * - `closed`: the shutdown has ended.
+ */
+export type ServiceState = "running" | "draining" | "stopping" | "closed";
 
 /** How long a service may have a name but no server before it warns. */
 const reminderDelayMs = 10_000;
@@ -83,10 +100,18 @@ const optionNames = Object.keys({
  * One process's connection to the cluster, with the recipes that most services need. Created by {@link connectService},
  * injectable in NestJS, and available as `app.quorate` in Fastify.
  *
- * It shuts down in this order: deregister, wait for `drainDelay`, stop the workers, stop the server, close the
- * resources, close the client.
+ * It shuts down in this order: deregister, wait for `drainDelay`, abort `signal`, let the requests, workers, jobs and lock
+ * callbacks finish, close the resources, close the client.
  */
-export class QuorateService<T = unknown> implements AsyncDisposable {
+export class QuorateService<T = unknown>
+  extends EventEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: ServiceState, previous: ServiceState];
+    /** Emitted once, when the shutdown has ended, with the error of {@link QuorateService.close} if it has one. */
+    close: [error: QuorateError | undefined];
+  }>
+  implements AsyncDisposable
+{
   /** The client, for all other recipes. */
   readonly client: Client;
   /** The registry, for resolvers and gRPC channels. */
@@ -95,36 +120,46 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   readonly fetch: ServiceFetch;
   readonly #options: ServiceOptions<T>;
   readonly #config: Config<T> | undefined;
-  readonly #drainDelayMs: number;
-  readonly #workers: ShutdownStep[] = [];
-  readonly #resources: ShutdownStep[] = [];
+  readonly #shutdown: Shutdown;
+  readonly #signalHandler: SignalHandler;
+  #state: ServiceState = "running";
   readonly #stopping = new AbortController();
-  readonly #finished = new AbortController();
+  /** Aborts when the instance must no longer be registered. */
+  readonly #leaving = new AbortController();
   #settle!: () => void;
   /** Resolves when the registration has been stored, has failed or was abandoned. */
   readonly #settled = new Promise<void>((resolve) => (this.#settle = resolve));
   #failure: unknown;
   readonly #reminder: Timer | undefined;
   #hasServer = false;
-  /** Stops the server that was passed to `serve`. A framework stops its own server. */
-  #stopServer: (() => Promise<boolean> | boolean) | undefined;
-  #connections: Connections | undefined;
+  #workerCount = 0;
   #registering: Promise<unknown> | undefined;
   #registration: Registration | undefined;
-  #signalHandlers: ShutdownHandle | undefined;
-  #drained: Promise<readonly boolean[]> | undefined;
-  #closed: Promise<void> | undefined;
 
   /** @internal Use {@link connectService}. */
   constructor(client: Client, config: Config<T> | undefined, options: ServiceOptions<T>) {
-    const { session, cacheDir } = options;
+    super();
+    const { cacheDir, name, drainDelay, gracePeriod = "25s", signals = ["SIGTERM", "SIGINT"] } = options;
     this.client = client;
-    this.registry = new Registry(client, { session, cacheDir });
+    this.registry = new Registry(client, { cacheDir });
     this.fetch = this.registry.createFetch(options.fetch);
     this.#options = options;
     this.#config = config;
-    this.#drainDelayMs = toDrainDelayMs(options.drainDelay);
-    const { name } = options;
+    // Every open stream listens to this signal.
+    setMaxListeners(0, this.#stopping.signal);
+    this.#shutdown = new Shutdown({
+      client,
+      drainDelayMs: toDrainDelayMs(drainDelay),
+      isAlwaysDelayed: name === undefined && drainDelay !== undefined,
+      gracePeriodMs: toMs(gracePeriod, "gracePeriod"),
+      abandonRegistration: () => this.#abandonRegistration(),
+      closeRecipes: async () => {
+        await this.fetch.close();
+        await config?.close();
+      },
+      onState: (state) => this.#setState(state),
+    });
+    this.#signalHandler = new SignalHandler(client, this.#shutdown, signals);
     if (name === undefined) return;
     const text = `${name} is not registered yet, because no server is listening; call serve(), or the framework's listen()`;
     this.#reminder = this.client.clock.setTimer(reminderDelayMs, () =>
@@ -147,7 +182,15 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     return this.#registration;
   }
 
-  /** Aborts when the shutdown starts. Use it to end background loops and long-lived responses. */
+  /** The current state. A readiness probe should fail unless it is `running`. */
+  get state(): ServiceState {
+    return this.#state;
+  }
+
+  /**
+   * Aborts during the shutdown, once callers have had `drainDelay` to move to other instances. Use it to end background
+   * loops, event streams and WebSockets.
+   */
   get signal(): AbortSignal {
     return this.#stopping.signal;
   }
@@ -169,58 +212,90 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Adds a queue consumer, schedule, singleton or second server. At shutdown, it finishes its work in flight while the
-   * resources and the client are still open.
+   * Adds something that takes on work and that the client does not know of, such as a second server or a Kafka consumer.
+   * At shutdown, it finishes its work in flight while the resources and the client are still open. The client's own
+   * queue consumers, schedules and singletons need not be added.
    *
-   * @throws {ClosedError} The workers are already being stopped.
+   * @throws {InvalidArgumentError} `worker` is not {@link Stoppable}.
+   * @throws {ClosedError} The shutdown has started.
    */
   addWorker(worker: Stoppable): void {
-    if (this.signal.aborted) throw new ClosedError("failed to add a worker: the service is shutting down");
-    this.#workers.push(new ShutdownStep(worker, `workers[${this.#workers.length}]`));
+    if (this.#state !== "running") throw new ClosedError("failed to add a worker: the service is shutting down");
+    this.#shutdown.workers.push(new ShutdownStep(worker, `workers[${this.#workerCount++}]`));
   }
 
   /**
    * Adds a resource that requests and workers use, such as a database pool. Resources are closed after both have
    * finished, in reverse order of addition.
    *
-   * @throws {ClosedError} The service is closed.
+   * @throws {InvalidArgumentError} `resource` is not {@link Stoppable}.
+   * @throws {ClosedError} The resources are already being closed.
    */
   addResource(resource: Stoppable): void {
-    if (this.#closed !== undefined) throw new ClosedError("failed to add a resource: the service is closed");
-    this.#resources.unshift(new ShutdownStep(resource, `resources[${this.#resources.length}]`));
+    const { resources, isClosingResources } = this.#shutdown;
+    if (isClosingResources) throw new ClosedError("failed to add a resource: the service is closed");
+    resources.unshift(new ShutdownStep(resource, `resources[${resources.length}]`));
   }
 
   /**
-   * Registers a Node.js server once it listens, and shuts it and this service down on SIGTERM or SIGINT. The NestJS
-   * module and the Fastify plugin do this by themselves.
+   * Registers a server, and includes it in the shutdown. The NestJS module and the Fastify plugin do this by themselves.
+   *
+   * - A Node.js server is registered once it listens, and deregistered when it is closed.
+   * - `{ port, server }` is for any other server that already listens, such as that of grpc-js or `Bun.serve`.
+   * - `{ port }` is for a host that stops its own server on a signal and then calls `process.exit`, such as Next.js. Its
+   *   signal listeners are called after the drain, and its exit is delayed until the shutdown has ended.
    *
    * Resolves when the instance is registered or the shutdown has started. Keeps trying while the cluster is unavailable
    * or the health check fails, since the server is useful as soon as that changes.
    *
    * @throws The server's error if it fails to listen, and permanent errors such as permission denied.
+   * @throws {ClosedError} The shutdown had already started.
    */
-  async serve(server: Server): Promise<void> {
-    if (typeof server?.address !== "function") {
-      throw new InvalidArgumentError("invalid server: expected a Node.js server, such as the result of app.listen()");
+  async serve(target: Server | { readonly port: number; readonly server?: Stoppable | undefined }): Promise<void> {
+    if (this.#state !== "running") throw new ClosedError("failed to serve: the service is shutting down");
+    if (typeof target !== "object" || target === null) throw invalidServerError();
+    await ("listen" in target ? this.#serveNodeServer(target) : this.#servePort(target));
+  }
+
+  async #serveNodeServer(server: Server): Promise<void> {
+    if (typeof server.address !== "function") throw invalidServerError();
+    this.#claimServer();
+    this.#shutdown.workers.push(new ShutdownStep(server, "the server"));
+    this.#deregisterOnClose(server);
+    if (!server.listening) await once(server, "listening", { signal: this.#leaving.signal }).catch(this.#unlessLeaving);
+    await this.#register(server.address() ?? undefined);
+  }
+
+  async #servePort(target: { readonly port: number; readonly server?: Stoppable | undefined }): Promise<void> {
+    if (!("port" in target)) throw invalidServerError();
+    if ("requestIP" in target) {
+      throw new InvalidArgumentError("invalid server: pass a Bun server as { port: server.port, server }");
     }
-    this.handleSignals(server);
-    const step = new ShutdownStep(server, "the server");
-    // Closing a server that a signal or the application has already stopped would emit a second `close` event.
-    this.#stopServer ??= () => !server.listening || step.run();
-    if (!server.listening) await once(server, "listening");
-    await this.#register(server);
+    checkOptions(target, ["port", "server"], "serve");
+    const { port, server } = target;
+    if (!Number.isInteger(port) || port < 1 || port > 65_535) {
+      throw new InvalidArgumentError(`invalid port: expected the port that the server listens on, got ${port}`);
+    }
+    this.#claimServer();
+    this.#shutdown.workers.push(new ShutdownStep(server ?? this.#signalHandler.takeOverHost(), "the server"));
+    await this.#register({ address: "0.0.0.0", family: "IPv4", port });
   }
 
   /**
-   * Deregisters, stops the workers and the server that was passed to {@link serve}, and closes the resources and the
-   * client. It waits for the server's requests, so a request handler must not await it. It does not stop a framework's
-   * server or exit the process. Idempotent.
+   * Runs the shutdown without exiting the process, within `gracePeriod`. It does not stop the server of a framework or
+   * host. It waits for the server's requests, so a request handler must not await it. Called from a lock's callback, a
+   * job, a worker or a resource, it resolves at once, and the shutdown waits for the caller. Idempotent.
    *
-   * @throws {QuorateError} `INDETERMINATE` if a worker or resource failed to stop, after a process warning with the cause.
-   *   Everything else is closed nevertheless.
+   * @throws {QuorateError} `SHUTDOWN_INCOMPLETE` if a step failed or work was cut off. Everything else is closed
+   *   nevertheless, except that a callback that ignores its signal keeps its lock and the client until it returns.
    */
-  close(): Promise<void> {
-    return (this.#closed ??= this.#close());
+  async close(): Promise<void> {
+    const isInside = this.client.work.isInside();
+    const closed = this.#shutdown.close();
+    if (isInside) return;
+    await closed;
+    const error = this.#shutdownError();
+    if (error !== undefined) throw error;
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -237,7 +312,13 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     server: Server | undefined,
     onError = (error: unknown): unknown => server!.emit("error", error),
   ): void {
-    this.#register(server).catch((error: unknown) => safeEmit(() => onError(error)));
+    if (this.#state !== "running") return;
+    this.#claimServer();
+    if (server !== undefined) {
+      this.#shutdown.connections = new Connections(server);
+      this.#deregisterOnClose(server);
+    }
+    this.#register(server?.address() ?? undefined).catch((error: unknown) => safeEmit(() => onError(error)));
   }
 
   /** @internal Whether an address is configured that can be registered without a server. */
@@ -246,106 +327,93 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     return address !== undefined && isComplete(address);
   }
 
-  /** @internal Whether the process manager sends the IPC message `shutdown` instead of a signal. */
-  get expectsShutdownMessage(): boolean {
-    return pm2SendsMessage();
+  /** @internal Sets how a signal closes the framework, whose hooks call {@link drain} and {@link close}. */
+  attachApplication(stop: StopApplication): void {
+    this.#signalHandler.stopApplication = stop;
   }
 
-  /** @internal Applies an explicit `gracePeriod` to a shutdown that another signal handler has started. */
-  limitShutdown(): void {
-    const { gracePeriod } = this.#options;
-    if (gracePeriod === undefined) return;
-    void enforceGracePeriod(toMs(gracePeriod, "gracePeriod"), this.#finished.signal).then(() => {
-      // Node.js prints the warning on a later tick.
-      if (!this.#finished.signal.aborted) this.client.clock.nextTurn(() => process.exit(1));
-    });
+  /** @internal The part of the shutdown that precedes stopping a framework's server. Idempotent; never rejects. */
+  drain(): Promise<void> {
+    return this.#shutdown.drain();
   }
 
-  /** @internal Installs the signal handlers. `server` is stopped after the drain. */
-  handleSignals(server: Stoppable, signals = this.#options.signals): ShutdownHandle {
-    const { gracePeriod } = this.#options;
-    const step = new ShutdownStep(server, "the server");
-    const drainAndStop = async (): Promise<void> => {
-      await this.drain();
-      if (!(await step.run())) throw new Error("the server failed to stop");
-    };
-    this.#signalHandlers?.[Symbol.dispose]();
-    this.#signalHandlers = gracefulShutdown({
-      servers: [drainAndStop],
-      resources: [this],
-      ...(signals === undefined ? {} : { signals }),
-      ...(gracePeriod === undefined ? {} : { gracePeriod }),
-    });
-    return this.#signalHandlers;
+  #setState(state: ServiceState): void {
+    const previous = this.#state;
+    this.#state = state;
+    if (state === "stopping") this.#stopping.abort();
+    if (state === "closed") this.#signalHandler.remove();
+    safeEmit(() => this.emit("state", state, previous));
+    if (state === "closed") safeEmit(() => this.emit("close", this.#shutdownError()));
   }
 
-  /** @internal The part of the shutdown that precedes stopping the server. Idempotent; never rejects. */
-  async drain(): Promise<void> {
-    await (this.#drained ??= this.#drain());
+  #shutdownError(): QuorateError | undefined {
+    const { failures } = this.#shutdown;
+    if (failures.length === 0) return undefined;
+    return new QuorateError("SHUTDOWN_INCOMPLETE", `failed to close the service cleanly: ${failures.join("; ")}`);
   }
 
-  async #drain(): Promise<readonly boolean[]> {
-    this.#stopping.abort();
-    this.#reminder?.cancel();
-    this.#connections?.disableKeepAlive();
-    this.#connections?.closeWhenIdle();
-    for (const worker of this.#workers) worker.prepare();
-    await this.#registering;
-    this.#settle();
-    if (this.#registration !== undefined) await deregister(this.#registration, this.#drainDelayMs);
-    // Callers may find an unregistered server in another way, such as through a load balancer.
-    else if (this.#options.name === undefined && this.#options.drainDelay !== undefined)
-      await sleep(this.client.clock, this.#drainDelayMs);
-    return Promise.all(this.#workers.map((worker) => worker.run()));
-  }
-
-  async #close(): Promise<void> {
-    const results = [...(await (this.#drained ??= this.#drain()))];
-    if (this.#stopServer !== undefined) results.push(await this.#stopServer());
-    for (const resource of this.#resources) results.push(await resource.run());
-    await this.fetch.close();
-    await this.#config?.close();
-    await this.client.close();
-    this.#finished.abort();
-    // During a shutdown by signal, the handlers must stay to let a second signal force the exit.
-    if (!this.#signalHandlers?.signal.aborted) this.#signalHandlers?.[Symbol.dispose]();
-    if (results.includes(false)) {
-      throw new QuorateError("INDETERMINATE", "failed to close the service: a worker or resource failed to stop");
-    }
-  }
-
-  async #register(server: Server | undefined): Promise<void> {
+  #claimServer(): void {
     if (this.#hasServer) {
       throw new InvalidArgumentError("failed to register a second server: pass it to addWorker() instead");
     }
     this.#hasServer = true;
     this.#reminder?.cancel();
-    this.#connections = server && new Connections(server);
+  }
+
+  /**
+   * The server refuses connections from the call of `close`, but emits its event only after the last one has ended. In
+   * `node:cluster`, `worker.disconnect()` calls this method too.
+   */
+  #deregisterOnClose(server: Server): void {
+    const close = server.close.bind(server);
+    server.close = (callback) => {
+      const deregistered = this.#state === "running" ? this.#deregister() : Promise.resolve();
+      // The callback may exit the process.
+      return close(callback && ((error) => void deregistered.then(() => safeEmit(() => callback(error)))));
+    };
+  }
+
+  async #deregister(): Promise<void> {
+    await this.#abandonRegistration();
+    if (this.#registration !== undefined) await deregister(this.#registration);
+  }
+
+  async #abandonRegistration(): Promise<void> {
+    this.#leaving.abort();
+    this.#reminder?.cancel();
+    await this.#registering;
+    this.#settle();
+  }
+
+  readonly #unlessLeaving = (error: unknown): void => {
+    if (!this.#leaving.signal.aborted) throw error;
+  };
+
+  /** Without `bound`, the option `address` must include the port. */
+  async #register(bound: AddressInfo | string | undefined): Promise<void> {
     const { name } = this.#options;
-    if (name === undefined || this.signal.aborted) return;
-    this.#registering = this.#store(name, server).catch((error: unknown) => {
-      if (!this.signal.aborted) this.#failure = error;
+    if (name === undefined || this.#leaving.signal.aborted) return;
+    this.#registering = this.#store(name, bound).catch((error: unknown) => {
+      if (!this.#leaving.signal.aborted) this.#failure = error;
     });
     await this.#registering;
     this.#settle();
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  async #store(service: string, server: Server | undefined): Promise<void> {
+  async #store(service: string, bound: AddressInfo | string | undefined): Promise<void> {
     const { metadata, zone, weight, id, check, logger } = this.#options;
     const configured = configuredAddress(this.#options.address);
     const clusterHosts = remoteHosts(this.client.inspect().endpoints.map(({ url }) => url));
     const registration = await this.registry.register({
       service,
-      ...(server === undefined
-        ? { address: configured! }
-        : await detectAddress(server.address()!, configured, clusterHosts)),
+      ...(bound === undefined ? { address: configured! } : await detectAddress(bound, configured, clusterHosts)),
       ...{ metadata, zone },
       ...(weight === undefined ? {} : { weight }),
       ...(id === undefined ? {} : { id }),
       ...(check === undefined ? {} : { check }),
       timeout: Number.POSITIVE_INFINITY,
-      signal: this.signal,
+      signal: this.#leaving.signal,
     });
     this.#registration = registration;
     const { address } = registration;
@@ -367,9 +435,14 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   }
 }
 
+const invalidServerError = (): InvalidArgumentError =>
+  new InvalidArgumentError(
+    "invalid server: expected a Node.js server, such as the result of app.listen(), or { port }",
+  );
+
 /**
- * Connects to the cluster that the environment names and loads the configuration. Use it with Express, Koa, Hono or
- * plain `node:http`; `quorate-client/nestjs` and `quorate-client/fastify` call it for you.
+ * Connects to the cluster that the environment names, loads the configuration, and shuts down gracefully on SIGTERM or
+ * SIGINT. Use it in a worker, or with any server; `quorate-client/nestjs` and `quorate-client/fastify` call it for you.
  *
  * @throws {InvalidArgumentError} An option or environment variable is invalid.
  * @throws The errors of {@link connect} and of the `config` function.
@@ -391,11 +464,13 @@ export async function connectService<T = unknown>(options: ServiceOptions<T> = {
     );
   }
   toMs(options.gracePeriod ?? 0, "gracePeriod");
-  if (options.gracePeriod !== undefined && options.signals?.length === 0) {
-    throw new InvalidArgumentError("invalid gracePeriod: it limits a shutdown by signal, but signals is empty");
+  const { logger, session, connection } = options;
+  if ((connection as Partial<ClientOptions> | undefined)?.session !== undefined) {
+    throw new InvalidArgumentError("invalid connection.session: set the option session of the service instead");
   }
-  const { logger, connection } = options;
-  const client = await connect(clientOptionsFromEnv({ ...(logger === undefined ? {} : { logger }), ...connection }));
+  const client = await connect(
+    clientOptionsFromEnv({ ...(logger === undefined ? {} : { logger }), ...connection, session }),
+  );
   let config: Config<T> | undefined;
   try {
     config = await options.config?.(client);

@@ -1,24 +1,21 @@
-// Stops servers, workers and resources, whichever convention they follow, and tracks the pending ones so that a
-// shutdown timeout can name them.
+// Stops servers, workers and resources, whichever convention they follow.
 
 import type { Server as HttpServer, ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
 import { Server as NetServer, type Socket } from "node:net";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { repeat, systemClock } from "../../sdk/internal/clock.ts";
-import { sharedState } from "../../sdk/internal/copies.ts";
-import { reasonOf } from "../errors.ts";
 
 /**
- * Something that {@link gracefulShutdown} can stop. The first form that matches is used:
+ * Something that the shutdown of a {@link QuorateService} can stop. The first form that matches is used:
  * 1. A function.
  * 2. A server from `node:http`, `node:https`, `node:http2` or `node:net`.
- * 3. An `AsyncDisposable`, such as a Fastify app, a queue consumer, a schedule or a client.
- * 4. An object with `tryShutdown` (grpc-js), `close` (a NestJS app) or `shutdown` (nice-grpc).
+ * 3. An `AsyncDisposable`, such as a Fastify app.
+ * 4. An object with `tryShutdown` (grpc-js), `close` (a NestJS app), `shutdown` (nice-grpc) or `stop` (`Bun.serve`).
  * 5. A `Disposable`.
  *
- * A function or method that declares a parameter and is not `async` receives a Node-style callback. It has finished
- * when it calls the callback or the promise that it returns settles.
+ * A function or method that declares a parameter and is not `async` receives a Node-style callback, except `stop`. It has
+ * finished when it calls the callback or the promise that it returns settles.
  */
 export type Stoppable =
   | ((done: (error?: unknown) => void) => unknown)
@@ -26,46 +23,31 @@ export type Stoppable =
   | Disposable
   | Record<"close", (done: never) => unknown>
   | Record<"tryShutdown", (done: never) => unknown>
-  | Record<"shutdown", (done: never) => unknown>;
+  | Record<"shutdown", (done: never) => unknown>
+  | Record<"stop", () => unknown>;
 
 /** Interval at which idle connections are closed once their server has stopped. */
 const idleSweepMs = 100;
 /** How long after that a new connection may still start its first request. */
 const firstRequestWaitMs = 500;
-const methodNames = [Symbol.asyncDispose, "tryShutdown", "close", "shutdown", Symbol.dispose] as const;
-
-/** The steps in progress. Shared by the process, because a step can run inside a framework that another step closes. */
-const pending = sharedState(globalThis, "shutdown-steps", () => new Set<{ readonly label: string }>());
-
-export const pendingSteps = (): readonly string[] => [...pending].map(({ label }) => label);
-
-export const warnOfShutdown = (message: string): void => process.emitWarning(message, "QuorateShutdownWarning");
-
-/** Lists `label` in {@link pendingSteps} until `work` settles. */
-export async function tracked<T>(label: string, work: Promise<T>): Promise<T> {
-  const step = { label };
-  pending.add(step);
-  try {
-    return await work;
-  } finally {
-    pending.delete(step);
-  }
-}
+const methodNames = [Symbol.asyncDispose, "tryShutdown", "close", "shutdown", "stop", Symbol.dispose] as const;
 
 /** The shutdown of one {@link Stoppable}. */
 export class ShutdownStep {
-  readonly #label: string;
+  readonly label: string;
+  readonly #target: Stoppable;
   readonly #stop: () => Promise<unknown>;
   readonly #connections: Connections | undefined;
 
   /**
-   * @param position Where the caller listed `target`, such as `servers[0]`.
+   * @param position Where the caller listed `target`, such as `workers[0]`.
    * @throws {InvalidArgumentError} `target` follows no known convention.
    */
   constructor(target: Stoppable, position: string) {
     this.#stop = stopFunctionOf(target, position);
     const description = describe(target);
-    this.#label = description === "" ? position : `${position} (${description})`;
+    this.#target = target;
+    this.label = description === "" ? position : `${position} (${description})`;
     const server = serverOf(target);
     this.#connections = server === undefined ? undefined : new Connections(server);
   }
@@ -75,34 +57,42 @@ export class ShutdownStep {
     this.#connections?.disableKeepAlive();
   }
 
-  /** Stops the target. Resolves with `false`, after a process warning, if that fails. */
-  async run(): Promise<boolean> {
+  /** Stops the target, and waits for its work in flight. */
+  async stop(): Promise<void> {
+    // Closing a server again would emit a second `close` event.
+    if (this.#target instanceof NetServer && this.#connections?.hasClosed) return;
     this.#connections?.closeWhenIdle();
-    try {
-      await tracked(this.#label, this.#stop());
-      return true;
-    } catch (error) {
-      warnOfShutdown(`failed to stop ${this.#label}: ${reasonOf(error)}`);
-      return false;
-    }
+    await this.#stop();
+  }
+
+  /** Closes the remaining connections, if the target is a server. */
+  force(): void {
+    this.#connections?.destroy();
+    const server = this.#target as { forceShutdown?(): void; pendingRequests?: number; stop?(force: true): unknown };
+    // grpc-js and nice-grpc.
+    server.forceShutdown?.();
+    // Bun.serve.
+    if (server.pendingRequests !== undefined) server.stop?.(true);
   }
 }
 
 /** Ends the long-lived connections of a server, for which `server.close()` would wait. */
 export class Connections {
-  readonly #server: NetServer & Partial<Pick<HttpServer, "closeIdleConnections">>;
+  readonly #server: NetServer & Partial<Pick<HttpServer, "closeIdleConnections" | "closeAllConnections">>;
   readonly #sessions = new Set<Http2Session>();
   readonly #sockets = new Set<Socket>();
+  #isDestroyed = false;
+  /** Whether the server has emitted `close`, which it does after its last connection. */
+  hasClosed = false;
 
   constructor(server: NetServer) {
     this.#server = server;
+    server.on("listening", () => (this.hasClosed = false)).on("close", () => (this.hasClosed = true));
     // Before Node.js 24, an HTTP/2 server does not close its sessions, and no version lists them.
     server.on("session", (session: Http2Session) => {
       this.#sessions.add(session);
       session.once("close", () => this.#sessions.delete(session));
     });
-    // Other protocols may use a connection on which the client sends nothing.
-    if (this.#server.closeIdleConnections === undefined) return;
     for (const event of ["connection", "secureConnection"]) {
       server.on(event, (socket: Socket) => {
         this.#sockets.add(socket);
@@ -121,18 +111,27 @@ export class Connections {
   /** Once the server has stopped listening, closes each connection when its requests have finished. */
   closeWhenIdle(): void {
     const server = this.#server;
-    if (!server.listening) return;
+    if (this.hasClosed) return;
     let sweeps = 0;
     const sweep = repeat(systemClock, idleSweepMs, () => {
       // A framework may run its own hooks first. Until then, callers could not tell a closed connection from a crash.
       if (server.listening) return;
+      if (this.#isDestroyed) this.destroy();
       server.closeIdleConnections?.();
       for (const session of this.#sessions) session.close();
-      if (++sweeps * idleSweepMs < firstRequestWaitMs) return;
+      // Other protocols than HTTP may use a connection on which the client sends nothing.
+      if (server.closeIdleConnections === undefined || ++sweeps * idleSweepMs < firstRequestWaitMs) return;
       // Browsers and proxies connect in advance. Node.js neither counts such a connection as idle nor times it out now.
       for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy();
     });
     server.once("close", () => sweep?.cancel());
+  }
+
+  /** Closes all connections, including WebSockets, and later those that the server accepts until it stops listening. */
+  destroy(): void {
+    this.#isDestroyed = true;
+    this.#server.closeAllConnections?.();
+    for (const socket of this.#sockets) socket.destroy();
   }
 }
 
@@ -155,9 +154,11 @@ function stopFunctionOf(target: Stoppable, position: string): () => Promise<unkn
   }
   const methods = Object(target) as Record<PropertyKey, unknown>;
   const name = methodNames.find((candidate) => typeof methods[candidate] === "function");
+  // The parameter of Bun's `stop` closes the connections at once.
+  if (name === "stop") return async () => (target as Record<"stop", () => unknown>).stop();
   if (name !== undefined) return () => invoke(methods[name] as StopMethod, target);
   throw new InvalidArgumentError(
-    `invalid ${position}: expected a function, a disposable, or an object with close(), shutdown() or tryShutdown(); ` +
+    `invalid ${position}: expected a function, a disposable, or an object with close(), shutdown(), tryShutdown() or stop(); ` +
       "wrap anything else in a function, such as () => pool.end()",
   );
 }
@@ -175,7 +176,7 @@ function invoke(method: StopMethod, receiver: unknown): Promise<unknown> {
   });
 }
 
-/** Returns what is known about `target`, such as `Consumer queues/mails` or `Server on port 8080`. */
+/** Returns what is known about `target`, such as `Pool orders` or `Server on port 8080`. */
 function describe(target: Stoppable): string {
   if (typeof target === "function") return target.name;
   const type = target.constructor?.name;

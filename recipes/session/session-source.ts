@@ -2,15 +2,15 @@
 // never moved to a new session; after a loss, only new operations get one.
 
 import { inspect } from "node:util";
-import { type CallOptions, type Client, InvalidArgumentError } from "../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError, type SessionOptions } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { brand, sharedState } from "../../sdk/internal/copies.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { graceMsOf, toMs } from "../../sdk/internal.ts";
 import { backoff, isRetryable, waitForCluster } from "../internal/waiting.ts";
-import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
+import { openSession, Session, ttlDefault, withClientDefaults } from "./session.ts";
 
 type OnError = (error: unknown) => void;
 
@@ -29,18 +29,13 @@ export interface Sessions {
 /**
  * The `session` option of a recipe.
  * - A {@link Session}: use exactly this session. Operations fail once it is lost.
- * - {@link SessionOptions}: use the session shared by all recipes of the client with the same options.
- * - A {@link SessionSource}: use its current session.
- * - Omitted: use the client's default shared session, with a TTL of 15 s; see {@link sharedSession}.
+ * - {@link SessionOptions}: override fields of the client's default session. Recipes with equal options share a session.
+ * - Omitted: use the client's default session; see {@link ClientOptions.session}.
  */
-export type SessionInit = Session | SessionOptions | SessionSource;
+export type SessionInit = Session | SessionOptions;
 
 /** Opens a session on first use and a new one after each loss. Any number of recipes can share it. */
 export class SessionSource implements Sessions {
-  static {
-    brand(SessionSource, "SessionSource");
-  }
-
   readonly client: Client;
   readonly #options: SessionOptions;
   /** Error callbacks of the pending `get` calls. Opening is not retried once all of them have given up. */
@@ -53,9 +48,9 @@ export class SessionSource implements Sessions {
     this.#options = options;
   }
 
-  /** The current session; `undefined` if none is open or it is lost. */
+  /** The current session; `undefined` if none is open, or it is lost or closing. */
   get current(): Session | undefined {
-    return this.#current?.lost === undefined ? this.#current : undefined;
+    return this.#current?.lost === undefined && !this.#current?.isClosing ? this.#current : undefined;
   }
 
   /**
@@ -101,7 +96,7 @@ const sourcesOf = (client: Client) => sharedState(client, "sessions", () => new 
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
   checkOptions(options, ["ttl", "margin", "revokeOnDisconnect"], "session");
-  const { ttl = ttlDefault, margin, revokeOnDisconnect } = options;
+  const { ttl = ttlDefault, margin, revokeOnDisconnect } = withClientDefaults(client, options);
   const ttlMs = ttlToMs(ttl);
   const wanted = [ttlMs, margin === undefined ? "" : toMs(margin, "margin"), graceMsOf(revokeOnDisconnect, ttlMs)].join(
     "/",
@@ -113,12 +108,12 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
 }
 
 /**
- * Returns the client's default shared session, which has a TTL of 15 s. It is opened on first use, replaced on the next
+ * Returns the client's default session; see {@link ClientOptions.session}. It is opened on first use, replaced on the next
  * use after a loss, and closed with the client.
  *
  * @example
  * const session = await sharedSession(client);
- * session.once("lost", (cause) => console.log("all locks of this process are lost:", cause.message));
+ * session.once("close", (error) => console.log("all locks of this process have ended:", error?.message));
  */
 export const sharedSession = (client: Client, options: CallOptions = {}): Promise<Session> =>
   waitForCluster(client, "the shared session", options, ({ signal, onError }) =>
@@ -135,7 +130,6 @@ export function sessionsOf(client: Client, choice: SessionInit | undefined): Ses
   checkSameVersion(client, "client");
   checkSameVersion(choice, "session");
   if (choice === undefined) return sharedSource(client);
-  if (choice instanceof SessionSource) return choice;
   if (!(choice instanceof Session)) return sharedSource(client, choice);
   return {
     client,

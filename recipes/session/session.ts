@@ -2,19 +2,21 @@
 // never recovers; open a new one instead.
 
 import { EventEmitter } from "node:events";
-import type {
-  CallOptions,
-  Client,
-  Duration,
-  DurationString,
-  LeaseHandle,
-  LeaseState,
-  OpenLeaseOptions,
+import {
+  type CallOptions,
+  type Client,
+  ClosedError,
+  type DurationString,
+  type LeaseHandle,
+  type LeaseState,
+  type SessionOptions,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
-import { createDeadlineSignal, formatLeaseId, type LeaseLostReason } from "../../sdk/internal.ts";
-import { SessionLostError } from "../errors.ts";
+import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
+import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
+import { createDeadlineSignal, formatLeaseId, type LeaseLostReason, toMs } from "../../sdk/internal.ts";
+import { reasonOf, SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { backoff, isRetryable } from "../internal/waiting.ts";
 
@@ -25,35 +27,6 @@ import { backoff, isRetryable } from "../internal/waiting.ts";
  * - `lost`: the lease has expired, may have expired, or was revoked. Final.
  */
 export type SessionState = LeaseState;
-
-/** Events of a {@link Session}. */
-export interface SessionEvents {
-  /** Emitted on every state transition. */
-  state: [state: SessionState, previous: SessionState];
-  /** Emitted once, after `signal` has aborted. */
-  lost: [cause: SessionLostError];
-}
-
-/** Options of {@link openSession}. */
-export interface SessionOptions {
-  /**
-   * Lease TTL, rounded up to whole seconds. The session expires if keepalives stop for this long. An event loop
-   * stall of 40% of it can lose the session. Default: `"15s"`.
-   */
-  readonly ttl?: DurationString | undefined;
-  /**
-   * How long before the earliest possible expiry on the server the client treats the session as lost. Default and
-   * minimum: a quarter of the TTL.
-   */
-  readonly margin?: Duration | undefined;
-  /**
-   * Ends the session when the client's connection has closed and the client has not returned to any member within
-   * `grace` (default: `"500ms"`), so that a crashed process loses its locks and registrations in under a second. A reset
-   * by a proxy or firewall can then end the session before its holder notices, so guard writes with
-   * {@link HeldLock.commit}. On etcd only the TTL applies. Default: false.
-   */
-  readonly revokeOnDisconnect?: OpenLeaseOptions["revokeOnDisconnect"];
-}
 
 export const ttlDefault: DurationString = "15s";
 const maxRevokePauseMs = 5000;
@@ -80,7 +53,15 @@ function warnOfStall(clock: Clock, { message }: SessionLostError): void {
  * session.on("state", (state) => console.log("session is", state));
  * await work({ signal: session.signal });
  */
-export class Session extends EventEmitter<SessionEvents> implements AsyncDisposable {
+export class Session
+  extends EventEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: SessionState, previous: SessionState];
+    /** Emitted once, after `signal` has aborted, with the error unless the session or its client was closed. */
+    close: [error: SessionLostError | undefined];
+  }>
+  implements AsyncDisposable
+{
   static {
     brand(Session, "Session");
   }
@@ -92,6 +73,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   #lost: SessionLostError | undefined;
   #reported: SessionState = "held";
   #isVerifying = false;
+  #closing: Promise<void> | undefined;
   readonly #retained = new Set<Promise<void>>();
 
   /** @internal */
@@ -145,12 +127,36 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     if (this.#lost !== undefined) throw this.#lost;
   }
 
+  /** @internal Whether `close()` is waiting for callbacks. No new one may start. */
+  get isClosing(): boolean {
+    return this.#closing !== undefined;
+  }
+
   /**
-   * Revokes the lease, which deletes all attached keys. The session immediately counts as lost, with reason `released`.
+   * Revokes the lease, which deletes all attached keys. The session then counts as lost, with reason `released`.
    * Idempotent.
+   *
+   * Callbacks that run under its locks or leaderships come first: their signals abort, and the lease is revoked when they
+   * have returned. Called from such a callback, it resolves at once.
+   *
+   * @throws {TimeoutError} A callback is still running after `timeout` (default: `"30s"`). Closing continues.
    */
   async close(options: CallOptions = {}): Promise<void> {
-    await this.#lease.close(options);
+    checkOptions(options, callOptionNames, "close");
+    const { work } = this.client;
+    // A lost session guards nothing any more.
+    if (this.lost !== undefined || work.callbacks(this.id).length === 0) return this.#lease.close(options);
+    if (this.#closing === undefined) {
+      this.#closing = work
+        .interrupt(new ClosedError("the session is closing"), this.id)
+        .then(() => this.#lease.close());
+      // The caller may have stopped waiting. The lease then expires.
+      this.#closing.catch((error: unknown) =>
+        process.emitWarning(`failed to close the session: ${reasonOf(error)}`, "QuorateSessionWarning"),
+      );
+    }
+    const timeoutMs = toMs(options.timeout ?? callbackTimeoutMs, "timeout");
+    await work.waitForClose("the session", this.#closing, { leaseId: this.id, timeoutMs, signal: options.signal });
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -211,7 +217,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     // Abort first, so that work under this session stops before any listener runs.
     this.#deadlineSignal.abort(lost);
     this.#report("lost");
-    safeEmit(() => this.emit("lost", lost));
+    safeEmit(() => this.emit("close", reason === "released" ? undefined : lost));
     if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(this.client.clock, lost);
     if (reason === "deadline") void this.#revokeAfterLoss();
   }
@@ -242,13 +248,26 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   }
 }
 
+/** Completes `options` with those of the client's default session. */
+export function withClientDefaults<Options extends SessionOptions>(client: Client, options: Options): Options {
+  const defaults = client.sessionOptions;
+  return {
+    ...options,
+    ttl: options.ttl ?? defaults.ttl,
+    // A margin is chosen for its TTL.
+    margin: options.margin ?? (options.ttl === undefined ? defaults.margin : undefined),
+    revokeOnDisconnect: options.revokeOnDisconnect ?? defaults.revokeOnDisconnect,
+  };
+}
+
 /**
- * Opens a dedicated session. Most programs do not need one, because recipes share a session per client by default.
+ * Opens a dedicated session. Most programs do not need one, because recipes share the client's default session. Omitted
+ * options are those of that session.
  *
  * @throws {QuorateError} `INVALID_ARGUMENT` if the TTL is less than four election timeouts of the cluster.
  */
 export async function openSession(client: Client, options: SessionOptions & CallOptions = {}): Promise<Session> {
-  const { ttl = ttlDefault, margin, ...others } = options;
+  const { ttl = ttlDefault, margin, ...others } = withClientDefaults(client, options);
   const lease = await client.lease.open({ ttl, ...(margin === undefined ? {} : { margin }), ...others });
   return new Session(client, lease);
 }

@@ -1,7 +1,7 @@
 // An application on the framework named by its argument, configured only by the environment. It prints its lifecycle.
 // Its worker, and requests to /held, finish when the parent sends "worker" or "request".
 import { EventEmitter, once } from "node:events";
-import { connectService, gracefulShutdown, QuorateService } from "../../recipes/index.ts";
+import { connectService, QuorateService } from "../../recipes/index.ts";
 
 const [kind = "", name] = process.argv.slice(2);
 const options = { name, drainDelay: 10 };
@@ -39,7 +39,6 @@ if (kind === "express") {
   await app.register(fastifyQuorate, isClosedByApp ? { ...options, signals: [] } : options);
   if (isClosedByApp) process.once("SIGTERM", () => app.close().then(() => process.disconnect()));
   attach(app.quorate);
-  if (kind === "fastify with gracefulShutdown") gracefulShutdown({ servers: [app] });
   app.get("/*", (request) => respond(request.url));
   await app.listen({ port: 0, host: "127.0.0.1" });
 } else {
@@ -54,6 +53,6 @@ if (kind === "express") {
   const app = await NestFactory.create(AppModule, { logger: false, return503OnClosing: true });
   attach(app.get(QuorateService));
   if (kind === "nest with enableShutdownHooks") app.enableShutdownHooks();
-  if (kind === "nest with gracefulShutdown") gracefulShutdown({ servers: [app] });
+  if (kind === "nest with another signal listener") process.on("SIGTERM", () => undefined);
   await app.use(middleware).listen(0, "127.0.0.1");
 }

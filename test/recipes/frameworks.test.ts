@@ -20,11 +20,10 @@ const program = join(repositoryRoot, "dist", "test", "recipes", "framework-app.j
 const kinds: readonly (readonly [kind: string, exit: Exit, runsHooks: boolean])[] = [
   ["express", [0, null], false],
   ["fastify", [0, null], false],
-  ["fastify with gracefulShutdown", [0, null], false],
   ["fastify with app.close()", [0, null], false],
-  ["nest with gracefulShutdown", [0, null], true],
+  ["nest with another signal listener", [0, null], true],
   ["nest with enableShutdownHooks", [null, "SIGTERM"], true],
-  ["nest without a signal handler", [0, null], false],
+  ["nest", [0, null], true],
 ];
 
 testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
@@ -41,7 +40,7 @@ testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
   const env = { ...process.env, QUORATECTL_ENDPOINTS: endpoint, QUORATECTL_USER: "app", QUORATECTL_PASSWORD: "secret" };
 
   for (const [index, [kind, exit, runsHooks]] of kinds.entries()) {
-    await t.test(`${kind}: registers, serves while it drains, and finishes its work on SIGTERM`, async () => {
+    await t.test(`${kind}: registers, deregisters, and finishes its work on SIGTERM`, async () => {
       const name = `app${index}`;
       await using instances = await new Registry(client).resolve(name);
       await using app = launchNode([program, kind, name], { env, ipc: true, stopSignal: "SIGKILL" });
@@ -54,8 +53,11 @@ testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
       app.signal("SIGTERM");
       await app.waitForOutput("worker stopping");
       assert.equal(await client.kv.count({ prefix: `services/${name}/` }), 0);
-      const late = await fetch(`http://${address}/`);
-      assert.deepEqual([late.status, await late.text(), late.headers.get("connection")], [200, "ok", "close"]);
+      // A framework stops its server after the workers.
+      if (kind !== "express") {
+        const late = await fetch(`http://${address}/`);
+        assert.deepEqual([late.status, await late.text(), late.headers.get("connection")], [200, "ok", "close"]);
+      }
       app.child.send("worker");
       await waitFor("it stops listening", () => isRefused(port!));
       app.child.send("request");
@@ -114,7 +116,7 @@ testEachStore("a service is reachable by name, and close() stops it even if a wo
   await service.serve(server);
   assert.equal(await (await service.fetch("http://any/")).text(), "ok");
   service.addWorker(() => Promise.reject(new Error("stuck")));
-  await assert.rejects(service.close(), /a worker or resource failed to stop/);
+  await assert.rejects(service.close(), { code: "SHUTDOWN_INCOMPLETE", message: /failed to stop workers\[0\]: stuck/ });
   assert.deepEqual([service.client.state, server.listening], ["closed", false]);
 });
 

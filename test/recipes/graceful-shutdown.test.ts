@@ -1,4 +1,4 @@
-// Tests of gracefulShutdown with requests in flight, with and without the cluster.
+// Tests of the shutdown of a service with requests in flight, with and without the cluster.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -12,7 +12,7 @@ import { connect as connectTls } from "node:tls";
 import { pathToFileURL } from "node:url";
 import express from "express";
 import { createChannel, createClient } from "nice-grpc";
-import { gracefulShutdown, Queue } from "../../recipes/index.ts";
+import { connectService, Queue } from "../../recipes/index.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { launchNode, run } from "../support/process.ts";
@@ -22,6 +22,9 @@ import { call } from "./bytes-method.ts";
 import { eachTarget, isRefused } from "./support.ts";
 
 const program = join(repositoryRoot, "dist", "test", "recipes", "orderly-service.js");
+const recipes = JSON.stringify(pathToFileURL(join(repositoryRoot, "dist", "recipes", "index.js")));
+/** These services never need the cluster. */
+const offline = { connection: { endpoints: "http://127.0.0.1:1", lazy: true } };
 
 eachTarget((world) => {
   test("Nest, Fastify, HTTP/2 and gRPC servers and a consumer finish their work, and the process exits with 0", async (t) => {
@@ -95,9 +98,7 @@ eachTarget((world) => {
 });
 
 test("shutdown runs once, reports failed steps, continues and respects the grace period", async () => {
-  const codes: number[] = [];
   const done: string[] = [];
-  const exit = (code: number): void => void codes.push(code);
   const warnings: string[] = [];
   const onWarning = ({ name, message }: Error): void => {
     if (name === "QuorateShutdownWarning") warnings.push(message);
@@ -109,44 +110,57 @@ test("shutdown runs once, reports failed steps, continues and respects the grace
     const failing = (): never => {
       throw new Error("stuck");
     };
-    using ending = gracefulShutdown({ servers: [server, failing], resources: [() => done.push("released")], exit });
-    const first = ending.shutdown();
-    assert(ending.signal.aborted);
-    assert.deepEqual([await first, await ending.shutdown()], [1, 1]);
-    assert.deepEqual([codes, done, server.listening], [[1], ["released"], false]);
-    using endless = gracefulShutdown({ servers: [() => new Promise(() => undefined)], gracePeriod: 20, exit });
-    assert.equal(await endless.shutdown(), 1);
-    await waitFor("both warnings are emitted", () => warnings.length === 2);
-    assert.match(
-      warnings.join("\n"),
-      /failed to stop servers\[1\] \(failing\): stuck\nfailed to shut down within the grace period of 20 ms/,
+    const ending = await connectService(offline);
+    const events: unknown[] = [];
+    ending.on("state", (state) => events.push(state)).on("close", (error) => events.push(error?.code));
+    await ending.serve(server);
+    ending.addWorker(failing);
+    ending.addResource(() => done.push("released"));
+    await assert.rejects(ending.close(), { code: "SHUTDOWN_INCOMPLETE" });
+    await assert.rejects(ending.close(), { code: "SHUTDOWN_INCOMPLETE" });
+    assert.deepEqual(events, ["draining", "stopping", "closed", "SHUTDOWN_INCOMPLETE"]);
+    assert.deepEqual([done, server.listening, ending.signal.aborted], [["released"], false, true]);
+    const endless = await connectService({ ...offline, gracePeriod: 20 });
+    endless.addResource(() => done.push("closed after a resource that hangs"));
+    endless.addResource(() => new Promise(() => undefined));
+    await assert.rejects(
+      endless.close(),
+      /failed to stop resources\[1\]: it did not finish within the grace period of 20 ms/,
     );
+    assert.deepEqual(done, ["released", "closed after a resource that hangs"]);
+    await waitFor("the warnings are emitted", () => warnings.length >= 3);
+    assert.equal(warnings[0], "failed to stop workers[0] (failing): stuck");
   } finally {
     process.off("warning", onWarning);
   }
 });
 
 test("a timeout prints what is pending before the process exits", async () => {
-  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "service", "graceful-shutdown.js"));
   const script = `
-    const { gracefulShutdown } = await import(${JSON.stringify(recipes)});
+    const quorate = await (await import(${recipes})).connectService({ ...${JSON.stringify(offline)}, gracePeriod: 500 });
     class Mailer { name = "outbox"; close() { return new Promise(() => {}); } }
-    gracefulShutdown({ servers: [() => {}, new Mailer()], gracePeriod: 20 }).shutdown();`;
+    quorate.addWorker(() => {});
+    quorate.addWorker(new Mailer());
+    process.emit("SIGTERM");`;
   const { status, stderr } = await run(process.execPath, ["--input-type=module", "-e", script]);
   assert.equal(status, 1);
-  assert.match(stderr, /grace period of 20 ms: still waiting for servers\[1\] \(Mailer outbox\)\n/);
+  assert.match(stderr, /grace period of 500 ms is ending, still waiting for workers\[1\] \(Mailer outbox\)\./);
 });
 
-test("an object that cannot be stopped is rejected at once, not at shutdown", () => {
-  assert.throws(() => gracefulShutdown({ resources: [{} as never] }), /invalid resources\[0\]: expected a function/);
-  assert.throws(() => gracefulShutdown({ servers: [express() as never] }), /pass the server that app.listen\(\)/);
+test("an object that cannot be stopped is rejected at once, not at shutdown", async () => {
+  await using quorate = await connectService(offline);
+  assert.throws(() => quorate.addResource({} as never), /invalid resources\[0\]: expected a function/);
+  assert.throws(() => quorate.addWorker(express() as never), /pass the server that app.listen\(\)/);
+  await assert.rejects(quorate.serve(express() as never), /invalid server: expected a Node.js server/);
+  await assert.rejects(quorate.serve({ port: Number.NaN }), /invalid port/);
 });
 
 test("a connection that never sent a request does not delay the shutdown, with or without TLS", async (t) => {
   const { keyPem, certificatePem } = await createSelfSigned({ hosts: ["localhost"], validYears: 1, nowMs: Date.now() });
   const plain = createServer((_, response) => response.end("ok"));
   const secure = createTlsServer({ key: keyPem, cert: certificatePem });
-  using handle = gracefulShutdown({ servers: [plain, secure], exit: () => undefined });
+  const quorate = await connectService(offline);
+  for (const server of [plain, secure]) quorate.addWorker(server);
   const open = async (server: Server, event: "connection" | "secureConnection") => {
     if (!server.listening) await once(server.listen(0, "127.0.0.1"), "listening");
     const options = { host: "127.0.0.1", port: (server.address() as AddressInfo).port, rejectUnauthorized: false };
@@ -160,19 +174,20 @@ test("a connection that never sent a request does not delay the shutdown, with o
   const [unused, started] = [await open(plain, "connection"), await open(plain, "connection")];
   started.socket.write("GET / HTTP/1.1\r\n");
   await waitFor("the request has started", () => started.accepted.bytesRead > 0);
-  const code = handle.shutdown();
+  const closed = quorate.close();
   await waitFor("the unused connection is closed", () => unused.accepted.destroyed);
   started.socket.write("Host: a\r\n\r\n");
   assert.match(await text(started.socket), /ok$/);
-  assert.equal(await code, 0);
+  await closed;
 });
 
-test("with several handlers, the process exits after the last shutdown and reports any failure", async () => {
-  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "service", "graceful-shutdown.js"));
+test("with several services, the process exits after the last shutdown and reports any failure", async () => {
   const script = `
-    const { gracefulShutdown } = await import(${JSON.stringify(recipes)});
-    const first = gracefulShutdown({ servers: [() => Promise.reject(new Error("stuck"))] });
-    gracefulShutdown({ servers: [() => first.shutdown()], resources: [() => console.log("closed")] });
+    const connect = async () => (await import(${recipes})).connectService(${JSON.stringify(offline)});
+    const [first, second] = [await connect(), await connect()];
+    first.addWorker(() => Promise.reject(new Error("stuck")));
+    second.addWorker(() => new Promise((resolve) => first.once("close", () => setTimeout(resolve, 50))));
+    second.addResource(() => console.log("closed"));
     process.emit("SIGTERM");`;
   const { status, stdout } = await run(process.execPath, ["--input-type=module", "-e", script]);
   assert.deepEqual([status, stdout], [1, "closed\n"]);

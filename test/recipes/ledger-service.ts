@@ -3,13 +3,11 @@
 import { writeSync } from "node:fs";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
-import { gracefulShutdown, Registry } from "../../recipes/index.ts";
-import { connect } from "../../sdk/index.ts";
+import { connectService } from "../../recipes/index.ts";
 import { listen, startGrpc } from "./backends.ts";
 
 const [endpoints = "", service = "", username, password = ""] = process.argv.slice(2);
 const credentials = username === undefined ? {} : { credentials: { username, password } };
-const client = await connect({ endpoints, connectTimeout: "60s", ...credentials });
 
 /** The write is synchronous, so that it survives SIGKILL. The delay keeps requests in flight when a signal arrives. */
 function execute(id: string, isIdempotent: boolean, respond: () => void): void {
@@ -21,10 +19,15 @@ const http = createServer(async (request, response) => {
   const id = request.method === "GET" ? request.url!.slice(1) : await text(request).catch(() => undefined);
   if (id !== undefined) execute(id, request.method !== "POST", () => response.end(id));
 });
-const { address } = await listen(http);
+await listen(http);
 const { server, port } = await startGrpc((call, reply) =>
   execute(call.request, call.getPath().endsWith("/Get"), () => reply(null, call.request)),
 );
-const registration = await new Registry(client).register({ service, address, metadata: { ports: { grpc: port } } });
-gracefulShutdown({ registrations: [registration], servers: [http, server], resources: [client] });
+const quorate = await connectService({
+  name: service,
+  metadata: { ports: { grpc: port } },
+  connection: { endpoints, connectTimeout: "60s", ...credentials },
+});
+quorate.addWorker(server);
+await quorate.serve(http);
 writeSync(1, "ready\n");

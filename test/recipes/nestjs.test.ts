@@ -37,7 +37,12 @@ function moduleOf(metadata: ModuleMetadata): new () => object {
 eachTarget((world) => {
   // The tests run concurrently, and NestJS loads its transports synchronously, which could fail a timed connect.
   const quorate = (options: object = {}) =>
-    QuorateModule.forRoot({ connection: { endpoints: world.server.endpoint, lazy: true }, drainDelay: 0, ...options });
+    QuorateModule.forRoot({
+      connection: { endpoints: world.server.endpoint, lazy: true },
+      drainDelay: 0,
+      signals: [],
+      ...options,
+    });
 
   test("forRootAsync provides the client, a live configuration and a fetch that finds services", async (t) => {
     const prefix = world.prefix();
@@ -210,7 +215,6 @@ eachTarget((world) => {
       start([quorate({ zone: "a" })]),
       /invalid zone: the instance is not registered without a name/,
     );
-    await assert.rejects(start([quorate({ signals: [], gracePeriod: "1s" })]), /invalid gracePeriod/);
     assert.throws(() => {
       class Static {
         @ClusterCron(name, "0 3 * * *") static run(): void {}

@@ -45,13 +45,14 @@ eachTarget((world) => {
     assert.equal(crashes, 5);
   });
 
-  test("gracefulShutdown releases an item that outlasts the grace period, and exits with 0", async () => {
+  test("a shutdown releases an item that outlasts the grace period, and reports it with exit code 1", async () => {
     const queue = new Queue(await world.connect(), `${world.prefix()}mails`);
     await queue.add("hang");
     await using worker = launchNode([program, world.server.endpoint, queue.name, "1"]);
     await worker.waitForOutput("hang 1", 120_000);
     worker.signal("SIGTERM");
-    assert.deepEqual(await worker.closed, [0, null], worker.output);
+    assert.deepEqual(await worker.closed, [1, null], worker.output);
+    assert.match(worker.stderr, /failed to stop the consumer of queue .*: its work in flight was interrupted/);
     assert.deepEqual(await queue.inspect(), { ...emptyCounts, delayed: 1 });
     assert.equal((await queue.take()).attempt, 1);
   });

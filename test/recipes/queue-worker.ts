@@ -1,16 +1,15 @@
 // A worker process for the queue tests. The item `kill` kills the process before any item that was delivered with it
 // has finished, and the item `hang` never finishes.
-import { gracefulShutdown, openSession, Queue } from "../../recipes/index.ts";
-import { connect } from "../../sdk/index.ts";
+import { connectService, openSession, Queue } from "../../recipes/index.ts";
 
 const [endpoint, name, gracePeriod] = process.argv.slice(2);
-const client = await connect({ endpoints: endpoint!, connectTimeout: "60s" });
+const { client } = await connectService({ connection: { endpoints: endpoint!, connectTimeout: "60s" } });
 const session = await openSession(client, { ttl: "600s" });
 console.log(`session ${session.id}`);
 
 let isDoomed = false;
 
-const consumer = new Queue(client, name!, { session }).consume(
+new Queue(client, name!, { session }).consume(
   async ({ value, attempt }) => {
     console.log(`${value} ${attempt}`);
     if (value === "kill") isDoomed = true;
@@ -21,4 +20,3 @@ const consumer = new Queue(client, name!, { session }).consume(
   },
   { concurrency: 4, gracePeriod: gracePeriod === undefined ? undefined : Number(gracePeriod) },
 );
-gracefulShutdown({ servers: [consumer], resources: [client], drainDelay: 0 });

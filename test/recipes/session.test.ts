@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { openSession, SessionLostError, SessionSource, type SessionState, sharedSession } from "../../recipes/index.ts";
+import { openSession, SessionLostError, type SessionState, sharedSession } from "../../recipes/index.ts";
+import { SessionSource } from "../../recipes/session/session-source.ts";
 import { InvalidArgumentError, LeaseLostError } from "../../sdk/index.ts";
 import { lenientLiveness, rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
@@ -57,13 +58,13 @@ eachTarget((world) => {
   });
 });
 
-simulate("a revoked session is lost permanently and emits lost once", async (world) => {
+simulate("a revoked session is lost permanently and emits close once", async (world) => {
   const client = await world.connect();
   const session = await openSession(client, { ttl: "12s" });
   const states: SessionState[] = [];
-  const losses: SessionLostError[] = [];
+  const losses: unknown[] = [];
   session.on("state", (state) => states.push(state));
-  session.on("lost", (cause) => {
+  session.on("close", (cause) => {
     assert(session.signal.aborted, "the signal aborts before anybody is told");
     losses.push(cause);
   });
@@ -125,6 +126,6 @@ simulate("the deadline of a slow grant counts from when it was sent", async (wor
   const session = await openSession(cut.client, { ttl: "16s" });
   cut.proxy.blackhole();
   await direct.kv.put(key, "x", { leaseId: session.id });
-  if (!session.signal.aborted) await once(session, "lost");
+  if (!session.signal.aborted) await once(session, "close");
   assert.equal((await direct.kv.get(key))?.value, "x", "the server let go before the session knew");
 });

@@ -10,12 +10,12 @@ import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { fastify } from "fastify";
 import { createServer as createNiceServer } from "nice-grpc";
-import { gracefulShutdown, Queue } from "../../recipes/index.ts";
-import { connect } from "../../sdk/index.ts";
+import { connectService, Queue, type Stoppable } from "../../recipes/index.ts";
 import { call } from "./bytes-method.ts";
 
 const [endpoint, queue] = process.argv.slice(2);
-const client = await connect({ endpoints: endpoint!, connectTimeout: "20s" });
+const quorate = await connectService({ connection: { endpoints: endpoint!, connectTimeout: "20s" } });
+const { client } = quorate;
 const released = once(process, "message");
 async function work(kind: string): Promise<string> {
   process.send?.(kind);
@@ -45,19 +45,17 @@ const nice = createNiceServer();
 nice.add({ call }, { call: async () => Buffer.from(await work("nice")) });
 const nicePort = await nice.listen("127.0.0.1:0");
 
-const consumer = new Queue(client, queue!).consume(() => work("consumer"));
+new Queue(client, queue!).consume(() => work("consumer"));
 const closed = (kind: string): void => console.log("closed", kind);
-gracefulShutdown({
-  servers: [nest, app, http2, plain, nice, consumer],
-  resources: [
-    client,
-    () => closed(`function while the client is ${client.state}`),
-    (done) => setImmediate(() => done(closed("callback function"))),
-    { close: (done: (error?: unknown) => void) => setImmediate(() => done(closed("callback method"))) },
-    { close: (force?: unknown) => Promise.resolve(force).then(() => closed("promise method")) },
-    { [Symbol.dispose]: () => closed("disposable") },
-  ],
-});
+for (const server of [nest, app, http2, plain, nice]) quorate.addWorker(server);
+const resources: Stoppable[] = [
+  () => closed(`function while the client is ${client.state}`),
+  (done) => setImmediate(() => done(closed("callback function"))),
+  { close: (done: (error?: unknown) => void) => setImmediate(() => done(closed("callback method"))) },
+  { close: (force?: unknown) => Promise.resolve(force).then(() => closed("promise method")) },
+  { [Symbol.dispose]: () => closed("disposable") },
+];
+for (const resource of resources.reverse()) quorate.addResource(resource);
 const portOf = (server: { address(): unknown }): number => (server.address() as AddressInfo).port;
 process.send?.({
   nest: portOf(nest.getHttpServer()),

@@ -17,7 +17,9 @@ function start(body: string, env: object = {}) {
 }
 
 test("a signal that npm repeats at once does not abort the shutdown", async () => {
-  await using app = start('quorate.gracefulShutdown({}); process.emit("SIGINT"); process.emit("SIGINT")');
+  await using app = start(
+    'await quorate.connectService({ connection: { lazy: true } }); process.emit("SIGINT"); process.emit("SIGINT")',
+  );
   assert.deepEqual(await app.closed, [0, null]);
 });
 
@@ -59,7 +61,7 @@ eachTarget((world) => {
       await app.waitForOutput("ready");
       app.child.send("shutdown");
       await app.waitForOutput("worker stopped");
-      assert.deepEqual(await app.exited, hasHooks ? [null, "SIGTERM"] : [0, null]);
+      assert.deepEqual(await app.exited, [0, null]);
     });
   }
 
@@ -71,7 +73,7 @@ eachTarget((world) => {
       app.enableShutdownHooks().get(quorate.QuorateService).addWorker(() => new Promise(() => {}))`);
     await app.waitForOutput("ready");
     app.signal("SIGTERM");
-    await app.waitForOutput(/grace period of 50 ms: still waiting for workers\[0\]/);
+    await app.waitForOutput(/grace period of 50 ms is ending, still waiting for workers\[0\]/);
     assert.deepEqual(await app.exited, [1, null]);
   });
 });

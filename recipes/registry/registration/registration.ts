@@ -302,7 +302,9 @@ export class Registration
     this.#probe?.close();
     this.#presence.finish("closed", undefined);
     const result = await this.#presence.remove(options, async (signal) => {
-      await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]);
+      await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]).finally(() =>
+        this.#client.work.registrations.delete(this),
+      );
     });
     if (!result.removed) throw result.error;
   }
@@ -321,6 +323,7 @@ export class Registration
       await this.#waitFor(options, timeoutMs, (signal) =>
         this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
       );
+      if (this.#presence.end === undefined) this.#client.work.registrations.add(this);
     } catch (error) {
       // The first error is the cause. An unconfirmed removal is retried in the background.
       await this.close().catch(() => undefined);
@@ -434,6 +437,7 @@ export class Registration
     if (state === "replaced" || state === "failed") {
       this.#probe?.close();
       void this.#statusKey.close();
+      this.#client.work.registrations.delete(this);
     }
     if (registrationChannel.hasSubscribers) {
       const { service, key, epoch } = this;

@@ -4,7 +4,7 @@
 import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
 import { inspectLeasedInstances } from "../../../recipes/internal.ts";
 import { checkedService, describeAbsence } from "../../../recipes/registry/records/endpoint-record.ts";
-import { toDrainDelayMs } from "../../../recipes/service/graceful-shutdown.ts";
+import { toDrainDelayMs } from "../../../recipes/service/shutdown.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";

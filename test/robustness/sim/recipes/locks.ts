@@ -9,9 +9,8 @@ import {
   openSession,
   ReadWriteLock,
   Semaphore,
-  type SessionOptions,
 } from "../../../../recipes/index.ts";
-import { op } from "../../../../sdk/index.ts";
+import { op, type SessionOptions } from "../../../../sdk/index.ts";
 import type { SimCluster } from "../sim-cluster.ts";
 import { type App, changesOf, type Workload } from "./app.ts";
 
@@ -109,8 +108,8 @@ function locksWith(cluster: SimCluster, session: SessionOptions): ReturnType<Wor
   /** A session that runs out of time is lost by its deadline first, so `notFound` means that a member has revoked it. */
   async function watchOwnSession(app: App): Promise<void> {
     const own = await app.retry(() => openSession(app.client, session));
-    own.once("lost", ({ reason }) => {
-      if (reason !== "notFound") return;
+    own.once("close", (error) => {
+      if (error?.reason !== "notFound") return;
       if (mayLoseEarly(app)) note("session ended by a reset");
       else cluster.fail(`a member ended the session of ${app.host}, whose connections were never reset`);
     });

@@ -1,0 +1,230 @@
+// The shutdown sequence of a service, whether a signal, `close()` or a framework starts it. It works without the cluster
+// and ends within the grace period.
+
+import { type Client, ClosedError, type Duration } from "../../sdk/index.ts";
+import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
+import { keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
+import type { Job, Registered } from "../../sdk/internal/guarded-work.ts";
+import { toMs } from "../../sdk/internal.ts";
+import { reasonOf } from "../errors.ts";
+import { cleanupTimeoutMs } from "../internal/waiting.ts";
+import { pm2KillTimeoutMs, withinPm2Limit } from "./pm2.ts";
+import type { Connections, ShutdownStep } from "./stoppable.ts";
+
+const defaultDrainDelayMs = 2000;
+/** The end of the grace period is reserved for interrupted work, hooks and resources: this share, up to this limit. */
+const reserve = { share: 0.2, maxMs: 5000 } as const;
+/** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
+const progressAfterMs = 8000;
+
+export const warnOfShutdown = (message: string): void => process.emitWarning(message, "QuorateShutdownWarning");
+
+const pm2Advice = (killTimeoutMs: number): string =>
+  `PM2 kills the process ${killTimeoutMs} ms after its stop signal; raise its kill_timeout`;
+
+/** Resolves the option `drainDelay`. Warns if the process would be killed during the delay. */
+export function toDrainDelayMs(drainDelay: Duration | undefined): number {
+  if (drainDelay === undefined) return withinPm2Limit(defaultDrainDelayMs);
+  const [delayMs, killTimeoutMs] = [toMs(drainDelay, "drainDelay"), pm2KillTimeoutMs()];
+  if (killTimeoutMs !== undefined && delayMs >= killTimeoutMs) {
+    warnOfShutdown(`a shutdown cannot finish with a drain delay of ${delayMs} ms: ${pm2Advice(killTimeoutMs)}`);
+  }
+  return delayMs;
+}
+
+export interface ShutdownPlan {
+  readonly client: Client;
+  readonly drainDelayMs: number;
+  /** Whether the delay applies without a registration, because callers find the server through a load balancer. */
+  readonly isAlwaysDelayed: boolean;
+  readonly gracePeriodMs: number;
+  /** Resolves when a registration in progress has been stored or abandoned. */
+  abandonRegistration(): Promise<void>;
+  /** Closes what the service itself has opened on the client. */
+  closeRecipes(): Promise<void>;
+  onState(state: "draining" | "stopping" | "closed"): void;
+}
+
+/**
+ * The sequence has three parts, and each runs once:
+ * 1. Deregister, and keep serving for the drain delay.
+ * 2. Stop the server, the workers and the jobs, and wait for the running callbacks. New callbacks may still start,
+ *    because requests in flight need locks. A framework stops its own server and runs its hooks after this part.
+ * 3. Refuse new callbacks and wait for the last ones. Close the resources and the client.
+ *
+ * At the cutoff, shortly before the grace period ends, connections are closed and callbacks are interrupted. From then
+ * on, each step gets half of the remaining time, so that one that hangs leaves time for the following ones.
+ */
+export class Shutdown {
+  /** Stopped concurrently: the server, unless a framework stops it, and the workers. */
+  readonly workers: ShutdownStep[] = [];
+  /** Closed in this order. */
+  readonly resources: ShutdownStep[] = [];
+  /** The connections of a server that a framework stops. */
+  connections: Connections | undefined;
+  /** What failed or was cut off. Each entry has been emitted as a process warning. */
+  readonly failures: string[] = [];
+  /** Once this is set, a new resource would not be closed. */
+  isClosingResources = false;
+  readonly #plan: ShutdownPlan;
+  readonly #pending = new Set<{ readonly label: string }>();
+  /** The jobs and callbacks that have had their step. One that outlasted it does not get another. */
+  readonly #awaited = new WeakSet<object>();
+  readonly #cutoff = new AbortController();
+  readonly #deregistered = createDeferred<void>();
+  #timers: readonly Timer[] = [];
+  #cutoffAtMs = 0;
+  #deadlineAtMs = 0;
+  #drained: Promise<void> | undefined;
+  #closed: Promise<void> | undefined;
+
+  constructor(plan: ShutdownPlan) {
+    this.#plan = plan;
+  }
+
+  /** Runs parts 1 and 2. A caller for which part 2 waits is resumed after part 1. Never rejects. */
+  drain(): Promise<void> {
+    const isInside = this.#plan.client.work.isInside();
+    // Deferred, so that a listener that calls `close()` finds the promise.
+    this.#drained ??= Promise.resolve().then(() => this.#drain());
+    return isInside ? this.#deregistered.promise : this.#drained;
+  }
+
+  /** Runs the whole sequence. Never rejects; see {@link failures}. */
+  close(): Promise<void> {
+    void this.drain();
+    return (this.#closed ??= this.#drained!.then(() => this.#close()));
+  }
+
+  /** Runs `work` within its share of the grace period, and records its failure. Only valid after {@link drain}. */
+  async step(label: string, work: () => Promise<unknown>): Promise<void> {
+    const nowMs = systemClock.nowMs();
+    const fromMs = Math.max(nowMs, this.#cutoffAtMs);
+    const limit = new AbortController();
+    const timer = systemClock.setTimer(fromMs + Math.max(0, this.#deadlineAtMs - fromMs) / 2 - nowMs, () =>
+      limit.abort(new Error(`it did not finish within the grace period of ${this.#plan.gracePeriodMs} ms`)),
+    );
+    const step = { label };
+    this.#pending.add(step);
+    try {
+      await raceAbort(work(), limit.signal);
+    } catch (error) {
+      this.#fail(`failed to stop ${label}: ${reasonOf(error)}`);
+    } finally {
+      this.#pending.delete(step);
+      timer.cancel();
+    }
+  }
+
+  async #drain(): Promise<void> {
+    this.#startTimers();
+    this.#plan.onState("draining");
+    this.connections?.disableKeepAlive();
+    this.connections?.closeWhenIdle();
+    for (const worker of this.workers) worker.prepare();
+    await this.step("the registration", () => this.#deregister());
+    this.#deregistered.resolve();
+    // The server stops listening before the service's signal ends the streams, so their clients cannot reconnect to it.
+    const stopping = this.workers.map((worker) => this.#stop(worker));
+    this.#plan.onState("stopping");
+    await Promise.all([...stopping, this.#finishGuardedWork()]);
+    // Requests and workers may have started more.
+    await this.#finishGuardedWork();
+  }
+
+  async #deregister(): Promise<void> {
+    const { client, drainDelayMs, isAlwaysDelayed } = this.#plan;
+    await this.#plan.abandonRegistration();
+    const registrations = [...client.work.registrations];
+    await Promise.all(registrations.map(deregister));
+    if (registrations.length > 0 || isAlwaysDelayed) await sleep(systemClock, drainDelayMs, this.#cutoff.signal);
+  }
+
+  async #close(): Promise<void> {
+    const { client } = this.#plan;
+    client.work.seal();
+    await this.#finishGuardedWork();
+    this.isClosingResources = true;
+    for (const resource of this.resources) await this.#stop(resource);
+    await this.step("the service's recipes", () => this.#plan.closeRecipes());
+    // A callback that outlasted its step keeps its lock, and therefore the client, until it returns or the process exits.
+    if (client.work.callbacks().length > 0) client.close().catch((error: unknown) => warnOfShutdown(reasonOf(error)));
+    else await this.step("the client", () => client.close());
+    for (const timer of this.#timers) timer.cancel();
+    this.#plan.onState("closed");
+  }
+
+  #stop(target: ShutdownStep): Promise<void> {
+    return this.step(target.label, () => this.#plan.client.work.within(() => target.stop()));
+  }
+
+  /** Stops the jobs, and waits for them and for the callbacks that are running now. */
+  async #finishGuardedWork(): Promise<void> {
+    const { work } = this.#plan.client;
+    const jobs = [...work.jobs].filter((job) => !this.#awaited.has(job));
+    const callbacks = work.callbacks().filter((callback) => !this.#awaited.has(callback));
+    for (const item of [...jobs, ...callbacks]) this.#awaited.add(item);
+    if (this.#cutoff.signal.aborted) this.#interruptCallbacks();
+    await Promise.all([
+      ...jobs.map((job) => this.step(job.label, () => this.#stopJob(job))),
+      ...callbacks.map((callback) => this.step(callback.label, () => work.untilReturned(callback))),
+    ]);
+  }
+
+  async #stopJob(job: Job): Promise<void> {
+    if (!(await job.stop(this.#cutoff.signal))) throw new Error("its work in flight was interrupted");
+  }
+
+  #startTimers(): void {
+    const { gracePeriodMs } = this.#plan;
+    const cutoffMs = gracePeriodMs - Math.min(gracePeriodMs * reserve.share, reserve.maxMs);
+    const nowMs = systemClock.nowMs();
+    this.#cutoffAtMs = nowMs + cutoffMs;
+    this.#deadlineAtMs = nowMs + gracePeriodMs;
+    const killTimeoutMs = pm2KillTimeoutMs();
+    const isKilledFirst = killTimeoutMs !== undefined && killTimeoutMs < gracePeriodMs;
+    const progressMs = isKilledFirst ? Math.min(progressAfterMs, killTimeoutMs * 0.8) : progressAfterMs;
+    const advice = isKilledFirst ? `. ${pm2Advice(killTimeoutMs)}` : "";
+    this.#timers = [
+      keepProcessAlive(),
+      systemClock.setTimer(progressMs, () => warnOfShutdown(`shutdown is ${this.#describePending()}${advice}`)),
+      systemClock.setTimer(cutoffMs, () => this.#cutOff()),
+    ];
+  }
+
+  #cutOff(): void {
+    this.#fail(
+      `failed to shut down in time: the grace period of ${this.#plan.gracePeriodMs} ms is ending, ${this.#describePending()}. ` +
+        "Connections are closed and callbacks are interrupted; raise gracePeriod, or end long-running work when the service's signal aborts",
+    );
+    this.#cutoff.abort();
+    this.connections?.destroy();
+    for (const worker of this.workers) worker.force();
+    this.#interruptCallbacks();
+  }
+
+  #interruptCallbacks(): void {
+    const reason = new ClosedError("the grace period of the shutdown is ending");
+    for (const callback of this.#plan.client.work.callbacks()) callback.interrupt(reason);
+  }
+
+  #describePending(): string {
+    const labels = new Set([...this.#pending].map(({ label }) => label));
+    // Between parts 2 and 3, only a framework is at work.
+    return `still waiting for ${labels.size === 0 ? "the application" : [...labels].join(", ")}`;
+  }
+
+  #fail(message: string): void {
+    this.failures.push(message);
+    warnOfShutdown(message);
+  }
+}
+
+/** An unreachable cluster causes a warning, but is no failure: the registration expires with its session. */
+export async function deregister(registration: Registered): Promise<void> {
+  try {
+    await registration.close({ timeout: withinPm2Limit(cleanupTimeoutMs) });
+  } catch (error) {
+    warnOfShutdown(reasonOf(error));
+  }
+}

@@ -1,0 +1,155 @@
+// The work that depends on a client's leases: callbacks that run under a lock or leadership, jobs that take on new work,
+// and registrations. Closing a session, a client or a service consults it, so that no lock is released while its
+// callback runs.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { Clock } from "../clock.ts";
+import { AbortError, ClosedError, TimeoutError } from "../errors.ts";
+import type { CallOptions } from "../options.ts";
+import { createDeferred, raceAbort } from "./abort.ts";
+import { sleep } from "./clock.ts";
+
+/** A callback that runs under a lock or leadership. */
+export interface Callback {
+  /** For messages, such as `lock locks/report`. */
+  readonly label: string;
+  /** The lease that must outlive the callback. */
+  readonly leaseId: bigint;
+  /** Aborts the callback's signal. The lock stays held. */
+  interrupt(reason: Error): void;
+}
+
+/** A singleton, schedule or queue consumer. */
+export interface Job {
+  readonly label: string;
+  /** Takes no more work and waits for the work in flight, until `limit` aborts. Resolves with whether that finished. */
+  stop(limit: AbortSignal): Promise<boolean>;
+}
+
+/** A registration. Deleting it with its lease would look like a crash to resolvers. */
+export interface Registered {
+  readonly service: string;
+  /** Rejects if the cluster does not confirm the removal in time. */
+  close(options: CallOptions): Promise<void>;
+}
+
+/** Application code that a shutdown waits for. It follows the asynchronous calls of that code. */
+interface Scope {
+  readonly leaseId: bigint | undefined;
+  readonly parent: Scope | undefined;
+  isRunning: boolean;
+}
+
+/** How long closing a session or a client waits for callbacks by default. */
+export const callbackTimeoutMs = 30_000;
+
+export class GuardedWork {
+  readonly jobs = new Set<Job>();
+  readonly registrations = new Set<Registered>();
+  readonly #clock: Clock;
+  /** Each running callback, with a promise that resolves when it has returned. */
+  readonly #callbacks = new Map<Callback, Promise<void>>();
+  readonly #scope = new AsyncLocalStorage<Scope>();
+  #scopeCount = 0;
+  #isSealed = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Returns the running callbacks: all, or those of one lease. */
+  callbacks(leaseId?: bigint): readonly Callback[] {
+    return [...this.#callbacks.keys()].filter((callback) => leaseId === undefined || callback.leaseId === leaseId);
+  }
+
+  /** Refuses new callbacks from now on, except those that running work needs in order to finish. */
+  seal(): void {
+    this.#isSealed = true;
+  }
+
+  /**
+   * Runs `body` as `callback`.
+   *
+   * @throws {ClosedError} The work is sealed. `body` was not called.
+   */
+  async run<T>(callback: Callback, body: () => Promise<T> | T): Promise<T> {
+    if (this.#isSealed && !this.isInside()) {
+      throw new ClosedError(`failed to start the callback of ${callback.label}: the client is closing`);
+    }
+    const returned = createDeferred<void>();
+    this.#callbacks.set(callback, returned.promise);
+    try {
+      return await this.within(body, callback.leaseId);
+    } finally {
+      this.#callbacks.delete(callback);
+      returned.resolve();
+    }
+  }
+
+  /** Runs application code that a shutdown waits for, such that {@link isInside} is true for its calls. */
+  async within<T>(body: () => Promise<T> | T, leaseId?: bigint): Promise<T> {
+    const scope = { leaseId, parent: this.#enclosingScope(undefined), isRunning: true };
+    this.#scopeCount += 1;
+    try {
+      return await this.#scope.run(scope, body);
+    } finally {
+      scope.isRunning = false;
+      // Before Node.js 24, an enabled storage slows down every promise of the process.
+      if (--this.#scopeCount === 0) this.#scope.disable();
+    }
+  }
+
+  /** Whether the caller is part of running work (under `leaseId`, if given), and would deadlock by waiting for it. */
+  isInside(leaseId?: bigint): boolean {
+    return this.#enclosingScope(leaseId) !== undefined;
+  }
+
+  #enclosingScope(leaseId: bigint | undefined): Scope | undefined {
+    for (let scope = this.#scope.getStore(); scope !== undefined; scope = scope.parent) {
+      if (scope.isRunning && (leaseId === undefined || scope.leaseId === leaseId)) return scope;
+    }
+    return undefined;
+  }
+
+  /** Resolves when `callback` has returned. */
+  async untilReturned(callback: Callback): Promise<void> {
+    await this.#callbacks.get(callback);
+  }
+
+  /** Interrupts the callbacks (of `leaseId`, if given), and resolves when none is running. */
+  async interrupt(reason: Error, leaseId?: bigint): Promise<void> {
+    for (let running = this.callbacks(leaseId); running.length > 0; running = this.callbacks(leaseId)) {
+      for (const callback of running) callback.interrupt(reason);
+      await Promise.all(running.map((callback) => this.untilReturned(callback)));
+    }
+  }
+
+  /**
+   * Waits for `closing`, which closes `subject` once the callbacks (of `leaseId`, if given) have returned. Returns at
+   * once if the caller is one of them.
+   *
+   * @throws {TimeoutError} A callback is still running after `timeoutMs`. `closing` continues.
+   */
+  async waitForClose(
+    subject: string,
+    closing: Promise<void>,
+    { leaseId, timeoutMs, signal }: { leaseId?: bigint; timeoutMs: number; signal?: AbortSignal | undefined },
+  ): Promise<void> {
+    if (this.isInside(leaseId)) return;
+    if (this.callbacks(leaseId).length === 0) return closing;
+    const finished = new AbortController();
+    try {
+      await raceAbort(Promise.race([closing, sleep(this.#clock, timeoutMs, finished.signal)]), signal);
+    } catch (error) {
+      throw signal?.aborted ? new AbortError("aborted by the caller", { cause: signal.reason }) : error;
+    } finally {
+      finished.abort();
+    }
+    const labels = this.callbacks(leaseId).map(({ label }) => label);
+    if (labels.length === 0) return closing;
+    throw new TimeoutError(
+      `failed to close ${subject} within ${timeoutMs} ms: the callback of ${labels.join(", ")} is still running. ` +
+        "It keeps its lock, and closing continues when it returns; make it stop when its signal aborts",
+    );
+  }
+}

@@ -1,0 +1,150 @@
+// Builds the application of docs/guide/nextjs.md with Next.js, and runs its standalone output through restarts of the
+// store and a deploy. Next.js bundles one copy of the client package for `instrumentation.ts` and another for the route.
+import assert from "node:assert/strict";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { request } from "node:http";
+import { homedir } from "node:os";
+import { dirname, join } from "node:path";
+import { json } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { Mutex, Registry } from "../../../recipes/index.ts";
+import { connect } from "../../../sdk/index.ts";
+import { isRefused } from "../../recipes/support.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { launchNode, mustRun } from "../../support/process.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
+
+const nextVersion = "16.5.3";
+const packages = [
+  ...[`next@${nextVersion}`, "react@19.3.1", "react-dom@19.3.1"],
+  ...["typescript@5.9.3", "@types/react@19.2.0", "@types/node@20.19.0"],
+];
+
+/** Installs the packages once, and returns the directory that contains their `node_modules`. */
+async function installNext(): Promise<string> {
+  const { QUORATE_PROGRAM_CACHE: cache, XDG_CACHE_HOME: home = join(homedir(), ".cache") } = process.env;
+  const dir = join(cache ?? join(home, "quorate"), `next-${nextVersion}`);
+  if (existsSync(dir)) return dir;
+  mkdirSync(dirname(dir), { recursive: true });
+  const staging = mkdtempSync(`${dir}-install-`);
+  writeFileSync(join(staging, "package.json"), "{}");
+  await mustRun("npm", ["install", "--no-audit", "--no-fund", "--ignore-scripts", ...packages], { cwd: staging });
+  // Renaming is atomic, so an interrupted run cannot leave a partial installation.
+  renameSync(staging, dir);
+  return dir;
+}
+
+/** Copies a package into the project, with the installed versions of its dependencies. */
+function copyPackage(from: string, name: string, project: string): void {
+  const to = join(project, "node_modules", name);
+  if (existsSync(to)) return;
+  cpSync(from, to, { recursive: true });
+  const { dependencies = {} } = JSON.parse(readFileSync(join(from, "package.json"), "utf8"));
+  for (const dependency of Object.keys(dependencies)) {
+    if (existsSync(join(from, "node_modules", dependency)) || dependency.startsWith("@types/")) continue;
+    copyPackage(join(repositoryRoot, "node_modules", dependency), dependency, project);
+  }
+}
+
+/** Builds the page's files, and returns the path of the standalone server. */
+async function build(t: TestContext): Promise<string> {
+  const root = await installNext();
+  // The bundler follows no link out of the root, so the project is inside the installation.
+  const project = mkdtempSync(join(root, "project-"));
+  t.after(() => rmSync(project, { recursive: true, force: true }));
+  const page = readFileSync(join(repositoryRoot, "docs", "guide", "nextjs.md"), "utf8");
+  const files = [...page.matchAll(/`([^`\n]+)`:\n\n```\w+\n(.*?)^```$/gms)];
+  assert.equal(files.length, page.match(/^```\w+$/gm)!.length, "every code block of the page is a file");
+  for (const [, path = "", code = ""] of files) {
+    mkdirSync(dirname(join(project, path)), { recursive: true });
+    writeFileSync(join(project, path), code);
+  }
+  writeFileSync(join(project, "package.json"), "{}");
+  copyPackage(join(repositoryRoot, "dist", "quorate-client"), "quorate-client", project);
+  const env = { ...process.env, NEXT_TELEMETRY_DISABLED: "1" };
+  const next = join(root, "node_modules", "next", "dist", "bin", "next");
+  const { output } = await mustRun(process.execPath, [next, "build"], { cwd: project, env, timeoutMs: 600_000 });
+  assert.doesNotMatch(output, /warning/i);
+  return join(project, ".next", "standalone", project.slice(root.length), "server.js");
+}
+
+test("a Next.js application survives restarts of the store and a deploy with a long request", async (t) => {
+  const program = await build(t);
+  await using store = await targets()[0]!.start();
+  await using client = await connect(store.endpoint);
+  const registry = new Registry(client);
+  const start = async () => {
+    const [port] = (await freePorts(1)) as [number];
+    const address = { PORT: String(port), HOSTNAME: "127.0.0.1", QUORATE_ADVERTISE_ADDRESS: "127.0.0.1" };
+    const app = launchNode([program], { env: { ...process.env, ...address, QUORATECTL_ENDPOINTS: store.endpoint } });
+    t.after(() => app.kill());
+    const isRegistered = async () =>
+      (await registry.inspect("web")).some(({ address }) => address.endsWith(`:${port}`));
+    await waitFor("the instance registers", async () => !app.isRunning || (await isRegistered()), 120_000);
+    assert(app.isRunning, app.output);
+    return { app, port };
+  };
+  const old = await start();
+
+  await using fetch = registry.createFetch();
+  const versions: number[] = [];
+  const failures: string[] = [];
+  let isStopped = false;
+  t.after(() => (isStopped = true));
+  const callers = Array.from({ length: 4 }, async () => {
+    while (!isStopped && failures.length === 0) {
+      try {
+        const signal = AbortSignal.timeout(120_000);
+        const response = await fetch("http://web/reports/daily", { method: "POST", body: "text", signal });
+        assert.equal(response.status, 200);
+        versions.push(((await response.json()) as { version: number }).version);
+      } catch (error) {
+        failures.push(String(error));
+      }
+    }
+  });
+  const makesProgress = async (): Promise<void> => {
+    const target = versions.length + 20;
+    await waitFor("calls succeed", () => versions.length >= target || failures.length > 0, 120_000);
+    assert.deepEqual(failures, [], old.app.output);
+  };
+  await makesProgress();
+  for (let restart = 0; restart < 5; restart++) {
+    await store.kill();
+    await store.start();
+    await makesProgress();
+  }
+
+  // The route holds its lock until the request's body is complete.
+  const long = request(`http://127.0.0.1:${old.port}/reports/long`, { method: "POST", agent: false });
+  const response = new Promise((resolve, reject) =>
+    long.on("response", (body) => resolve(json(body))).on("error", reject),
+  );
+  long.write("first ");
+  const lock = new Mutex(client, "locks/reports/long");
+  await waitFor("the long request holds its lock", async () => (await lock.inspect()).holder !== undefined, 60_000);
+  const replacement = await start();
+  old.app.signal("SIGTERM");
+  await waitFor("the old instance stops listening", () => isRefused(old.port), 60_000);
+  await makesProgress();
+  assert.equal(await lock.tryAcquire(), undefined);
+  long.end("last");
+  assert.deepEqual(await response, { version: 1, length: 10 });
+  assert.deepEqual(await old.app.closed, [143, null], old.app.output);
+  assert.doesNotMatch(old.app.output, /QuorateShutdownWarning/);
+  await makesProgress();
+
+  isStopped = true;
+  await Promise.all(callers);
+  assert.deepEqual(failures, []);
+  assert.deepEqual(
+    versions.toSorted((a, b) => a - b),
+    versions.map((_, index) => index + 1),
+  );
+  assert.equal(await client.kv.count({ prefix: "locks/" }), 0);
+  replacement.app.signal("SIGTERM");
+  assert.deepEqual(await replacement.app.closed, [143, null], replacement.app.output);
+  assert.deepEqual(await client.lease.list(), [], "both instances have revoked their sessions");
+});
