@@ -17,6 +17,7 @@ import { defaultKeepalive } from "../../transport/http2/keepalive.ts";
 import { defaultLimits } from "../../transport/limits.ts";
 import { canReusePorts, parseListenUrl } from "../../transport/listen-url.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { developmentUrls } from "./development-urls.ts";
 import { parseEnvironment } from "./environment.ts";
 import { parseInteger } from "./flag-value.ts";
 import { clusterOf } from "./initial-cluster.ts";
@@ -79,7 +80,8 @@ export async function resolveConfig(
     isInit,
   );
   const dropped = plaintextImageDefaults(mergeSettings(settings).table);
-  const merged = mergeSettings(settings.filter((setting) => !dropped.includes(setting)));
+  const kept = settings.filter((setting) => !dropped.includes(setting));
+  const merged = mergeSettings([...kept, ...developmentUrls(mergeSettings(kept).table)]);
   const problems = [...all.flatMap((part) => part.problems), ...pkiProblems, ...merged.problems];
   const warnings = [...all.flatMap((part) => part.warnings), ...merged.warnings, ...tlsWarnings(merged.table)];
   for (const { label, text, flag } of dropped) {

@@ -464,8 +464,36 @@ test("listen URLs are validated, together with their advertise flags", async () 
   ]) {
     await configOf([`--listen-client-urls=${url}`, "--advertise-client-urls=http://example.com:1"]);
   }
-  const missing = await problemsOf([], { ETCD_LISTEN_CLIENT_URLS: "http://127.0.0.1:1" });
-  assert.equal(missing[0]?.type, "--advertise-client-urls=http://127.0.0.1:1");
+});
+
+test("a single member on loopback derives its other URLs, and any other member must advertise its own", async () => {
+  const client = "http://127.0.0.1:12379";
+  const urlsOf = async (...flags: string[]) => {
+    const { member } = await configOf([`--listen-client-urls=${client}`, ...flags]);
+    return [member.advertiseClientUrls, member.listenPeerUrls, member.initialAdvertisePeerUrls].flat();
+  };
+  assert.deepEqual(await urlsOf(), [client, "http://localhost:12380", "http://localhost:12380"]);
+  assert.deepEqual(await urlsOf("--listen-peer-urls=http://[::1]:7"), [client, "http://[::1]:7", "http://[::1]:7"]);
+  const asInEtcd = [client, "http://localhost:2380", "http://localhost:2380"];
+  assert.deepEqual(await urlsOf(`--advertise-client-urls=${client}`), asInEtcd);
+  for (const flag of [
+    "--listen-client-urls=http://0.0.0.0:12379",
+    "--listen-client-urls=http://10.0.0.1:12379",
+    "--listen-client-urls=http://127.0.0.1:0",
+    "--listen-peer-urls=http://0.0.0.0:2380",
+    "--initial-advertise-peer-urls=http://localhost:2380",
+    "--initial-cluster=default=http://localhost:2380",
+    "--initial-cluster-state=existing",
+    "--join=http://127.0.0.1:1",
+    "--discovery-srv=example.com",
+  ]) {
+    const problems = await problemsOf([flag], { ETCD_LISTEN_CLIENT_URLS: client });
+    assert.deepEqual(
+      problems.map(({ label }) => label),
+      ["--advertise-client-urls"],
+      flag,
+    );
+  }
 });
 
 test("--initial-cluster defaults to the name and peer URLs, and must match them if set", async () => {

@@ -103,6 +103,20 @@ const linesOf = (log: string): readonly Line[] =>
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line) as Line);
 
+test("--listen-client-urls alone starts a member on other ports, which another member can join", async (t) => {
+  // Of three free ports, two are adjacent, even if they come from two blocks.
+  const ports = await freePorts(3);
+  const port = ports.find((one) => ports.includes(one + 1))!;
+  const [url, peerUrl] = [`http://127.0.0.1:${port}`, `http://localhost:${port + 1}`];
+  const env = { XDG_STATE_HOME: scratch(t) };
+  await startWith(t, url, [`--listen-client-urls=${url}`], { ...env, QUORATE_DATA_DIR: join(scratch(t), "d") });
+  await startMember(t, join(scratch(t), "d"), ["--name=second", `--join=${peerUrl}`], env);
+  await using client = await connect(url);
+  const { members } = await client.cluster.list();
+  const first = members.find(({ name }) => name === "default");
+  assert.deepEqual([members.length, first?.clientUrls, first?.peerUrls], [2, [url], [peerUrl]]);
+});
+
 test("logs are JSON on stderr, and readiness is logged once", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"), ["--name=a"]);
   await using client = await connect(member.url);
