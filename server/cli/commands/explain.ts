@@ -1,4 +1,4 @@
-// `explain lock|election|queue|service|lease|key`: describes the state and recent history of an object.
+// `explain lock|election|queue|service|lease`: describes the state and recent history of an object.
 import { hasCode } from "../../tools/diagnostics/client-errors.ts";
 import { explain, type Kind } from "../../tools/diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
@@ -41,7 +41,6 @@ export const commands: readonly Command[] = [
   explainCommand("lock", "Shows the holder, waiters and previous holders of a lock"),
   explainCommand("election", "Shows the leader, candidates and previous leaders of an election"),
   explainCommand("queue", "Shows the items, workers and failures of a queue"),
-  explainCommand("service", "Shows the current, deregistered and expired instances of a service"),
+  explainCommand("service", "Shows why instances of a service get no traffic, and which have deregistered or expired"),
   explainCommand("lease", "Shows the remaining TTL and attached keys of a lease"),
-  explainCommand("key", "Shows the value and history of a key, and the recipe it belongs to"),
 ];

@@ -44,7 +44,11 @@ async function run(context: CommandContext): Promise<void> {
   if (!flags.boolean("prefix")) {
     const options = { maxVersions: limit, maxBytes: maxValueBytes, until, fullSearchTimeoutMs: timeoutMs };
     const history = await readHistory(client, key, options);
-    return print(context, history, () => render(history.versions, "Value", describeVersion, history.before));
+    return print(
+      context,
+      history,
+      () => render(history.versions, "Value", describeVersion, history.before) + leaseNote(history.versions[0]),
+    );
   }
   const bar = context.progressBar("Searching history");
   const onProgress = (oldest: bigint, newest: bigint): void =>
@@ -54,6 +58,11 @@ async function run(context: CommandContext): Promise<void> {
   await print(context, { prefix: key.toString(), ...history }, () =>
     render(history.changes, "Keys", describeChange, history.before),
   );
+}
+
+function leaseNote(newest: KeyVersion | undefined): string {
+  if (newest?.kind !== "put" || newest.leaseId === undefined) return "";
+  return `Revision ${newest.revision} is attached to a lease; see quorate explain lease ${newest.leaseId}\n`;
 }
 
 function describeVersion(version: KeyVersion): readonly [event: string, value: string] {

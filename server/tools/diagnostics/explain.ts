@@ -1,4 +1,4 @@
-// Implements `quorate explain`: the current and recent state of a lock, election, queue, service, lease or key.
+// Implements `quorate explain`: the current and recent state of a lock, election, queue, service or lease.
 
 import type { Client } from "../../../sdk/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
@@ -6,7 +6,6 @@ import { attributed, readAttributions } from "./attribution.ts";
 import { isDenied } from "./client-errors.ts";
 import { explainElection } from "./explain/election.ts";
 import type { ExplainContext, Explanation, Kind } from "./explain/explanation.ts";
-import { explainKey } from "./explain/key.ts";
 import { explainLease } from "./explain/lease.ts";
 import { explainLock } from "./explain/lock.ts";
 import { findNear } from "./explain/names.ts";
@@ -30,7 +29,6 @@ const explainers: { readonly [kind in Kind]: Explainer } = {
   queue: explainQueue,
   service: explainService,
   lease: explainLease,
-  key: explainKey,
 };
 
 /**
@@ -58,23 +56,21 @@ export async function explain(
     if (!isDenied(error)) throw error;
     const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
     const root = client.prefix + (kind === "service" ? client.servicePrefix : "");
-    return { ...nothing, findings: grants(kind, root + name, role) };
+    return { ...nothing, findings: [denial(`${root}${name}/`, role)] };
   }
 }
 
-/** Adds who made the change to each finding about a version of a key or about a past participant. */
+/** Adds who made the change to each finding about a past participant. */
 async function attribute({ client, signal }: ExplainContext, explanation: Explanation): Promise<Explanation> {
-  const { findings, parties, history } = explanation;
+  const { findings, parties } = explanation;
   const revisions = new Set(findings.map(({ values }) => values["revision"]));
   const departures = parties.flatMap(({ key, untilRevision: revision }) =>
     revision !== undefined && revisions.has(revision) ? [{ key, revision }] : [],
   );
   const found = await readAttributions(client, departures, signal);
-  const attributionAt = (revision: number) =>
-    found.get(revision) ?? history?.versions.find((version) => version.revision === revision)?.attribution;
   return {
     ...explanation,
-    findings: findings.map((one) => attributed(one, attributionAt(Number(one.values["revision"])))),
+    findings: findings.map((one) => attributed(one, found.get(Number(one.values["revision"])))),
   };
 }
 
@@ -82,18 +78,13 @@ function absence({ client, name }: ExplainContext, kind: Kind): Finding {
   if (kind === "service") {
     return finding("warning", "service.none", { name, prefix: `${client.prefix}${client.servicePrefix}${name}/` });
   }
-  if (kind === "key") return finding("warning", "key.none", { key: name });
   if (kind === "lease") return finding("warning", "lease.none", { lease: name });
   return finding(kind === "lock" ? "good" : "warning", `${kind}.none`, { name });
 }
 
-function grants(kind: Kind, name: string, role: string): readonly Finding[] {
-  const grant = (prefix: string, more: string): Finding => {
-    const command = `quorate role grant-permission ${shellQuote(role)} read ${shellQuote(prefix)}${more}`;
-    return finding("problem", "name.denied", { prefix }, command);
-  };
-  if (kind === "key") return [grant(name, "")];
-  return [grant(`${name}/`, " --prefix")];
+function denial(prefix: string, role: string): Finding {
+  const command = `quorate role grant-permission ${shellQuote(role)} read ${shellQuote(prefix)} --prefix`;
+  return finding("problem", "name.denied", { prefix }, command);
 }
 
 /** Returns the user's first role. Users may read their own record. */

@@ -45,15 +45,13 @@ export const messagesZh = {
 
   // --- services ---
   "service.none": "服务 {name} 在 {prefix} 下没有实例。",
-  "service.instance": "{address} 已注册。若不续约，其租约 {lease} 将在 {leftSeconds}后到期。",
-  "service.instanceSince": "{address} 已注册 {listedSeconds}。若不续约，其租约 {lease} 将在 {leftSeconds}后到期。",
+  "service.listed": "正在接收流量的实例数：{count}。",
   "service.permanent": "{address} 注册时未绑定租约：即使实例崩溃，该注册也会保留。",
   "service.leaving": "{address} 正在注销。",
   "service.unhealthy": "{address} 不健康，不会接收流量：{reason}",
   "service.drained": "{address} 已摘除，恢复之前不会接收流量。",
-  "service.persistent": "{address} 是持久实例，正在接收流量。",
   "service.noChecker": "服务 {name} 没有正在运行的健康检查器，其实例将保持最后的状态。",
-  "service.more": "另有 {count} 个实例已注册。",
+  "service.more": "另有 {count} 个实例需要关注。",
   "xds.grpc": "{target} 的 gRPC 客户端会得到 {shares}。",
   "xds.envoy": "Envoy 将主机 {host} 路由到 {shares}。",
   "xds.envoyAmbiguous": "除非另一个服务具有相同的主机名，否则 Envoy 将主机 {host} 路由到 {shares}。",
@@ -76,17 +74,11 @@ export const messagesZh = {
   "lease.moreKeys": "另有 {count} 个键绑定到该租约。",
   "lease.end": "此命令会立即结束该租约并删除其所有键。",
 
-  // --- keys ---
-  "key.none": "键 {key} 不存在。",
-  "key.value": "{key} 的值为 {value}，写入于修订版本 {revision}。自创建以来的版本数：{version}。",
-  "key.lease": "它绑定到租约 {lease}；若不续期，该租约将在 {leftSeconds}后到期。",
-  "key.before": "在修订版本 {revision}，它的值变为 {value}。",
-  "key.deleted": "在修订版本 {revision}，它被删除。",
+  // --- who made a change ---
   "change.request": "由 {who} 于 {time} 更改。",
   "change.revoked": "租约由 {who} 于 {time} 撤销。",
   "change.expired": "租约于 {time} 到期。",
   "change.time": "更改于 {time}。",
-  "key.more": "还有更多历史未显示。",
 
   // --- doctor: reachability ---
   "endpoint.dead": "{endpoint} 没有响应：{reason}。",

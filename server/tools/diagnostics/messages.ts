@@ -47,16 +47,13 @@ export const texts = {
 
   // --- services ---
   "service.none": "Service {name} has no instances under {prefix}.",
-  "service.instance": "{address} is registered. Its lease {lease} expires in {leftSeconds} unless it is renewed.",
-  "service.instanceSince":
-    "{address} has been registered for {listedSeconds}. Its lease {lease} expires in {leftSeconds} unless it is renewed.",
+  "service.listed": "Instances that receive traffic: {count}.",
   "service.permanent": "{address} is registered without a lease, so it remains listed if it crashes.",
   "service.leaving": "{address} is deregistering.",
   "service.unhealthy": "{address} is unhealthy and receives no traffic: {reason}",
   "service.drained": "{address} is drained and receives no traffic until it is resumed.",
-  "service.persistent": "{address} is a persistent instance and receives traffic.",
   "service.noChecker": "No health checker is running for service {name}, so its instances keep their last status.",
-  "service.more": "{count} more instances are registered.",
+  "service.more": "{count} more instances need attention.",
   "xds.grpc": "gRPC clients of {target} get {shares}.",
   "xds.envoy": "Envoy routes the host {host} to {shares}.",
   "xds.envoyAmbiguous": "Envoy routes the host {host} to {shares}, unless another service has the same host.",
@@ -80,17 +77,11 @@ export const texts = {
   "lease.moreKeys": "{count} more keys are attached.",
   "lease.end": "Revoking the lease deletes its keys immediately.",
 
-  // --- keys ---
-  "key.none": "Key {key} does not exist.",
-  "key.value": "{key} is {value} (revision {revision}, version {version}).",
-  "key.lease": "It is attached to lease {lease}, which expires in {leftSeconds} unless it is renewed.",
-  "key.before": "It was set to {value} at revision {revision}.",
-  "key.deleted": "It was deleted at revision {revision}.",
+  // --- who made a change ---
   "change.request": "Changed by {who} at {time}.",
   "change.revoked": "The lease was revoked by {who} at {time}.",
   "change.expired": "The lease expired at {time}.",
   "change.time": "Changed at {time}.",
-  "key.more": "Older versions are not shown.",
 
   // --- doctor: reachability ---
   "endpoint.dead": "{endpoint} is unreachable: {reason}.",

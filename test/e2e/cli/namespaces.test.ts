@@ -56,7 +56,7 @@ for (const target of targets()) {
       const { versions } = JSON.parse(await must("h/", ["history", "app/a"]));
       assert.equal(versions.length, 2);
       assert.equal(versions[0].attribution !== undefined, target.name === "quorate");
-      assert.equal(JSON.parse(await must("h/", ["explain", "key", "app/a"])).history.versions.length, 2);
+      assert.equal(JSON.parse(await must("h/", ["history", "app/a"])).versions.length, 2);
       const { prefixes } = JSON.parse(await must("h/", ["top", "--prefixes", "--limit=1"]));
       assert.equal(prefixes[0].prefix, "app/");
       const plan = `--plan-file=${join(server.dataDir, "plan")}`;

@@ -144,6 +144,11 @@ test("a cluster with auth attributes revisions", async (t) => {
     await using alice = await open("alice");
     const [revoked, expired] = [await alice.lease.grant({ ttl: "1h" }), await alice.lease.grant({ ttl: "1h" })];
     await alice.kv.put("alice/revoked", "v", { leaseId: revoked.id });
+    await alice.kv.put(`alice/lock/${revoked.id.toString(16)}`, "", { leaseId: revoked.id });
+    assert.match(
+      await cli(urls[0], "alice/revoked", "--user=alice:pw", "-w", "table"),
+      new RegExp(`see quorate explain lease 0*${revoked.id.toString(16)}`),
+    );
     await alice.kv.put(`alice/mutex/${expired.id.toString(16)}`, "", { leaseId: expired.id });
     await root.lease.revoke(revoked.id);
     const { replica } = members.find((member) => member.replica.roleState.role === "leader")!;
@@ -151,11 +156,11 @@ test("a cluster with auth attributes revisions", async (t) => {
     await replica.proposeInternal({ kind: "lease-revoke", id: expired.id, expiry }, systemUser);
     const table = await cli(urls[0], "alice/revoked", "--user=alice:pw", "-w", "table");
     assert.match(table, /root │ 127\.0\.0\.1:\d+ │ delete \(lease revoked\).*\n.*alice │.*create │ +v /);
-    const textOf = async (kind: "key" | "lock", name: string, language: "en" | "zh" = "en") =>
-      (await explain(alice, kind, name)).findings.map((finding) => translate(finding, language)).join("\n");
-    assert.match(await textOf("key", "alice/revoked"), /deleted at revision \d+\. The lease was revoked by root \(127/);
-    assert.match(await textOf("key", "alice/revoked", "zh"), /租约由 root/);
-    assert.match(await textOf("lock", "alice/mutex"), /The lease expired at 20/);
+    const textOf = async (name: string, language: "en" | "zh" = "en") =>
+      (await explain(alice, "lock", name)).findings.map((finding) => translate(finding, language)).join("\n");
+    assert.match(await textOf("alice/lock"), /The lease was revoked by root \(127/);
+    assert.match(await textOf("alice/lock", "zh"), /租约由 root/);
+    assert.match(await textOf("alice/mutex"), /The lease expired at 20/);
   });
 
   await t.test("a user learns nothing about the revisions of keys that it cannot read", async () => {

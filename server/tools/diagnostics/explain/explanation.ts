@@ -5,9 +5,8 @@ import type { Client } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
 import { type Finding, finding } from "../finding.ts";
-import type { KeyHistory } from "../history-types.ts";
 
-export type Kind = "lock" | "election" | "queue" | "service" | "lease" | "key";
+export type Kind = "lock" | "election" | "queue" | "service" | "lease";
 
 export interface Explanation {
   readonly kind: Kind;
@@ -25,8 +24,6 @@ export interface Explanation {
     readonly delayed: number;
     readonly deadLetters: number;
   };
-  /** Past versions. Set only if `kind` is `key`. */
-  readonly history?: KeyHistory;
 }
 
 /** A participant that owns a key: a lock holder or waiter, a candidate, a service instance or a queue consumer. */

@@ -1,11 +1,10 @@
 // Explains a lease: its remaining TTL and attached keys.
 
 import { formatLeaseId } from "../../../../sdk/internal.ts";
-import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { finding } from "../finding.ts";
 import { readLease } from "../key-leases.ts";
 import { type ExplainContext, type Explanation, maxListed } from "./explanation.ts";
-import { identify } from "./names.ts";
+import { commandFor, identify } from "./names.ts";
 
 const maxId = 2n ** 63n;
 
@@ -26,7 +25,7 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
   const listed = await Promise.all(
     lease.keys.slice(0, maxListed).map(async (key) => {
       const known = await identify(client, key, signal);
-      const next = known && `quorate explain ${known.kind} ${shellQuotePositional(known.name)}`;
+      const next = known && commandFor(known);
       return finding("note", "lease.key", { key }, next);
     }),
   );

@@ -14,7 +14,7 @@ import { type ExplainContext, type Kind, textOf } from "./explanation.ts";
 export { type RegistryScope, serviceOf } from "../../../../recipes/registry/records/endpoint-record.ts";
 
 export interface Known {
-  readonly kind: Exclude<Kind, "lease">;
+  readonly kind: Exclude<Kind, "lease"> | "key";
   readonly name: string;
 }
 
@@ -92,8 +92,11 @@ export async function findNear({ client, name, signal }: ExplainContext, kind: K
   return [...known.values()].slice(0, maxNear).map(near);
 }
 
-export const near = ({ kind, name }: Known): Finding =>
-  finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellQuotePositional(name)}`);
+const near = (known: Known): Finding => finding("note", `near.${known.kind}`, { name: known.name }, commandFor(known));
+
+/** Returns the command that describes an object. */
+export const commandFor = ({ kind, name }: Known): string =>
+  `quorate ${kind === "key" ? "history" : `explain ${kind}`} ${shellQuotePositional(name)}`;
 
 /** Returns the ranges to search, from the narrowest prefix to the whole keyspace. */
 function rangesNear(name: string): readonly KeyRange[] {

@@ -1,17 +1,11 @@
-// Explains a service: its instances, and those that recently deregistered or expired.
+// Explains a service: which instances get no traffic and why, and which recently deregistered or expired. `service show`
+// lists the instances.
 import { inspectLeasedInstances, type LeasedInstance } from "../../../../recipes/internal.ts";
 import { instancePrefix, isInstanceOf, readEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
-import {
-  type ExplainContext,
-  type Explanation,
-  maxListed,
-  type Participant,
-  readPast,
-  secondsSince,
-} from "./explanation.ts";
+import { type ExplainContext, type Explanation, maxListed, type Participant, readPast } from "./explanation.ts";
 import { xdsFindings } from "./xds.ts";
 
 const waitMs = 10_000;
@@ -19,7 +13,7 @@ const maxListedInstances = 20;
 
 /** Returns `undefined` if the service has had no instances recently. */
 export async function explainService(context: ExplainContext): Promise<Explanation | undefined> {
-  const { client, name, signal, nowMs } = context;
+  const { client, name, signal } = context;
   const prefix = instancePrefix(client, name);
   const instances = await inspectLeasedInstances(client, name, { signal, timeout: waitMs });
   const { departures, remarks } = await readPast(context, prefix);
@@ -46,16 +40,12 @@ export async function explainService(context: ExplainContext): Promise<Explanati
   const histories = gone
     .filter(({ participant }) => !instances.some(({ address }) => address === participant.who))
     .map(({ history }) => history);
-  const count = instances.length - maxListedInstances;
   const findings = [
     ...(instances.length === 0 ? [finding("problem", "service.none", { name, prefix: client.prefix + prefix })] : []),
     ...(instances.some(({ isCheckerMissing }) => isCheckerMissing)
       ? [finding("warning", "service.noChecker", { name }, "quorate registry serve --check-allow NETWORK:PORT")]
       : []),
-    ...instances.slice(0, maxListedInstances).map((instance) => instanceFinding(instance, nowMs)),
-    ...(count > 0
-      ? [finding("note", "service.more", { count }, `quorate service show ${shellQuotePositional(name)}`)]
-      : []),
+    ...instanceFindings(name, instances),
     ...(histories.length === 0 ? remarks : histories.slice(0, maxListed)),
     ...xdsFindings(name, instances),
   ];
@@ -63,19 +53,25 @@ export async function explainService(context: ExplainContext): Promise<Explanati
   return { kind: "service", name, isThere: true, findings, parties };
 }
 
-function instanceFinding(instance: LeasedInstance, nowMs: number): Finding {
-  const { address, leaseId, remainingMs, registeredAt, state, kind, reason = "" } = instance;
+/** Counts the instances that receive traffic, and names only those that need attention. */
+function instanceFindings(name: string, instances: readonly LeasedInstance[]): readonly Finding[] {
+  const show = `quorate service show ${shellQuotePositional(name)}`;
+  const listed = instances.filter(({ state }) => state === "listed").length;
+  const concerns = instances.flatMap((instance) => concernAbout(instance) ?? []);
+  const omitted = concerns.length - maxListedInstances;
+  return [
+    ...(listed > 0 ? [finding("good", "service.listed", { count: listed }, show)] : []),
+    ...concerns.slice(0, maxListedInstances),
+    ...(omitted > 0 ? [finding("note", "service.more", { count: omitted }, show)] : []),
+  ];
+}
+
+function concernAbout({ address, remainingMs, state, kind, reason = "" }: LeasedInstance): Finding | undefined {
   if (state === "unhealthy") return finding("problem", "service.unhealthy", { address, reason });
   if (state === "drained") return finding("note", "service.drained", { address });
   if (state === "leaving") return finding("note", "service.leaving", { address });
-  if (kind === "persistent") return finding("good", "service.persistent", { address });
-  if (remainingMs === undefined) return finding("warning", "service.permanent", { address });
-  const lease = formatLeaseId(leaseId);
-  const leftSeconds = remainingMs / 1000;
-  const listedSeconds = secondsSince(registeredAt?.toISOString(), nowMs);
-  return listedSeconds === undefined
-    ? finding("good", "service.instance", { address, lease, leftSeconds })
-    : finding("good", "service.instanceSince", { address, lease, leftSeconds, listedSeconds });
+  if (kind !== "persistent" && remainingMs === undefined) return finding("warning", "service.permanent", { address });
+  return undefined;
 }
 
 const toParticipant = ({

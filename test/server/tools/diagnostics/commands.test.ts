@@ -66,7 +66,7 @@ test("control characters in names are escaped", () => {
 
 test("a suggested doctor command keeps the connection flags", async () => {
   const flags = ["--endpoints=127.0.0.1:1", "--endpoints=127.0.0.1:2", "--insecure-skip-tls-verify"];
-  const { stderr } = await runInProcess([...flags, "--dial-timeout=200ms", "explain", "key", "a"]);
+  const { stderr } = await runInProcess([...flags, "--dial-timeout=200ms", "explain", "lock", "a"]);
   const advice = "run quorate --endpoints=127.0.0.1:1,127.0.0.1:2 --insecure-skip-tls-verify=true doctor";
   assert(stderr.includes(advice), stderr);
 });

@@ -147,13 +147,7 @@ eachServer((world) => {
     await lost.close();
     await leaves!.close();
     const explanation = await explain(client, "service", service);
-    assert.deepEqual(codes(explanation), [
-      "service.instanceSince",
-      "service.left",
-      "service.lost",
-      "xds.grpc",
-      "xds.envoy",
-    ]);
+    assert.deepEqual(codes(explanation), ["service.listed", "service.left", "service.lost", "xds.grpc", "xds.envoy"]);
     await stays!.close();
     assert.equal((await explain(client, "service", service)).findings[0]?.code, "service.none");
   });
@@ -184,7 +178,7 @@ eachServer((world) => {
     );
   });
 
-  test("a lease and its key refer to each other and to their recipe", async () => {
+  test("a lease refers to the recipes and the plain keys that are attached to it", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}nightly run`;
     await using session = await openSession(client, { ttl: "30s" });
@@ -194,11 +188,10 @@ eachServer((world) => {
     assert.deepEqual(codes(lease), ["lease.left", "lease.key", "lease.end"]);
     assert.equal(adviceFor(lease, "lease.key"), `quorate explain lock '${name}'`);
     assert.equal(adviceFor(await explain(client, "lease", `0x${id}`), "lease.end"), `quorate lease revoke ${id}`);
-    const key = await explain(client, "key", lock.key);
-    assert.deepEqual(codes(key), ["key.value", "key.lease", "near.lock"]);
-    assert.equal(adviceFor(key, "key.lease"), `quorate explain lease ${id}`);
     await lock.release();
-    assert.deepEqual(codes(await explain(client, "key", lock.key)), ["key.none", "key.deleted", "key.before"]);
+    const key = `${world.prefix()}plain`;
+    await client.kv.put(key, "v", { leaseId: BigInt(`0x${id}`) });
+    assert.equal(adviceFor(await explain(client, "lease", id), "lease.key"), `quorate history ${key}`);
     assert.deepEqual(codes(await explain(client, "lease", "123456")).slice(0, 1), ["lease.none"]);
     assert.deepEqual(codes(await explain(client, "lease", "orders")).slice(0, 1), ["lease.badName"]);
   });
