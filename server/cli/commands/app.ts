@@ -44,11 +44,17 @@ function checkName(name: string): string {
   throw badArguments(`invalid name ${JSON.stringify(name)}: expected a name that neither starts nor ends with a slash`);
 }
 
+const rolePrefix = "app:";
+
+/** Whether `other` is the role of an application whose name is a parent or child path of the name in `role`. */
+const areNested = (role: string, other: string): boolean =>
+  other.startsWith(rolePrefix) && (other.startsWith(`${role}/`) || role.startsWith(`${other}/`));
+
 /** The namespace is part of the user's name, so that each environment has its own user. */
 function identityOf(context: CommandContext, verb: string) {
   const name = checkName(context.onlyArgument(`app ${verb} takes one name`));
   const user = `${context.namespace}${name}`;
-  return { name, user, role: `app:${user}` };
+  return { name, user, role: rolePrefix + user };
 }
 
 /** @throws CommandError if a flag for data would grant keys of the registry, which discovery and callers can read. */
@@ -64,11 +70,16 @@ function grantsOf({ flags, namespace }: CommandContext, name: string): Grant[] {
       `failed to grant ${inRegistry.key}: it overlaps with the service registry under ${servicePrefix}; choose another name`,
     );
   }
-  // A role has one permission per range, so read-write access replaces read access.
+  const all = [...calls, ...data, prefix("readwrite", servicePrefix + name)];
+  return onePerRange(all).map((grant) => ({ ...grant, key: namespace + grant.key }));
+}
+
+/** A role has one permission per range, so read-write access replaces read access. */
+function onePerRange(grants: readonly Grant[]): Grant[] {
   const byRange = new Map<string, Grant>();
-  for (const grant of [...calls, ...data, prefix("readwrite", servicePrefix + name)]) {
+  for (const grant of grants) {
     const range = `${grant.isPrefix} ${grant.key}`;
-    if (byRange.get(range)?.type !== "readwrite") byRange.set(range, { ...grant, key: namespace + grant.key });
+    if (byRange.get(range)?.type !== "readwrite") byRange.set(range, grant);
   }
   return [...byRange.values()];
 }
@@ -107,16 +118,15 @@ const create: Command = {
     const { users, roles } = client.auth;
     const held = (await users.get(user).catch(ignoreCodes("NOT_FOUND")))?.roles;
     const before = (await roles.get(role).catch(ignoreCodes("NOT_FOUND")))?.permissions;
-    // A user without roles is ours if the role exists: an earlier run was interrupted.
-    if (held !== undefined && !held.includes(role) && (held.length > 0 || before === undefined)) {
+    // An earlier run that was interrupted leaves the role, and a user that does not have it yet.
+    const wasInterrupted = held?.length === 0 && before !== undefined;
+    if (held !== undefined && !held.includes(role) && !wasInterrupted) {
       throw new CommandError(`failed to create ${user}: a user of that name exists, and is not an application`);
     }
-    const overlapping = (await roles.list()).roles.find(
-      (other) => other.startsWith(`${role}/`) || (other.startsWith("app:") && role.startsWith(`${other}/`)),
-    );
+    const overlapping = (await roles.list()).roles.find((other) => areNested(role, other));
     if (overlapping !== undefined && before === undefined) {
       throw new CommandError(
-        `failed to create ${user}: its name is nested with that of ${overlapping.slice(4)}, so their keys may overlap; choose another name`,
+        `failed to create ${user}: its name is nested with that of ${overlapping.slice(rolePrefix.length)}, so their keys may overlap; choose another name`,
       );
     }
     const file = await credentialsOf(context, client, { user, path, hasUser: held !== undefined });

@@ -42,9 +42,8 @@ const install: Command = {
     })),
   ],
   async run(context) {
-    const { flags, args, io } = context;
-    const [command = flags.isTyped("join") ? "serve" : undefined, ...rest] = args;
-    if ((command !== "init" && command !== "serve") || rest.length > 0) throw badArguments(usage);
+    const { flags, io } = context;
+    const command = memberCommandOf(context);
     const given = serverFlags
       .filter(({ name }) => flags.isTyped(name))
       .map(({ name }) => `--${name}=${flags.string(name)}`);
@@ -63,7 +62,8 @@ const install: Command = {
     if (starts) await awaitMember(context, plan, state);
     const joinCommand = command === "init" ? await createJoinCommand(plan) : undefined;
     const recovery = joinCommand === undefined ? undefined : await ensureRecoveryKey(plan.config.member.pki!.dir);
-    if (recovery?.key === undefined && recovery !== undefined) context.warn(recovery.text);
+    // The text explains why no key was created.
+    if (recovery !== undefined && recovery.key === undefined) context.warn(recovery.text);
     const { name, advertiseClientUrls: clientUrls, dataDir, pki } = plan.config.member;
     const result = {
       steps: describe(steps),
@@ -77,6 +77,15 @@ const install: Command = {
     await print(context, result, () => summary(plan, starts, joinCommand, recovery?.key && recovery.text));
   },
 };
+
+/** Returns the command with which the unit starts the member. */
+function memberCommandOf({ args, flags }: CommandContext): "init" | "serve" {
+  // The join command that `token create` prints has only flags, and `install` accepts it as it is.
+  if (args.length === 0 && flags.isTyped("join")) return "serve";
+  const [command] = args;
+  if (args.length === 1 && (command === "init" || command === "serve")) return command;
+  throw badArguments(usage);
+}
 
 const uninstall: Command = {
   name: "uninstall",
