@@ -3,6 +3,7 @@
 import { createSocket } from "node:dgram";
 import { type AddressInfo, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
+import { InvalidArgumentError } from "../../sdk/index.ts";
 import { splitAddress } from "../registry/records/address.ts";
 
 /** A documentation address (RFC 5737), which only the default route matches. */
@@ -10,9 +11,20 @@ export const defaultRouteProbe = "192.0.2.1";
 
 export const isLoopback = (host: string): boolean => /^(127\.|::1$|::ffff:127\.|localhost$)/.test(host);
 
-/** Returns the user's choice of address: the option, or else the environment variable. */
-export const configuredAddress = (option: string | undefined): string | undefined =>
-  option ?? (process.env["QUORATE_ADVERTISE_ADDRESS"] || undefined);
+/**
+ * Returns the user's choice of address: the option, or else the environment variable.
+ *
+ * @throws InvalidArgumentError if the variable has a member's prefix. Detection would advertise another address.
+ */
+export function configuredAddress(option: string | undefined, env = process.env): string | undefined {
+  const address = option ?? (env["QUORATECTL_ADVERTISE_ADDRESS"] || undefined);
+  if (address === undefined && env["QUORATE_ADVERTISE_ADDRESS"]) {
+    throw new InvalidArgumentError(
+      "invalid QUORATE_ADVERTISE_ADDRESS: only a member reads QUORATE_ variables; set QUORATECTL_ADVERTISE_ADDRESS",
+    );
+  }
+  return address;
+}
 
 /** Whether an address needs no port from a server. */
 export const isComplete = (address: string): boolean =>

@@ -45,7 +45,7 @@ export interface ServiceOptions<T = unknown>
   /**
    * The address to advertise: `host`, `host:port` or `unix:PATH`. The port defaults to the server's.
    *
-   * Default: the variable `QUORATE_ADVERTISE_ADDRESS`, or the address that the server is bound to. For a wildcard
+   * Default: the variable `QUORATECTL_ADVERTISE_ADDRESS`, or the address that the server is bound to. For a wildcard
    * address, it is the local address of the route to the cluster or, if the cluster is local, of the default route.
    */
   readonly address?: string | undefined;

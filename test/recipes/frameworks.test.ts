@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { fastify } from "fastify";
 import { fastifyQuorate } from "../../recipes/fastify/index.ts";
 import { connectService, Registry } from "../../recipes/index.ts";
-import { detectAddress, remoteHosts } from "../../recipes/service/detect-address.ts";
+import { configuredAddress, detectAddress, remoteHosts } from "../../recipes/service/detect-address.ts";
 import { ClosedError, connect } from "../../sdk/index.ts";
 import { testEachStore } from "../support/each-store.ts";
 import { repositoryRoot } from "../support/paths.ts";
@@ -118,6 +118,13 @@ testEachStore("a service is reachable by name, and close() stops it even if a wo
   service.addWorker(() => Promise.reject(new Error("stuck")));
   await assert.rejects(service.close(), { code: "SHUTDOWN_INCOMPLETE", message: /failed to stop workers\[0\]: stuck/ });
   assert.deepEqual([service.client.state, server.listening], ["closed", false]);
+});
+
+test("the address comes from QUORATECTL_ADVERTISE_ADDRESS, and the variable is rejected with a member's prefix", () => {
+  const wrong = { QUORATE_ADVERTISE_ADDRESS: "10.0.0.1" };
+  assert.throws(() => configuredAddress(undefined, wrong), /set QUORATECTL_ADVERTISE_ADDRESS/);
+  assert.equal(configuredAddress(undefined, { QUORATECTL_ADVERTISE_ADDRESS: "10.0.0.2" }), "10.0.0.2");
+  assert.equal(configuredAddress("10.0.0.3", { QUORATECTL_ADVERTISE_ADDRESS: "10.0.0.2" }), "10.0.0.3");
 });
 
 test("the advertised address is the configured one, the bound one, or one that other machines can reach", async () => {

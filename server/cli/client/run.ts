@@ -13,7 +13,9 @@ import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
+import { scopeOf } from "./scope.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
+import { variableWarnings } from "./variables.ts";
 
 /** Resolves with the exit status. */
 export async function runClient(args: readonly string[], io: Io): Promise<number> {
@@ -38,6 +40,9 @@ async function runCommand(
   out: Output,
 ): Promise<void> {
   const globals = command.isStandalone ? [] : globalFlags.map(({ name }) => name).filter((name) => name !== "help");
+  if (!command.isStandalone && scopeOf(command.name) !== "local") {
+    for (const warning of variableWarnings(io.environment)) io.errors.write(`${warning}\n`);
+  }
   const explicit = new FlagValues(flagsOf(command), given, io.environment, globals);
   const selection = command.isStandalone ? undefined : selectContext(command.name, explicit, io.environment);
   // A context never gains the root certificate of the local member.

@@ -20,13 +20,16 @@ import {
 import { promptPassword } from "../../../server/cli/client/prompt.ts";
 import { toBytes } from "../../../server/cli/client/raw-text.ts";
 import { isOpen, parseCompare, parseOperation, splitWords } from "../../../server/cli/client/txn-grammar.ts";
+import { variableWarnings } from "../../../server/cli/client/variables.ts";
 import { completions } from "../../../server/cli/commands/completion.ts";
 import { createPrinter } from "../../../server/cli/printers/printer.ts";
+import { variableOf } from "../../../server/cli/serve/environment.ts";
 import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
 import { serveHelp } from "../../../server/cli/serve/help.ts";
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/lib/go-text.ts";
 import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { runInProcess } from "./run-program.ts";
 
 const commands = await loadCommands(commandTable);
 const flags = [...globalFlags, flag.string("rev", ""), flag.boolean("prefix", "")];
@@ -282,6 +285,20 @@ test("the help states which commands are experimental", async () => {
   }
   assert.match(await helpText(["service"]), /Deletes a persistent instance \(experimental\)/);
   assert.doesNotMatch(await helpText(["service", "register"]), /experimental/);
+});
+
+test("a command warns about a client variable that is unknown or has a member's prefix", async () => {
+  const env = { QUORATECTL_NAMSPACE: "a/", QUORATE_USER: "root", QUORATE_DATA_DIR: "d", QUORATECTL_HEX: "true" };
+  const { stderr } = await runInProcess(["get"], { env });
+  assert.deepEqual(
+    stderr.split("\n").filter((line) => line.includes("QUORATE")),
+    [
+      "unrecognized environment variable QUORATECTL_NAMSPACE; did you mean QUORATECTL_NAMESPACE?",
+      "ignoring QUORATE_USER: only a member reads QUORATE_ variables; set QUORATECTL_USER",
+    ],
+  );
+  const ofMember = [...flagsByName.keys()].map((name) => [variableOf("QUORATE_", name), "1"]);
+  assert.deepEqual(variableWarnings(Object.fromEntries(ofMember)), []);
 });
 
 test("a mistyped flag is rejected with a suggestion", async () => {

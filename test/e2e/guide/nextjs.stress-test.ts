@@ -77,7 +77,7 @@ test("a Next.js application survives restarts of the store and a deploy with a l
   const registry = new Registry(client);
   const start = async () => {
     const [port] = (await freePorts(1)) as [number];
-    const address = { PORT: String(port), HOSTNAME: "127.0.0.1", QUORATE_ADVERTISE_ADDRESS: "127.0.0.1" };
+    const address = { PORT: String(port), HOSTNAME: "127.0.0.1", QUORATECTL_ADVERTISE_ADDRESS: "127.0.0.1" };
     const app = launchNode([program], { env: { ...process.env, ...address, QUORATECTL_ENDPOINTS: store.endpoint } });
     t.after(() => app.kill());
     const isRegistered = async () =>

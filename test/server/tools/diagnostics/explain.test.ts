@@ -250,7 +250,10 @@ testEachStore("counts the instances beyond the listing limit", async (server) =>
   for (let port = 1; port <= 23; port++) {
     await client.kv.put(`services/billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
   }
-  const [more, grpc] = (await explain(client, "service", "billing")).findings.slice(20);
+  const [listed, ...others] = (await explain(client, "service", "billing")).findings;
+  assert.deepEqual([listed?.values, listed?.advice], [{ count: 23 }, "quorate service show billing"]);
+  // Each instance needs attention, because it has no lease.
+  const [more, grpc] = others.slice(20);
   assert.deepEqual([more?.values, more?.advice], [{ count: 3 }, "quorate service show billing"]);
   assert.match(grpc!.text, /127\.0\.0\.1:13 \(4\.35%\), \+18\.$/);
 });
