@@ -1,57 +1,37 @@
 // Public API of the recipes: coordination primitives built on the public SDK.
 export { Barrier } from "./barrier/barrier.ts";
 export { type BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
-export { type ClusterSourceOptions, clusterSource } from "./config/cluster-source.ts";
+export { clusterSource } from "./config/cluster-source.ts";
 export { Config } from "./config/config.ts";
 export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
 export type {
   ConfigChange,
   ConfigDifference,
-  ConfigEvents,
+  ConfigFallback,
   ConfigOptions,
-  ConfigOrigin,
   ConfigRejection,
 } from "./config/config-options.ts";
-export { ConfigSlice, type ConfigSliceEvents } from "./config/config-slice.ts";
-export {
-  type ConfigSource,
-  type ConfigSourceState,
-  defaultsSource,
-  type EnvSourceOptions,
-  envSource,
-  type FileSourceOptions,
-  fileSource,
-  type LiveConfigSource,
-  type StaticConfigSource,
-} from "./config/config-sources.ts";
+export type { ConfigSlice } from "./config/config-slice.ts";
+export { type ConfigSource, defaultsSource, envSource, fileSource } from "./config/config-sources.ts";
 export type { ConfigTree, DeepReadonly } from "./config/config-tree.ts";
 export { loadConfig } from "./config/load-config.ts";
 export { ConfigReleases } from "./config/releases/config-releases.ts";
 export { listConfigs } from "./config/releases/list-configs.ts";
-export { generateConfigKey } from "./config/releases/release-secrets.ts";
+export { generateEncryptionKey } from "./config/releases/release-secrets.ts";
 export { type ReleaseSourceOptions, releaseSource } from "./config/releases/release-source.ts";
 export type {
   CanarySelector,
-  CompareOptions,
-  ConfigKeys,
   ConfigReleasesOptions,
-  ConfigSummary,
   CopyOptions,
   DiffOptions,
-  EnvironmentDiff,
-  FinishOptions,
-  GetReleaseOptions,
-  PromoteOptions,
   PublishOptions,
   PublishResult,
   Release,
   ReleaseDiff,
   ReleaseInfo,
-  ReleaseInstance,
   ReleaseStatus,
   RollbackOptions,
-  Rollout,
-  WidenOptions,
+  RolloutOptions,
 } from "./config/releases/release-types.ts";
 export type { RecipeDiagnostics } from "./diagnostics.ts";
 export { Election, type Leadership } from "./election/election.ts";

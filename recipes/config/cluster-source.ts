@@ -1,5 +1,6 @@
 // The source that reads plain keys.
 import { bytesCodec, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
@@ -7,17 +8,16 @@ import {
   type ClusterLocation,
   type ConfigSource,
   type ConfigSourceState,
+  type FollowOptions,
   type LiveConfigSource,
   type LiveFeed,
   namespaceOf,
+  type SourceImplementation,
   type SourceProblem,
   treeOf,
 } from "./config-sources.ts";
 import type { Path } from "./config-tree.ts";
 import { parseDocument } from "./config-value.ts";
-
-/** Location in the store: one key that holds a document, or a prefix ending in a slash with one key per value. */
-export type ClusterSourceOptions = { readonly key: string } | { readonly prefix: string };
 
 /**
  * A source that watches plain keys.
@@ -29,7 +29,14 @@ export type ClusterSourceOptions = { readonly key: string } | { readonly prefix:
  *
  * @throws {InvalidArgumentError} A non-empty `prefix` does not end in a slash.
  */
-export function clusterSource(client: Client, keys: ClusterSourceOptions): LiveConfigSource {
+export function clusterSource(
+  client: Client,
+  keys: { readonly key: string } | { readonly prefix: string },
+): ConfigSource {
+  checkOptions(keys, ["key", "prefix"], "clusterSource");
+  if (Object.keys(keys ?? {}).length !== 1) {
+    throw new InvalidArgumentError("invalid clusterSource options: expected either `key` or `prefix`");
+  }
   const isOpen = "prefix" in keys && keys.prefix !== "" && !keys.prefix.endsWith("/");
   // Without the slash, `config/app` would also match `config/apple`.
   if (isOpen) throw new InvalidArgumentError(`invalid prefix: expected a trailing slash, as in "${keys.prefix}/"`);
@@ -37,41 +44,54 @@ export function clusterSource(client: Client, keys: ClusterSourceOptions): LiveC
     "key" in keys
       ? { client, range: keys.key, parse: parseKey }
       : { client, range: { prefix: keys.prefix }, parse: async (values) => parsePrefix(values, keys.prefix) };
-  return {
+  const source: LiveConfigSource = {
     kind: "live",
     timing: client,
     name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
     clusterId: () => client.clusterId,
     lastError: () => connectionError(client),
-    watch: ({ onState, onError }) => new ClusterFeed([location], ([state]) => onState(state!), onError),
+    watch: ({ onState, ...listener }) =>
+      new ClusterFeed([location], { ...listener, onStates: ([state]) => onState(state!) }),
     location,
     namespace: namespaceOf(client),
   };
+  return source;
 }
 
-type OnStates = (states: readonly ConfigSourceState[]) => Promise<void>;
-type OnError = (error: unknown) => void;
+interface GroupListener extends Omit<FollowOptions, "onState"> {
+  /** Called with one state for each source of the group. */
+  readonly onStates: (states: readonly ConfigSourceState[]) => Promise<void>;
+}
 
 /** Live sources whose states are delivered together. */
 export interface SourceGroup {
   /** Positions in the list of sources. */
   readonly indexes: readonly number[];
-  readonly watch: (onStates: OnStates, onError: OnError) => LiveFeed;
+  readonly watch: (listener: GroupListener) => LiveFeed;
 }
 
 /** Groups the plain-key sources by client. Every other live source is a group of its own. */
-export function watchSources(sources: readonly ConfigSource[]): readonly SourceGroup[] {
-  const locations = sources.map((source) => (source.kind === "live" ? source.location : undefined));
-  return sources.flatMap((source, index): SourceGroup[] => {
-    if (source.kind !== "live") return [];
-    const client = source.location?.client;
-    if (client === undefined) {
-      return [{ indexes: [index], watch: (on, onError) => source.watch({ onState: (state) => on([state]), onError }) }];
+export function groupSources(sources: readonly SourceImplementation[]): readonly SourceGroup[] {
+  const groups: SourceGroup[] = [];
+  const byClient = new Map<Client, { readonly indexes: number[]; readonly locations: ClusterLocation[] }>();
+  for (const [index, source] of sources.entries()) {
+    if (source.kind !== "live") continue;
+    const { location } = source;
+    if (location === undefined) {
+      const watch = ({ onStates, ...listener }: GroupListener): LiveFeed =>
+        source.watch({ ...listener, onState: (state) => onStates([state]) });
+      groups.push({ indexes: [index], watch });
+      continue;
     }
-    const indexes = [...locations.keys()].filter((at) => locations[at]?.client === client);
-    const group = indexes.map((at) => locations[at]!);
-    return indexes[0] === index ? [{ indexes, watch: (on, onError) => new ClusterFeed(group, on, onError) }] : [];
-  });
+    const members = byClient.get(location.client) ?? { indexes: [], locations: [] };
+    byClient.set(location.client, members);
+    members.indexes.push(index);
+    members.locations.push(location);
+  }
+  for (const { indexes, locations } of byClient.values()) {
+    groups.push({ indexes, watch: (listener) => new ClusterFeed(locations, listener) });
+  }
+  return groups;
 }
 
 /**
@@ -81,7 +101,7 @@ export function watchSources(sources: readonly ConfigSource[]): readonly SourceG
  */
 class ClusterFeed implements LiveFeed {
   readonly #locations: readonly ClusterLocation[];
-  readonly #onStates: OnStates;
+  readonly #onStates: GroupListener["onStates"];
   readonly #values = new Map<string, Uint8Array>();
   readonly #watches: readonly ListWatch<Uint8Array>[];
   readonly #closing = new AbortController();
@@ -90,15 +110,14 @@ class ClusterFeed implements LiveFeed {
   /** Revision of the last delivered states. */
   #revision: bigint | undefined;
 
-  constructor(locations: readonly ClusterLocation[], onStates: OnStates, onError: OnError) {
+  constructor(locations: readonly ClusterLocation[], { onStates, onError, onEnd }: GroupListener) {
     this.#locations = locations;
     this.#onStates = onStates;
     this.#startMs = locations[0]!.client.clock.nowMs();
     const onBatch = (batch: WatchBatch<Uint8Array>) =>
       locations.length === 1 ? this.#apply(batch) : this.#read(batch);
     this.#watches = locations.map(
-      ({ client, range }) =>
-        new ListWatch(client, { range, codec: bytesCodec, onBatch, onError, onEnd: () => undefined }),
+      ({ client, range }) => new ListWatch(client, { range, codec: bytesCodec, onBatch, onError, onEnd }),
     );
   }
 

@@ -9,7 +9,7 @@ export interface ConfigIssue {
   /** Dot-separated path of the value; empty for the root. */
   readonly path: string;
   readonly message: string;
-  /** Name of the source that supplied the invalid value; `undefined` if the value is missing. */
+  /** Where the problem was found: the source that supplied the value, or the schema that objects to a release. */
   readonly source?: string | undefined;
 }
 

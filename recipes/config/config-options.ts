@@ -1,11 +1,11 @@
 // Options and events of `loadConfig`.
-import type { Duration, Logger, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
+import type { CallOptions, Duration, Logger, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import type { ConfigError } from "./config-error.ts";
 import type { ConfigSource } from "./config-sources.ts";
 import type { DeepReadonly } from "./config-tree.ts";
 
 /** Options of {@link loadConfig}. */
-export interface ConfigOptions<S extends StandardSchema> {
+export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
   /** Any Standard Schema (zod, valibot, arktype, ...), synchronous or asynchronous. Its output becomes `current`. */
   readonly schema: S;
   /** Sources in ascending precedence: {@link defaultsSource}, {@link fileSource}, {@link envSource}, {@link clusterSource}, {@link releaseSource}. */
@@ -20,7 +20,7 @@ export interface ConfigOptions<S extends StandardSchema> {
    */
   readonly secrets?: readonly string[];
   /**
-   * Paths that take effect only after a restart. Changes to them are listed in `restartRequired` and `pendingRestart`.
+   * Paths that take effect only after a restart. {@link Config.pendingRestart} lists those that have changed.
    */
   readonly restartRequired?: readonly string[];
   /**
@@ -37,8 +37,6 @@ export interface ConfigOptions<S extends StandardSchema> {
   readonly timeout?: Duration | undefined;
   /** Receives change and warning messages. Default: warnings go to `process.emitWarning`. */
   readonly logger?: Logger;
-  /** Cancels the initial load. */
-  readonly signal?: AbortSignal | undefined;
 }
 
 /** One changed value. */
@@ -57,50 +55,27 @@ export interface ConfigChange {
   readonly revision: bigint;
   /** Name of the source. */
   readonly source: string;
+  /** The changed values. */
   readonly differences: readonly ConfigDifference[];
-  /** The changed paths that need a restart to take effect. */
-  readonly restartRequired: readonly string[];
 }
 
 /** An update that failed validation and was not applied. */
 export interface ConfigRejection {
-  /** The store revision that this reflects. */
+  /** Store revision of the update; `0n` if it came from a static source. */
   readonly revision: bigint;
   /** Name of the source. */
   readonly source: string;
+  /** Why it was rejected. */
   readonly error: ConfigError;
 }
 
 /**
- * Where the current configuration comes from.
- * - `live`: all sources, up to date.
- * - `stale`: the last state received; the watch on `source` failed with `reason`, for example because the cluster was
- *   replaced or a permission was revoked. A lost connection alone only increases `staleForMs()`.
- * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected at startup.
+ * What a configuration has started with, because its sources failed with `error`.
+ * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected.
  * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
  * - `incomplete`: all sources except those in `missing`, which have not responded yet.
  */
-export type ConfigOrigin =
-  | { readonly kind: "live" }
-  | { readonly kind: "stale"; readonly source: string; readonly reason: unknown }
-  | { readonly kind: "earlierRelease"; readonly source: string; readonly version: number; readonly reason: ConfigError }
-  | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly reason: ConfigError }
-  | { readonly kind: "lastGood"; readonly savedAt: string; readonly reason: ConfigError };
-
-/** Events of a {@link Config}. */
-export interface ConfigEvents<T> {
-  /** Emitted after each change has been applied. */
-  change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
-  /** Emitted when an update fails validation. `current` is unchanged. */
-  rejected: [rejection: ConfigRejection];
-  /**
-   * Emitted with the last rejection when the sources are valid again. Unlike `change`, it is also emitted if they
-   * returned to the values in `current`.
-   */
-  recovered: [rejection: ConfigRejection];
-  /**
-   * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being
-   * retried.
-   */
-  warning: [error: unknown];
-}
+export type ConfigFallback =
+  | { readonly kind: "earlierRelease"; readonly source: string; readonly version: number; readonly error: ConfigError }
+  | { readonly kind: "lastGood"; readonly savedAt: Date; readonly error: ConfigError }
+  | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly error: ConfigError };

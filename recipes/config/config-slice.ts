@@ -3,17 +3,17 @@ import { EventEmitter } from "node:events";
 import { isDeepStrictEqual } from "node:util";
 import { safeEmit } from "../internal/safe-emit.ts";
 
-/** Events of a {@link ConfigSlice}. */
-export interface ConfigSliceEvents<Part> {
-  /** Emitted after each change has been applied. */
-  change: [next: Part, previous: Part];
-}
-
 /**
  * A live view of part of a configuration, returned by {@link Config.select}. `current` is always up to date, so the
  * slice can be passed to long-lived components.
  */
-export class ConfigSlice<Part> extends EventEmitter<ConfigSliceEvents<Part>> implements Disposable {
+export class ConfigSlice<Part>
+  extends EventEmitter<{
+    /** The selected part has changed. */
+    change: [next: Part, previous: Part];
+  }>
+  implements Disposable
+{
   readonly #onDispose: () => void;
   #current: Part;
 

@@ -1,11 +1,23 @@
 // Configuration sources. Later sources in the list override earlier ones.
 
 import { readFile } from "node:fs/promises";
-import type { Client, KeyOrRange, StandardSchema } from "../../sdk/index.ts";
+import { type Client, InvalidArgumentError, type StandardSchema } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Timing } from "../internal/waiting.ts";
 import type { ConfigError } from "./config-error.ts";
 import { type ConfigTree, isTree, type Path, pathId, problemOf } from "./config-tree.ts";
 import { parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
+
+/**
+ * An entry of {@link ConfigOptions.sources}. Create one with {@link defaultsSource}, {@link fileSource},
+ * {@link envSource}, {@link clusterSource} or {@link releaseSource}; other implementations are not supported.
+ */
+export interface ConfigSource {
+  /** A `static` source is read at startup and by {@link Config.reload}. A `live` source delivers every change. */
+  readonly kind: "static" | "live";
+  /** Identifies the source in events and errors. */
+  readonly name: string;
+}
 
 /** A structural error in a source's data, independent of the schema. */
 export interface SourceProblem {
@@ -21,76 +33,80 @@ export interface ConfigSourceState {
   readonly problems: readonly SourceProblem[];
   /** Store revision of the snapshot; `0n` for sources outside the cluster. */
   readonly revision: bigint;
-  /** @internal Set if the values were parsed from text. */
+  /** Set if the values were parsed from text. */
   readonly texts?: SourceTexts | undefined;
-  /** @internal Paths of decrypted values. */
+  /** Paths of decrypted values. */
   readonly secrets?: readonly Path[];
-  /** @internal What the `lastGood` file gets instead of `tree`; see {@link LiveConfigSource.restore}. */
+  /** What the `lastGood` file gets instead of `tree`; see {@link LiveConfigSource.restore}. */
   readonly cached?: ConfigTree;
-  /** @internal The release that the values belong to. */
+  /** The release that the values belong to. */
   readonly release?: { readonly name: string; readonly version: number };
-  /** @internal The state to use if this one is rejected: the stable release, for a canary. */
+  /** The state to use if this one is rejected: the stable release, for a canary. */
   readonly fallback?: ConfigSourceState;
-  /** @internal Yields the releases to start from if this one is rejected, newest first. */
+  /** Yields the releases to start from if this one is rejected, newest first. */
   readonly earlier?: (signal: AbortSignal | undefined) => AsyncIterable<ConfigSourceState>;
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
-export interface StaticConfigSource {
+export interface StaticConfigSource extends ConfigSource {
   readonly kind: "static";
-  readonly name: string;
   /** Reads the source. A thrown error becomes `CONFIG_UNAVAILABLE`. */
   readonly read: () => ConfigSourceState | Promise<ConfigSourceState>;
 }
 
 /** A source that pushes every change. */
-export interface LiveConfigSource {
+export interface LiveConfigSource extends ConfigSource {
   readonly kind: "live";
-  readonly name: string;
   /** Returns the ID of the source's cluster; `undefined` until a member has responded. */
   readonly clusterId: () => bigint | undefined;
   /** Returns the reason why the source has not delivered a state yet, if known. */
   readonly lastError?: () => Error | undefined;
   /** Starts delivering states in order: one per revision, except for revisions that were compacted. */
   readonly watch: (options: FollowOptions) => LiveFeed;
-  /** @internal The clock on which the wait for the first state is timed. */
+  /** The clock on which the wait for the first state is timed. */
   readonly timing?: Timing;
-  /** @internal Converts what was saved in the `lastGood` file back to a state. */
+  /** Converts what was saved in the `lastGood` file back to a state. */
   readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<ConfigSourceState>;
-  /** @internal The client's namespace, without which `name` does not identify the source. */
+  /** The client's namespace, without which `name` does not identify the source. */
   readonly namespace?: string;
-  /** @internal Set for plain keys. Those of one client are read together. */
+  /** Set for plain keys. Those of one client are read together. */
   readonly location?: ClusterLocation;
-  /** @internal The prefix of a source whose keys are not plain values. */
-  readonly reserved?: { readonly client: Client; readonly prefix: string };
+  /** The prefix of a source whose keys are not plain values. */
+  readonly reserved?: ReservedPrefix;
 }
 
-/** @internal */
+export interface ReservedPrefix {
+  readonly client: Client;
+  readonly prefix: string;
+}
+
 export interface ClusterLocation {
   readonly client: Client;
-  readonly range: KeyOrRange;
+  readonly range: string | { readonly prefix: string };
   readonly parse: (values: ReadonlyMap<string, Uint8Array>) => Promise<Omit<ConfigSourceState, "revision">>;
 }
 
-/** An entry of {@link ConfigOptions.sources}. */
-export type ConfigSource = StaticConfigSource | LiveConfigSource;
+/** What is behind a {@link ConfigSource}. */
+export type SourceImplementation = StaticConfigSource | LiveConfigSource;
 
 export interface FollowOptions {
   /** Called with each state. The next state is not read until the returned promise resolves. */
   readonly onState: (state: ConfigSourceState) => Promise<void>;
   /** Called when the watch fails. The watch is then retried. */
   readonly onError: (error: unknown) => void;
+  /** Called, possibly more than once, when the client has been closed. No state follows. */
+  readonly onEnd: () => void;
 }
 
 export interface LiveFeed {
   /** Milliseconds since the feed was last connected; 0 while it is connected. */
   staleForMs(): number;
   close(): Promise<void>;
-  /** @internal Called after each validation. Resolves once the outcome is reported; never rejects. */
+  /** Called after each validation. Resolves once the outcome is reported; never rejects. */
   report?(outcome: SourceOutcome): Promise<void> | undefined;
 }
 
-/** @internal What a configuration made of a source's latest state. */
+/** What a configuration made of a source's latest state. */
 export interface SourceOutcome {
   /** The state that was validated. */
   readonly latest: ConfigSourceState;
@@ -111,26 +127,29 @@ export interface SourceOutcome {
 
 const noRevision = 0n;
 
-/** A source of default values. List it first, so that all other sources override it. */
-export const defaultsSource = (tree: ConfigTree): StaticConfigSource => ({
+const staticSource = (name: string, read: StaticConfigSource["read"]): StaticConfigSource => ({
   kind: "static",
-  name: "defaults",
-  read: () => ({ tree, problems: [], revision: noRevision }),
+  name,
+  read,
 });
 
-/** Options of {@link fileSource}. */
-export interface FileSourceOptions {
-  /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
-  readonly optional?: boolean;
-  /** Parses the file's content into an object, for example a TOML parser. Default: JSON or YAML. */
-  readonly parse?: (text: string) => unknown;
+/** A source of default values. List it first, so that all other sources override it. */
+export function defaultsSource(values: ConfigTree): ConfigSource {
+  return staticSource("defaults", () => ({ tree: values, problems: [], revision: noRevision }));
 }
 
 /** A source that reads an object from a UTF-8 file, at startup and on {@link Config.reload}. */
-export const fileSource = (path: string, options: FileSourceOptions = {}): StaticConfigSource => ({
-  kind: "static",
-  name: `file ${path}`,
-  read: async () => {
+export function fileSource(
+  path: string,
+  options: {
+    /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
+    readonly optional?: boolean;
+    /** Parses the file's content into an object, for example a TOML parser. Default: JSON or YAML. */
+    readonly parse?: (text: string) => unknown;
+  } = {},
+): ConfigSource {
+  checkOptions(options, ["optional", "parse"], "fileSource");
+  return staticSource(`file ${path}`, async () => {
     let text: string;
     try {
       text = await readFile(path, "utf8");
@@ -143,18 +162,10 @@ export const fileSource = (path: string, options: FileSourceOptions = {}): Stati
     const parsed = options.parse(text.replace(/^\uFEFF/, ""));
     if (!isTree(parsed)) throw new TypeError(`invalid config file ${path}: expected an object`);
     return { tree: parsed, problems: [], revision: noRevision };
-  },
-});
+  });
+}
 
 const emptyState: ConfigSourceState = { tree: {}, problems: [], revision: noRevision };
-
-/** Options of {@link envSource}. */
-export interface EnvSourceOptions {
-  /** Only variables with this prefix are read. The prefix is removed from the path. */
-  readonly prefix: string;
-  /** The variables to read. Default: `process.env`. */
-  readonly variables?: { readonly [name: string]: string | undefined };
-}
 
 /**
  * A source that reads environment variables. With the prefix `APP_`, `APP_HTTP__MAX_CONNECTIONS=5` becomes `{ http: {
@@ -163,10 +174,17 @@ export interface EnvSourceOptions {
  * Values are parsed as JSON if possible and kept as strings otherwise. Numbers that would not round-trip, such as the
  * version `1.10`, stay strings. If the schema rejects a parsed value, its text is used, so `483920` can be a string.
  */
-export const envSource = (options: EnvSourceOptions): StaticConfigSource => ({
-  kind: "static",
-  name: "environment",
-  read: () => {
+export function envSource(options: {
+  /** Only variables with this prefix are read. The prefix is removed from the path. */
+  readonly prefix: string;
+  /** The variables to read. Default: `process.env`. */
+  readonly variables?: { readonly [name: string]: string | undefined };
+}): ConfigSource {
+  checkOptions(options, ["prefix", "variables"], "envSource");
+  if (typeof options?.prefix !== "string") {
+    throw new InvalidArgumentError('missing envSource option "prefix": expected a string, such as "APP_"');
+  }
+  return staticSource("environment", () => {
     const entries: [Path, string][] = [];
     for (const [name, text] of Object.entries(options.variables ?? process.env)) {
       if (text === undefined || !name.startsWith(options.prefix)) continue;
@@ -174,8 +192,8 @@ export const envSource = (options: EnvSourceOptions): StaticConfigSource => ({
       entries.push([path, text]);
     }
     return { ...treeOf(entries), revision: noRevision };
-  },
-});
+  });
+}
 
 const toCamelCase = (name: string): string =>
   name.toLowerCase().replace(/_+([^_])/g, (_, letter: string) => letter.toUpperCase());

@@ -3,7 +3,7 @@ import { CodecError, type StandardSchema } from "../../sdk/index.ts";
 import { validate } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
-import type { ConfigSource, ConfigSourceState, SourceProblem } from "./config-sources.ts";
+import type { ConfigSourceState, SourceImplementation, SourceProblem } from "./config-sources.ts";
 import {
   type ConfigTree,
   isWithin,
@@ -21,7 +21,7 @@ import type { SavedSource } from "./last-good.ts";
 
 /** A configuration source and its current status. */
 export interface Slot {
-  readonly source: ConfigSource;
+  readonly source: SourceImplementation;
   /** The latest state received; `undefined` before the first. */
   state: ConfigSourceState | undefined;
   /** The error that ended its watch; cleared when it delivers a state again. */
@@ -124,17 +124,7 @@ export class ConfigValidator<T> {
       if ("value" in outcome) return outcome;
       issues = outcome.issues;
     }
-    const nested = states
-      .flatMap(({ texts = {} }) => Object.keys(texts).filter((id) => !reread.has(id)))
-      .map((id) => JSON.parse(id) as Path)
-      .filter((path) => issues.some((issue) => isWithin(path, issue.path)));
-    const isText = (path: Path): boolean => typeof valueAt(states[supplierOf(states, path)]?.tree, path) === "string";
-    const subset = (choice: number): Path[] => nested.filter((_, bit) => choice & (1 << bit));
-    const choices =
-      nested.length > maxCombinedValues
-        ? [nested.filter(isText)]
-        : Array.from({ length: 2 ** nested.length - 1 }, (_, index) => subset(index + 1));
-    for (const paths of choices) {
+    for (const paths of combinationsToTry(states, issues, reread)) {
       const attempt = [...states];
       for (const path of paths) await useOtherReading(attempt, path);
       const outcome = await this.#check(attempt);
@@ -159,6 +149,29 @@ export class ConfigValidator<T> {
 /** Returns the index of the state that supplies the value at `path`, or -1. */
 const supplierOf = (states: readonly ConfigSourceState[], path: Path): number =>
   states.findLastIndex(({ tree }) => valueAt(tree, path) !== undefined);
+
+/**
+ * An issue may name only the parent of ambiguous values, so it does not show which of them to read differently. Returns the
+ * sets of paths to try, apart from those that were `reread` already.
+ */
+function combinationsToTry(
+  states: readonly ConfigSourceState[],
+  issues: readonly SourceProblem[],
+  reread: ReadonlyMap<string, SourceProblem>,
+): Path[][] {
+  const ambiguous = states
+    .flatMap(({ texts = {} }) => Object.keys(texts).filter((id) => !reread.has(id)))
+    .map((id) => JSON.parse(id) as Path)
+    .filter((path) => issues.some((issue) => isWithin(path, issue.path)));
+  if (ambiguous.length > maxCombinedValues) {
+    const isText = (path: Path): boolean => typeof valueAt(states[supplierOf(states, path)]?.tree, path) === "string";
+    return [ambiguous.filter(isText)];
+  }
+  let subsets: Path[][] = [[]];
+  for (const path of ambiguous) subsets = [...subsets, ...subsets.map((subset) => [...subset, path])];
+  // The empty set is the reading that has just failed.
+  return subsets.slice(1);
+}
 
 /**
  * Replaces a parsed value by its text, or a string by the number or the YAML document that it holds. Returns `false` if

@@ -6,7 +6,9 @@ import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
 import {
   type CallOptions,
+  ClosedError,
   type Duration,
+  type QuorateError,
   type StandardSchema,
   StoreMismatchError,
   TimeoutError,
@@ -15,14 +17,13 @@ import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
-import { LatestQueue } from "../internal/latest-queue.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { isRetryable, systemTiming, WaitDeadline } from "../internal/waiting.ts";
-import { watchSources } from "./cluster-source.ts";
+import { groupSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
-import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
+import type { ConfigChange, ConfigFallback, ConfigOptions, ConfigRejection } from "./config-options.ts";
 import { ConfigSlice } from "./config-slice.ts";
-import type { ConfigSourceState, LiveFeed, StaticConfigSource } from "./config-sources.ts";
+import type { ConfigSourceState, LiveFeed, SourceImplementation, StaticConfigSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
   differenceAt,
@@ -50,39 +51,67 @@ function ignoreTimeout(error: unknown): void {
   if (!(error instanceof TimeoutError)) throw error;
 }
 
+const clientClosedError = (): ClosedError =>
+  new ClosedError("failed to watch the configuration: the client was closed");
+
 /** Placeholder state of a source that has not responded. */
 const silence: ConfigSourceState = { tree: {}, problems: [], revision: 0n };
 
 /**
  * A live configuration, returned by {@link loadConfig}. Read `current` at the point of use instead of caching it: each
- * change replaces the whole object.
+ * change replaces the whole object. The class is exported as an injection token for NestJS.
  */
-export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDisposable {
+export class Config<T>
+  extends EventEmitter<{
+    /** An update was applied, and has changed at least one value. */
+    change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
+    /** An update was rejected. `current` is unchanged. */
+    rejected: [rejection: ConfigRejection];
+    /**
+     * The sources are valid again after `rejection`. Unlike `change`, it is also emitted if they have returned to the values
+     * in `current`.
+     */
+    recovered: [rejection: ConfigRejection];
+    /**
+     * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being
+     * retried.
+     */
+    warning: [error: unknown];
+    /** The state has changed. */
+    state: [state: Config<T>["state"], previous: Config<T>["state"]];
+    /** Updates have ended: after `close()`, or with an error if the clients of all live sources were closed. Emitted once. */
+    close: [error: QuorateError | undefined];
+  }>
+  implements AsyncDisposable
+{
   readonly #options: ConfigOptions<StandardSchema>;
   readonly #validator: ConfigValidator<T>;
   readonly #slots: readonly Slot[];
   /** By the index of the first source that each feed serves. */
   readonly #feeds = new Map<number, LiveFeed>();
+  /** The keys in `#feeds` of those whose client was closed. */
+  readonly #endedFeeds = new Set<number>();
   readonly #secrets: PathPatterns;
   readonly #restartRequired: PathPatterns;
-  readonly #readers = new Set<LatestQueue<DeepReadonly<T>>>();
   /** The configuration at startup, which is still in effect for paths that need a restart. */
   #first: DeepReadonly<T> | undefined;
   #current: DeepReadonly<T> | undefined;
   #revision = 0n;
-  #origin: ConfigOrigin = { kind: "live" };
-  #rejected: ConfigRejection | undefined;
+  #state: Config<T>["state"] = "live";
+  #fallback: ConfigFallback | undefined;
+  #rejection: ConfigRejection | undefined;
   #isClosed = false;
+  #closing: Promise<void> | undefined;
   /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
   /** One promise per source. Each resolves once its source has reported the latest outcome to the cluster. */
   #reports: readonly (Promise<void> | undefined)[] = [];
 
   /** @internal Use {@link loadConfig}. */
-  constructor(options: ConfigOptions<StandardSchema>) {
+  constructor(options: ConfigOptions<StandardSchema>, sources: readonly SourceImplementation[]) {
     super();
     this.#options = options;
-    this.#slots = options.sources.map((source) => ({
+    this.#slots = sources.map((source) => ({
       source,
       state: undefined,
       lastError: undefined,
@@ -104,49 +133,50 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return this.#revision;
   }
 
-  /** The version in `current` of each {@link releaseSource} source, by name; 0 if nothing has been published. */
+  /**
+   * The version in `current` of each {@link releaseSource} source, by name; 0 if nothing has been published.
+   *
+   * @experimental
+   */
   get releases(): { readonly [name: string]: number } {
     const releases = this.#slots.flatMap(({ inEffect }) => inEffect?.release ?? []);
     return Object.fromEntries(releases.map(({ name, version }) => [name, version]));
   }
 
-  /** Where `current` comes from, and whether it still receives updates. */
-  get origin(): ConfigOrigin {
-    const failed = this.#slots.find(({ lastError }) => lastError !== undefined);
-    if (failed === undefined || !this.#isFromCluster) return this.#origin;
-    return { kind: "stale", source: failed.source.name, reason: failed.lastError };
+  /**
+   * - `live`: `current` comes from the sources and follows them. A lost connection only increases {@link staleForMs}.
+   * - `fallback`: the sources have not been usable since startup; see {@link fallback}.
+   * - `stale`: a watch has failed, for example because the cluster was replaced or a permission was revoked. It is retried,
+   *   and `warning` reports the errors.
+   * - `closed`: `current` no longer changes.
+   */
+  get state(): "live" | "fallback" | "stale" | "closed" {
+    return this.#state;
+  }
+
+  /** What `current` was built from instead of the sources; `undefined` once they have delivered valid values. */
+  get fallback(): ConfigFallback | undefined {
+    return this.#fallback;
   }
 
   get #isFromCluster(): boolean {
-    return this.#origin.kind === "live" || this.#origin.kind === "earlierRelease";
+    return this.#fallback === undefined || this.#fallback.kind === "earlierRelease";
   }
 
   /** The latest update if it was rejected; `undefined` once a later update is applied. */
-  get rejected(): ConfigRejection | undefined {
-    return this.#rejected;
+  get rejection(): ConfigRejection | undefined {
+    return this.#rejection;
   }
 
   /** Paths matching `restartRequired` whose values have changed since startup. */
   get pendingRestart(): readonly string[] {
-    return this.#needingRestart(differingPaths(this.#first, this.#current));
+    const changed = differingPaths(this.#first, this.#current);
+    return changed.filter((path) => this.#restartRequired.touches(path)).map(pathText);
   }
 
   /** Milliseconds since all live sources were last connected; 0 while they are connected. */
   staleForMs(): number {
     return Math.max(0, ...[...this.#feeds.values()].map((feed) => feed.staleForMs()));
-  }
-
-  /**
-   * Yields the current configuration and then each new one. A slow reader skips to the latest. Ends on {@link close}.
-   */
-  changes(): AsyncIterableIterator<DeepReadonly<T>> {
-    const queue = new LatestQueue<DeepReadonly<T>>(() => this.#readers.delete(queue));
-    if (this.#isClosed) queue.end();
-    else {
-      this.#readers.add(queue);
-      queue.offer(this.current);
-    }
-    return queue;
   }
 
   /**
@@ -156,7 +186,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
    * const timeout = config.select((c) => c.http.timeoutMs);
    * timeout.on("change", (next) => server.setTimeout(next));
    */
-  select<Part>(selector: (state: DeepReadonly<T>) => Part): ConfigSlice<Part> {
+  select<Part>(selector: (values: DeepReadonly<T>) => Part): ConfigSlice<Part> {
     const selection = new ConfigSlice(selector(this.current), () => this.off("change", onChange));
     const onChange = (next: DeepReadonly<T>): void => selection.offer(selector(next));
     this.on("change", onChange);
@@ -177,10 +207,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   /** Stops watching for changes. `current` keeps its value. Idempotent. */
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    await Promise.all([...this.#feeds.values()].map((feed) => feed.close()));
-    for (const reader of [...this.#readers]) reader.end();
+  close(): Promise<void> {
+    return this.#close(undefined);
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -196,6 +224,40 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   /** Formats the configuration for `util.inspect`, with secrets redacted. */
   [inspect.custom](): unknown {
     return this.toJSON();
+  }
+
+  // --- lifecycle ---
+
+  #close(error: QuorateError | undefined): Promise<void> {
+    this.#isClosed = true;
+    this.#closing ??= this.#closeFeeds(error);
+    // After `#closing` is set, because a listener may call `close`.
+    this.#updateState();
+    return this.#closing;
+  }
+
+  async #closeFeeds(error: QuorateError | undefined): Promise<void> {
+    await Promise.all([...this.#feeds.values()].map((feed) => feed.close()));
+    safeEmit(() => this.emit("close", error));
+  }
+
+  #closeIfFeedsEnded(): void {
+    // A configuration that is still starting may yet fall back.
+    if (this.#current === undefined || this.#feeds.size === 0 || this.#endedFeeds.size < this.#feeds.size) return;
+    void this.#close(clientClosedError());
+  }
+
+  #updateState(): void {
+    const [state, previous] = [this.#deriveState(), this.#state];
+    if (state === previous) return;
+    this.#state = state;
+    safeEmit(() => this.emit("state", state, previous));
+  }
+
+  #deriveState(): Config<T>["state"] {
+    if (this.#isClosed) return "closed";
+    if (this.#isFromCluster && this.#slots.some(({ lastError }) => lastError !== undefined)) return "stale";
+    return this.#fallback === undefined ? "live" : "fallback";
   }
 
   // --- startup ---
@@ -222,6 +284,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       failure = await this.#enqueue(() => this.#begin(saved));
     }
     if (failure !== undefined) throw failure;
+    this.#closeIfFeedsEnded();
+    this.#updateState();
     // A publisher should know this instance's schema by the time the application is running.
     if (!this.#isFromCluster) return;
     await this.#waitFor(Promise.all(this.#reports), { timeout, signal }).catch(ignoreTimeout);
@@ -270,8 +334,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
         const states = this.#slots.map((other) => (other === slot ? earlier : other.state));
         if ((await this.#apply(states, undefined)) !== undefined) continue;
         const [source, version] = [slot.source.name, earlier.release!.version];
-        this.#origin = { kind: "earlierRelease", source, version, reason };
-        this.#rejected = { revision: earlier.revision, source, error: reason };
+        this.#fallback = { kind: "earlierRelease", source, version, error: reason };
+        this.#rejection = { revision: earlier.revision, source, error: reason };
         this.#warn(`rejected the stable release, starting with version ${version} of ${source}: ${reason.message}`);
         this.#publish("earlier-release", earlier.revision, []);
         this.#report(reason);
@@ -292,8 +356,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       const text = `${reason.message}; the last good configuration is also invalid: ${failure.message}`;
       return new ConfigError("CONFIG_INVALID", text, failure.issues, { cause: reason });
     }
-    this.#origin = { kind: "lastGood", savedAt: saved.savedAt, reason };
-    if (reason.code === "CONFIG_INVALID") this.#rejected = { revision: 0n, source: "", error: reason };
+    this.#fallback = { kind: "lastGood", savedAt: new Date(saved.savedAt), error: reason };
+    if (reason.code === "CONFIG_INVALID") this.#rejection = { revision: 0n, source: "", error: reason };
     this.#warn(`using the last good configuration, saved at ${saved.savedAt}: ${reason.message}`);
     this.#publish("last-good", this.#revision, []);
     return undefined;
@@ -320,7 +384,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       });
     }
     const missing = this.#slots.filter((_, index) => states[index] === undefined).map(({ source }) => source.name);
-    this.#origin = { kind: "incomplete", missing, reason };
+    this.#fallback = { kind: "incomplete", missing, error: reason };
     this.#warn(`starting without the configuration from the cluster: ${reason.message}`);
     this.#publish("incomplete", this.#revision, []);
     return undefined;
@@ -342,13 +406,14 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
    * Rejects on a permanent error: unlike an outage, wrong credentials do not pass, so no fallback may hide them.
    */
   #watch(): Promise<unknown> {
-    const arrivals = watchSources(this.#options.sources).map(({ indexes, watch }) => {
+    const arrivals = groupSources(this.#slots.map(({ source }) => source)).map(({ indexes, watch }) => {
       const slots = indexes.map((index) => this.#slots[index]!);
       const names = slots.map(({ source }) => source.name).join(", ");
       return new Promise<void>((resolve, reject) => {
         const onStates = async (states: readonly ConfigSourceState[]): Promise<void> => {
           await this.#enqueue(() => this.#consider(new Map(slots.map((slot, at) => [slot, states[at]!]))));
           for (const slot of slots) slot.lastError = undefined;
+          this.#updateState();
           resolve();
         };
         const onError = (cause: unknown): void => {
@@ -358,9 +423,16 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
           for (const slot of slots) slot.lastError = cause;
           if (cause instanceof StoreMismatchError) resolve();
           else if (isPermanent(cause)) reject(new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause }));
+          this.#updateState();
           safeEmit(() => this.emit("warning", cause));
         };
-        this.#feeds.set(indexes[0]!, watch(onStates, onError));
+        const onEnd = (): void => {
+          for (const slot of slots) slot.lastError = clientClosedError();
+          this.#endedFeeds.add(indexes[0]!);
+          this.#closeIfFeedsEnded();
+          this.#updateState();
+        };
+        this.#feeds.set(indexes[0]!, watch({ onStates, onError, onEnd }));
       });
     });
     return Promise.all(arrivals);
@@ -390,7 +462,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
     // Keep the startup state, if any, until every source has responded.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;
-    const rejection = this.#rejected;
+    const rejection = this.#rejection;
     const failure = await this.#applyLatest(cause);
     if (failure !== undefined) this.#reject(failure, cause);
     else if (rejection !== undefined) {
@@ -463,8 +535,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
     this.#current = next;
     this.#first ??= next;
-    this.#rejected = undefined;
-    this.#origin = { kind: "live" };
+    this.#rejection = undefined;
+    this.#fallback = undefined;
     this.#revision = 0n;
     for (const [index, { source, applied }] of this.#slots.entries()) {
       const revision = states[index]?.revision ?? 0n;
@@ -474,6 +546,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       if (!isRestored) this.#slots[index]!.applied = { name: source.name, clusterId, revision };
       this.#slots[index]!.inEffect = states[index];
     }
+    this.#updateState();
     if (previous !== undefined && differences.length > 0) this.#notify(next, previous, differences, cause);
     // Do not save a state that lacks the cluster's values.
     if (!isRestored && !states.includes(silence)) await this.#save(states);
@@ -482,31 +555,25 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
 
   #reject(error: ConfigError, { source, state }: Slot): void {
     const revision = state?.revision ?? 0n;
-    this.#rejected = { revision, source: source.name, error };
+    this.#rejection = { revision, source: source.name, error };
     this.#warn(`rejected a configuration update, keeping the previous configuration: ${error.message}`);
     this.#publish(
       "rejected",
       revision,
       error.issues.map(({ path }) => path),
     );
-    const rejection = this.#rejected;
+    const rejection = this.#rejection;
     safeEmit(() => this.emit("rejected", rejection));
   }
 
   #notify(next: DeepReadonly<T>, previous: DeepReadonly<T>, paths: readonly Path[], cause: Slot | undefined): void {
     const differences = paths.map((path) => differenceAt(path, previous, next, this.#secrets));
     const changed = paths.map(pathText);
-    const restartRequired = this.#needingRestart(paths);
     const revision = cause?.state?.revision ?? 0n;
     this.#options.logger?.info({ paths: changed, revision: String(revision) }, "configuration changed");
     this.#publish("applied", revision, changed);
-    const change: ConfigChange = { revision, source: cause?.source.name ?? "", differences, restartRequired };
-    for (const reader of this.#readers) reader.offer(next);
+    const change: ConfigChange = { revision, source: cause?.source.name ?? "", differences };
     safeEmit(() => this.emit("change", next, previous, change));
-  }
-
-  #needingRestart(paths: readonly Path[]): readonly string[] {
-    return paths.filter((path) => this.#restartRequired.touches(path)).map(pathText);
   }
 
   async #save(states: readonly (ConfigSourceState | undefined)[]): Promise<void> {

@@ -10,7 +10,6 @@ import { parseValue, type SourceTexts } from "./config-value.ts";
 /** The saved state of one live source. */
 export interface SavedSource {
   readonly name: string;
-  /** `undefined` in a file of 0.3. */
   readonly namespace?: string | undefined;
   readonly clusterId: bigint;
   readonly revision: bigint;
@@ -61,9 +60,7 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
 
 /** Returns the entry of `source`. One from another namespace holds another configuration. */
 export const findSaved = (saved: SavedConfig, source: LiveConfigSource): SavedSource | undefined =>
-  saved.sources.find(
-    ({ name, namespace = source.namespace }) => name === source.name && namespace === source.namespace,
-  );
+  saved.sources.find(({ name, namespace }) => name === source.name && namespace === source.namespace);
 
 /** Returns the saved state of `source`, if the file has one. */
 export async function restoreState(

@@ -3,7 +3,7 @@ import { InvalidArgumentError, type SchemaOutput, type StandardSchema } from "..
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { Config } from "./config.ts";
 import type { ConfigOptions } from "./config-options.ts";
-import type { ConfigSource } from "./config-sources.ts";
+import type { ClusterLocation, ConfigSource, ReservedPrefix, SourceImplementation } from "./config-sources.ts";
 
 /**
  * Loads a configuration and keeps it up to date.
@@ -11,8 +11,9 @@ import type { ConfigSource } from "./config-sources.ts";
  * If the stable release is invalid, the last valid release before it is used. Otherwise, if the cluster does not
  * respond in time or its values are invalid, the `lastGood` file is used until the cluster delivers a valid state.
  * Without that file, an unresponsive cluster is skipped if the other sources satisfy the schema. All fallbacks log a
- * warning and are visible in {@link Config.origin}.
+ * warning and are visible in {@link Config.fallback}.
  *
+ * @throws {InvalidArgumentError} `schema` or `sources` is missing, or an option is invalid.
  * @throws {ConfigError} `CONFIG_INVALID` if there is no valid configuration to start with. `CONFIG_UNAVAILABLE` if a
  *   source cannot be read, if the cluster rejects the credentials or denies access, or if the cluster is needed and did
  *   not respond within `timeout`.
@@ -37,8 +38,10 @@ export async function loadConfig<S extends StandardSchema>(
     ["schema", "sources", "lastGood", "secrets", "restartRequired", "apply", "logger", "signal", "timeout"],
     "loadConfig",
   );
-  checkOverlap(options.sources);
-  const config = new Config<SchemaOutput<S>>(options);
+  checkSchema(options?.schema);
+  const sources = implementationsOf(options.sources);
+  checkOverlap(sources);
+  const config = new Config<SchemaOutput<S>>(options, sources);
   try {
     await config.start(options);
   } catch (error) {
@@ -48,15 +51,34 @@ export async function loadConfig<S extends StandardSchema>(
   return config;
 }
 
+function checkSchema(schema: StandardSchema | undefined): void {
+  const expected = "expected a Standard Schema, such as z.object({ ... }) of zod";
+  if (schema === undefined) throw new InvalidArgumentError(`missing loadConfig option "schema": ${expected}`);
+  if (typeof schema?.["~standard"]?.validate !== "function")
+    throw new InvalidArgumentError(`invalid schema: ${expected}`);
+}
+
+function implementationsOf(sources: readonly ConfigSource[] | undefined): readonly SourceImplementation[] {
+  const expected = "expected an array of sources, such as [defaultsSource({ ... })]";
+  if (sources === undefined) throw new InvalidArgumentError(`missing loadConfig option "sources": ${expected}`);
+  if (Array.isArray(sources) && sources.every(isImplementation)) return sources;
+  throw new InvalidArgumentError(`invalid sources: ${expected}`);
+}
+
+/** Checks the shape and not a class, because the source may come from another copy of this package. */
+const isImplementation = (source: ConfigSource | undefined): source is SourceImplementation =>
+  (source?.kind === "static" && "read" in source) || (source?.kind === "live" && "watch" in source);
+
 /** A prefix source that covers the keys of releases would read them, and every instance's report, as settings. */
-function checkOverlap(sources: readonly ConfigSource[]): void {
+function checkOverlap(sources: readonly SourceImplementation[]): void {
   const live = sources.filter((source) => source.kind === "live");
   for (const { reserved, name } of live) {
-    const plain = live.find(({ location }) => {
-      const { prefix } = Object(location?.range) as { readonly prefix?: string };
-      return prefix !== undefined && location?.client === reserved?.client && reserved?.prefix.startsWith(prefix);
-    });
-    if (plain === undefined) continue;
-    throw new InvalidArgumentError(`invalid sources: ${plain.name} covers the keys of ${name}; use another name`);
+    if (reserved === undefined) continue;
+    const covering = live.find(({ location }) => location !== undefined && covers(location, reserved));
+    if (covering === undefined) continue;
+    throw new InvalidArgumentError(`invalid sources: ${covering.name} covers the keys of ${name}; use another name`);
   }
 }
+
+const covers = ({ client, range }: ClusterLocation, reserved: ReservedPrefix): boolean =>
+  client === reserved.client && typeof range !== "string" && reserved.prefix.startsWith(range.prefix);

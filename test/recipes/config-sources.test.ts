@@ -89,15 +89,7 @@ eachServer(
       assert.equal(live.current.db.password, "483920");
       await proxied.proxy.refuse();
       await using cached = await loadConfig({ ...options, timeout: 1 });
-      assert.deepEqual([cached.origin.kind, cached.current.db.password], ["lastGood", "483920"]);
-      // Earlier versions saved no source texts.
-      const source = { name: `cluster ${prefix}*`, clusterId: "1", revision: "1", tree: { db: { password: "old" } } };
-      writeFileSync(
-        options.lastGood,
-        JSON.stringify({ version: 1, savedAt: "2020-01-01T00:00:00Z", sources: [source] }),
-      );
-      await using upgraded = await loadConfig({ ...options, timeout: 1 });
-      assert.equal(upgraded.current.db.password, "old");
+      assert.deepEqual([cached.fallback?.kind, cached.current.db.password], ["lastGood", "483920"]);
     });
 
     test("a key can hold a YAML document", async () => {
@@ -118,8 +110,8 @@ eachServer(
       const expected = { port: 5432, password: "hunter2" };
       assert.deepEqual([whole.current, part.current.db], [expected, expected]);
       await client.kv.put(`${prefix}db`, 'port: 1\npassword: "hunter3');
-      await waitFor("the rejection", () => whole.rejected !== undefined);
-      assert.doesNotMatch(whole.rejected!.error.message, /hunter3/);
+      await waitFor("the rejection", () => whole.rejection !== undefined);
+      assert.doesNotMatch(whole.rejection!.error.message, /hunter3/);
     });
 
     test("rejected credentials fail the startup despite defaults and lastGood", async (t) => {

@@ -41,16 +41,16 @@ eachTarget((world) => {
       timeout: "300ms",
     });
     assert.deepEqual(config.current, { port: 80, mode: "safe" });
-    assert(config.origin.kind === "incomplete", config.origin.kind);
-    assert.deepEqual(config.origin.missing, [`cluster ${prefix}*`]);
-    assert.equal(config.origin.reason.code, "CONFIG_UNAVAILABLE");
+    assert(config.fallback?.kind === "incomplete", config.fallback?.kind);
+    assert.deepEqual(config.fallback.missing, [`cluster ${prefix}*`]);
+    assert.equal(config.fallback.error.code, "CONFIG_UNAVAILABLE");
     assert.match(
       logger.warnings.join("\n"),
       /without the configuration from the cluster: no response from cluster .*127\.0\.0\.1/,
     );
     assert(!existsSync(lastGood), "nothing good was heard of the cluster");
     await cut.proxy.accept();
-    await waitFor("it is whole", () => config.origin.kind === "live");
+    await waitFor("it is whole", () => config.state === "live");
     assert.deepEqual(config.current, { port: 80, mode: "fast" });
     await waitFor("it is kept", () => existsSync(lastGood) && readFileSync(lastGood, "utf8").includes("fast"));
   });
@@ -80,6 +80,6 @@ eachTarget((world) => {
     await cut.proxy.accept();
     await using config = await loading;
     assert.equal(config.current.port, 80);
-    assert.equal(config.origin.kind, "live");
+    assert.equal(config.state, "live");
   });
 });

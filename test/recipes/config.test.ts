@@ -70,7 +70,7 @@ eachTarget((world) => {
     const port: number = config.current.http.port;
     assert.deepEqual([port, config.current.http.timeoutMs, config.current.mode], [4, 3, "fast"]);
     assert.equal(config.current.db.password, "password");
-    assert.equal(config.origin.kind, "live");
+    assert.equal(config.state, "live");
     for (const part of [config.current, config.current.http]) assert(Object.isFrozen(part));
     assert.throws(() => Object.assign(config.current.http, { port: 5 }), TypeError);
   });
@@ -106,7 +106,6 @@ eachTarget((world) => {
           { path: "http.timeoutMs", before: 1000, after: 5 },
           { path: "mode", before: "safe", after: "fast" },
         ],
-        restartRequired: ["http.port"],
       },
     ]);
     assert.deepEqual([config.revision, config.pendingRestart], [revision, ["http.port"]]);
@@ -118,7 +117,7 @@ eachTarget((world) => {
     // Reverting to the startup value clears pendingRestart.
     await client.kv.put(`${prefix}http/port`, "1");
     await waitFor("it is changed back", () => config.current.http.port === 1);
-    assert.deepEqual([changes[2]?.restartRequired, config.pendingRestart], [["http.port"], []]);
+    assert.deepEqual(config.pendingRestart, []);
   });
 
   test("keys of one transaction arrive as one change, however many there are at once", async () => {
@@ -163,7 +162,7 @@ eachTarget((world) => {
     const { revision } = await client.kv.put(`${prefix}http/port`, "eighty");
     await waitFor("it is refused", () => rejections.length > 0);
     assert.equal(config.current, before);
-    assert.equal(config.rejected, rejections[0]);
+    assert.equal(config.rejection, rejections[0]);
     assert.equal(rejections[0]?.revision, revision);
     assert.deepEqual(
       rejections[0]?.error.issues.map(({ path }) => path),
@@ -176,7 +175,7 @@ eachTarget((world) => {
     assert.equal(config.current.mode, "safe");
     await client.kv.put(`${prefix}http/port`, "80");
     await waitFor("it is taken", () => changes.length > 0);
-    assert.deepEqual([config.current.http.port, config.current.mode, config.rejected], [80, "fast", undefined]);
+    assert.deepEqual([config.current.http.port, config.current.mode, config.rejection], [80, "fast", undefined]);
     // Conflicting keys, reserved property names and invalid UTF-8.
     for (const [key, value] of [
       ["mode/deeper", "1"],
@@ -188,7 +187,7 @@ eachTarget((world) => {
       await client.kv.put(prefix + key, value);
       await waitFor(`${key} is refused`, () => rejections.length > count);
       await client.kv.delete(prefix + key);
-      await waitFor("and forgotten", () => config.rejected === undefined);
+      await waitFor("and forgotten", () => config.rejection === undefined);
     }
     assert.equal(({} as { polluted?: unknown }).polluted, undefined);
     assert.equal(changes.length, 1);
@@ -238,8 +237,8 @@ eachTarget((world) => {
     await client.kv.put(key, JSON.stringify({ http: { port: 7 } }));
     await waitFor("it is taken", () => config.current.http.port === 7);
     await client.kv.put(key, "[1]");
-    await waitFor("it is refused", () => config.rejected !== undefined);
-    assert.match(config.rejected?.error.message ?? "", /expected a JSON object/);
+    await waitFor("it is refused", () => config.rejection !== undefined);
+    assert.match(config.rejection?.error.message ?? "", /expected a JSON object/);
     await client.kv.delete(key);
     await waitFor("the defaults are back", () => config.current.http.port === 1);
   });
@@ -289,20 +288,50 @@ eachTarget((world) => {
     let toldHttp = 0;
     port.on("change", (next, previous) => told.push(previous, next));
     http.on("change", () => (toldHttp += 1));
-    const states = config.changes();
-    assert.equal((await states.next()).value?.http.port, 1);
     await client.kv.put(`${prefix}mode`, "fast");
     await client.kv.put(`${prefix}http/port`, "2");
     await waitFor("both", () => config.current.http.port === 2);
     assert.deepEqual([told, toldHttp, port.current], [[1, 2], 1, 2]);
-    assert.equal((await states.next()).value?.http.port, 2);
     port[Symbol.dispose]();
     await client.kv.put(`${prefix}http/port`, "3");
     await waitFor("the next", () => http.current.port === 3);
     assert.deepEqual([told, port.current], [[1, 2], 2]);
     await config.close();
-    assert.equal((await states.next()).value?.http.port, 3);
-    assert.equal((await states.next()).done, true);
+  });
+
+  test("close is emitted once, with an error if the client was closed", async () => {
+    const client = await world.connect();
+    const start = async () => {
+      const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix: world.prefix() })];
+      const config = await loadConfig({ schema, sources });
+      const events: unknown[] = [];
+      config.on("state", (state, previous) => events.push(`${previous} to ${state}`));
+      config.on("close", (error) => events.push(error?.code));
+      return { config, events };
+    };
+    const [closed, abandoned] = [await start(), await start()];
+    await Promise.all([closed.config.close(), closed.config.close()]);
+    await client.close();
+    await waitFor("the configuration has ended", () => abandoned.events.length === 2);
+    await abandoned.config.close();
+    assert.deepEqual(closed.events, ["live to closed", undefined]);
+    assert.deepEqual(abandoned.events, ["live to closed", "CLOSED"]);
+    assert.equal(abandoned.config.current.http.port, 1);
+  });
+
+  test("a missing or invalid option is named", async () => {
+    const client = await world.connect();
+    const cases: readonly (readonly [() => unknown, RegExp])[] = [
+      [() => loadConfig({ sources: [] } as never), /^missing loadConfig option "schema"/],
+      [() => loadConfig({ schema: {}, sources: [] } as never), /^invalid schema/],
+      [() => loadConfig({ schema } as never), /^missing loadConfig option "sources"/],
+      [() => loadConfig({ schema, sources: [{ kind: "static", name: "own" }] }), /^invalid sources/],
+      [() => clusterSource(client, { key: "a", prefix: "a/" }), /either `key` or `prefix`/],
+      [() => envSource({} as never), /^missing envSource option "prefix"/],
+      [() => fileSource("a", { optinal: true } as never), /did you mean "optional"/],
+    ];
+    for (const [call, message] of cases)
+      await assert.rejects(async () => call(), { code: "INVALID_ARGUMENT", message });
   });
 
   test("without the cluster, startup uses the last good state, warns and resumes watching later", async () => {
@@ -325,7 +354,7 @@ eachTarget((world) => {
     assert.equal(logger.lines.length, 0);
     await using config = await loadConfig(options);
     assert.equal(config.current.http.port, 7);
-    assert(config.origin.kind === "lastGood" && config.origin.reason.code === "CONFIG_UNAVAILABLE");
+    assert(config.fallback?.kind === "lastGood" && config.fallback.error.code === "CONFIG_UNAVAILABLE");
     assert(
       logger.lines.some((line) => /last good configuration/.test(line)),
       logger.lines.join("\n"),
@@ -333,7 +362,7 @@ eachTarget((world) => {
     assert(config.staleForMs() > 0);
     const { changes } = record(config);
     await cut.proxy.accept();
-    await waitFor("it follows", () => config.origin.kind === "live");
+    await waitFor("it follows", () => config.state === "live");
     assert.equal(config.current.http.port, 8);
     assert.equal(changes.length, 1);
     await waitFor("it is connected", () => config.staleForMs() === 0);
@@ -352,14 +381,14 @@ eachTarget((world) => {
     assert(error instanceof ConfigError && error.code === "CONFIG_INVALID" && error.issues[0]?.path === "http.port");
     await using config = await loadConfig({ schema, sources, lastGood, logger });
     assert.equal(config.current.http.port, 7);
-    assert.equal(config.rejected?.error.code, "CONFIG_INVALID");
+    assert.equal(config.rejection?.error.code, "CONFIG_INVALID");
     await client.kv.put(`${prefix}http/port`, "9");
-    await waitFor("it is live", () => config.origin.kind === "live" && config.current.http.port === 9);
-    assert.equal(config.rejected, undefined);
+    await waitFor("it is live", () => config.state === "live" && config.current.http.port === 9);
+    assert.equal(config.rejection, undefined);
     // A last good state that fails a newer schema is not used.
     await client.kv.put(`${prefix}http/port`, "nonsense");
     // The rejection follows the save of the previous state, which could otherwise replace the malformed file below.
-    await waitFor("the update is rejected", () => config.rejected !== undefined);
+    await waitFor("the update is rejected", () => config.rejection !== undefined);
     const stricter = z.object({ http: z.object({ port: z.number().max(5) }) });
     assert.match(
       (await rejection(loadConfig({ schema: stricter, sources, lastGood, logger }))).message,
@@ -389,7 +418,7 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}http/port`, "8");
     await using config = await loadConfig({ schema, sources, lastGood, logger });
     assert.equal(config.current.http.port, 7);
-    assert.match(config.rejected?.error.message ?? "", /was already applied/);
+    assert.match(config.rejection?.error.message ?? "", /was already applied/);
     // Revisions of another cluster are not compared.
     saved.sources[0]!.clusterId = "12345";
     writeFileSync(lastGood, JSON.stringify(saved));
@@ -401,7 +430,13 @@ eachTarget((world) => {
     const client = await world.connect();
     const prefix = world.prefix();
     const lastGood = fresh();
-    const source = { name: `cluster ${prefix}*`, clusterId: "12345", revision: "1000000000", tree: { port: 1 } };
+    const source = {
+      name: `cluster ${prefix}*`,
+      namespace: "",
+      clusterId: "12345",
+      revision: "1000000000",
+      tree: { port: 1 },
+    };
     const text = JSON.stringify({ version: 1, savedAt: "2020-01-01T00:00:00.000Z", sources: [source] });
     writeFileSync(lastGood, text);
     await using config = await loadConfig({
@@ -411,11 +446,11 @@ eachTarget((world) => {
       logger: memoryLogger(),
       timeout: "1m",
     });
-    assert.equal(config.origin.kind, "lastGood");
+    assert.equal(config.fallback?.kind, "lastGood");
     const kept = readFileSync(lastGood, "utf8");
     await client.kv.put(`${prefix}port`, "2");
-    await waitFor("the update is handled", () => config.current.port === 2 || Boolean(config.rejected?.revision));
-    assert.deepEqual([config.rejected?.error.message, config.current.port], [undefined, 2]);
+    await waitFor("the update is handled", () => config.current.port === 2 || Boolean(config.rejection?.revision));
+    assert.deepEqual([config.rejection?.error.message, config.current.port], [undefined, 2]);
     assert.equal(kept, text);
   });
 
@@ -436,7 +471,7 @@ eachTarget((world) => {
     assert.equal(((await rejection(config.reload())) as ConfigError).code, "CONFIG_UNAVAILABLE");
     writeFileSync(path, JSON.stringify({ http: { port: "x" } }));
     await config.reload();
-    assert.equal(config.rejected?.source, `file ${path}`);
+    assert.equal(config.rejection?.source, `file ${path}`);
     assert.equal(config.current.http.port, 3);
     const missing = loadConfig({ schema, sources: [fileSource(join(folder, "absent.json"))] });
     assert.equal(((await rejection(missing)) as ConfigError).code, "CONFIG_UNAVAILABLE");

@@ -34,7 +34,7 @@ eachTarget((world) => {
       [50, 5],
       [50, 5],
     ] as const) {
-      const { outcome } = await shop.widen({ percent }, { wait: "verdicts" });
+      const { outcome } = await shop.widen({ percent }, { wait: true, autoPromote: false });
       assert.deepEqual([outcome, count(), fleet[0]?.current.n], ["canary", expected, 2]);
     }
     await assertFails(shop.widen({ percent: 20 }), "CONFLICT", /already covers 50%/);
@@ -48,7 +48,7 @@ eachTarget((world) => {
     await using b = await startInstance(client, name, "b");
     await using rest = await startInstance(client, name, "rest");
     rest.on("change", () => assert.fail("the canary reached another instance"));
-    await shop.publish({ n: 2 }, { canary: { instances: ["a"] }, bakeTime: "1h", wait: "verdicts" });
+    await shop.publish({ n: 2 }, { canary: { instances: ["a"] }, bakeTime: "1h", wait: true, autoPromote: false });
     const waiting = createDeferred<void>();
     const widening = shop.widen({ percent: 100 }, { wait: true, onProgress: () => waiting.resolve() });
     await waiting.promise;
@@ -56,7 +56,10 @@ eachTarget((world) => {
     await shop.rollback();
     assert.equal((await widening).outcome, "rolledBack");
 
-    await shop.publish({ n: 3, breaks: "b" }, { canary: { instances: ["a"] }, bakeTime: "1h", wait: "verdicts" });
+    await shop.publish(
+      { n: 3, breaks: "b" },
+      { canary: { instances: ["a"] }, bakeTime: "1h", wait: true, autoPromote: false },
+    );
     await using faulty = await connectWithFaults(world);
     faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await new ConfigReleases(faulty.client, name).widen({ instances: ["b"] })).outcome, "canary");
@@ -69,7 +72,7 @@ eachTarget((world) => {
   test("a recreated instance with the canary's labels starts with the canary", async () => {
     const { client, name, shop, passed } = await setUp();
     const first = await startInstance(client, name, "pod-1", { labels });
-    await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0, wait: "verdicts" });
+    await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0, wait: true, autoPromote: false });
     await first.close();
     assert.match((await shop.status()).summary, /in progress: waiting for an instance with the canary's labels/);
     await assertFails(shop.promote(), "CONFLICT", /no instance runs the canary/);
@@ -84,7 +87,7 @@ eachTarget((world) => {
 
     // The labels still apply after the canary was widened in another way.
     await using _third = await startInstance(client, name, "pod-3", { labels });
-    await shop.widen({ instances: ["other"] }, { wait: "verdicts" });
+    await shop.widen({ instances: ["other"] }, { wait: true, autoPromote: false });
     await using fourth = await startInstance(client, name, "pod-4", { labels });
     assert.equal(fourth.current.n, 2);
     assert.equal((await shop.finish()).outcome, "released");
@@ -113,7 +116,7 @@ eachTarget((world) => {
     const { client, name, shop } = await setUp();
     await using _a = await startInstance(client, name, "a", { labels });
     const first = await startInstance(client, name, "b", { labels });
-    await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0, wait: "verdicts" });
+    await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0, wait: true, autoPromote: false });
     await first.close();
     const session = await openSession(client);
     await using _second = await startInstance(client, name, "b", { labels, session });
@@ -174,7 +177,7 @@ eachTarget((world) => {
     const slow = await world.connect(beforeWrite(() => (withdrawal ??= shop.rollback())));
     const apply = ({ n }: { readonly n: number }) => assert.equal(n, 1);
     const late = await startWith(schemaFor("late"), slow, name, { labels }, { apply });
-    assert.equal(late.rejected, undefined);
+    assert.equal(late.rejection, undefined);
     await late.close();
 
     await shop.publish({ n: 3 }, { canary: { labels } });

@@ -1,21 +1,21 @@
 // Tests of changing single values, and of comparing and copying releases between environments.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ConfigReleases, generateConfigKey } from "../../recipes/index.ts";
+import { ConfigReleases, generateEncryptionKey } from "../../recipes/index.ts";
 import { assertFails, beforeWrite, startInstance, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
 
 const name = "shop";
-const revealed = async (releases: ConfigReleases) => (await releases.get({ secrets: "decrypted" }))?.values;
+const revealed = async (releases: ConfigReleases) => (await releases.get({ secretFormat: "decrypted" }))?.values;
 
 eachTarget((world) => {
   async function environment() {
     const namespace = world.prefix();
     const client = await world.connect({ namespace });
-    const keys = generateConfigKey();
+    const encryptionKeys = [generateEncryptionKey()];
     const stored = async () => (await client.kv.list({ prefix: name })).items.map(({ value }) => value).join();
-    const [shop, keyless] = [new ConfigReleases(client, name, { keys }), new ConfigReleases(client, name)];
-    return { namespace, client, keys, stored, shop, keyless };
+    const [shop, keyless] = [new ConfigReleases(client, name, { encryptionKeys }), new ConfigReleases(client, name)];
+    return { namespace, client, encryptionKeys, stored, shop, keyless };
   }
 
   test("set and unset change only their paths, and reject a path that cannot take effect", async () => {
@@ -75,12 +75,12 @@ eachTarget((world) => {
     await staging.shop.publish({ pass: "hunter2hunter2" });
     await staging.shop.publish({ password: "hunter2hunter2" }, { secrets: ["password"] });
     await production.shop.publish({ token: "hunter-t" }, { secrets: ["token"] });
-    assert.doesNotMatch(JSON.stringify(await production.shop.compare(staging.shop, { sourceVersion: 1 })), /hunter/);
-    await assertFails(production.shop.copy(staging.shop, { sourceVersion: 1 }), "CONFIG_INVALID", /no secret to keep/);
+    assert.doesNotMatch(JSON.stringify(await production.shop.diff(staging.shop, { version: 1 })), /hunter/);
+    await assertFails(production.shop.copy(staging.shop, { version: 1 }), "CONFIG_INVALID", /no secret to keep/);
     const options = { copySecrets: ["password"], overrides: { url: "x://hunter2hunter2@y" } };
-    const misconfigured = new ConfigReleases(production.client, name, { keys: staging.keys });
+    const misconfigured = new ConfigReleases(production.client, name, { encryptionKeys: staging.encryptionKeys });
     await assertFails(misconfigured.copy(staging.shop, options), "CONFIG_INVALID", /decrypt none of the target's/);
-    assert.doesNotMatch(JSON.stringify(await production.shop.previewCopy(staging.shop, options)), /hunter/);
+    assert.doesNotMatch(JSON.stringify(await production.shop.diff(staging.shop, { copy: options })), /hunter/);
     await production.shop.copy(staging.shop, options);
     assert.doesNotMatch(await production.stored(), /hunter/);
   });
@@ -104,23 +104,23 @@ eachTarget((world) => {
     const options = { overrides, copySecrets: ["license"] };
     const failures = [
       [staging.shop, { overrides, force: true }, /license: the target has no secret to keep/],
-      [staging.keyless, options, /license: .* not in `keys`.*\(in the source\)/],
+      [staging.keyless, options, /license: .* not in `encryptionKeys`.*\(in the source\)/],
       [staging.shop, { overrides, copySecrets: ["license", "licence"] }, /licence: .*matches no whole secret/],
       [staging.shop, { overrides: { license: { part: 1 } } }, /cannot be overridden in part/],
     ] as const;
     for (const [source, given, message] of failures) {
       await assertFails(production.shop.copy(source, given), "CONFIG_INVALID", message);
       assert.doesNotMatch(
-        JSON.stringify(await production.shop.previewCopy(source, { overrides: given.overrides })),
+        JSON.stringify(await production.shop.diff(source, { copy: { overrides: given.overrides } })),
         /hunter/,
       );
     }
     await assertFails(production.keyless.copy(staging.shop, options), "CONFIG_INVALID", /license: failed to encrypt/);
-    assert.doesNotMatch(JSON.stringify(await production.keyless.previewCopy(staging.shop, options)), /hunter/);
+    assert.doesNotMatch(JSON.stringify(await production.keyless.diff(staging.shop, { copy: options })), /hunter/);
 
-    assert.deepEqual(await production.shop.previewCopy(staging.shop, options), {
+    assert.deepEqual(await production.shop.diff(staging.shop, { copy: options }), {
       baseVersion: 1,
-      sourceVersion: 1,
+      version: 1,
       differences: [
         { path: "n", before: 1, after: 2 },
         { path: "license", before: undefined, after: "***" },
@@ -150,7 +150,7 @@ eachTarget((world) => {
 
   test("copy validates against the target's instances, and takes only a release that has passed", async () => {
     const [staging, production] = [await environment(), await environment()];
-    await assertFails(production.shop.copy(staging.shop), "CONFLICT", /shop: it has no stable release/);
+    await assertFails(production.shop.copy(staging.shop), "NOT_FOUND", /shop: it has no stable release/);
     await using config = await startInstance(production.client, name, "a");
     await staging.shop.publish({ n: "many" });
     await assertFails(production.shop.copy(staging.shop), "CONFIG_INVALID", /n: .*the schema of a/);
@@ -159,8 +159,8 @@ eachTarget((world) => {
     await staging.shop.rollback();
     await using _canary = await startInstance(staging.client, name, "b");
     await staging.shop.publish({ n: 5 }, { canary: { percent: 100 } });
-    await assertFails(production.shop.copy(staging.shop, { sourceVersion: 3 }), "CONFIG_INVALID", /was rolled back/);
-    await assertFails(production.shop.copy(staging.shop, { sourceVersion: 5 }), "CONFIG_INVALID", /has not finished/);
+    await assertFails(production.shop.copy(staging.shop, { version: 3 }), "CONFIG_INVALID", /was rolled back/);
+    await assertFails(production.shop.copy(staging.shop, { version: 5 }), "CONFIG_INVALID", /has not finished/);
     const options = { canary: { percent: 50 }, bakeTime: 0, wait: true };
     assert.deepEqual([(await production.shop.copy(staging.shop, options)).outcome, config.current.n], ["released", 2]);
     await assertFails(production.shop.copy(staging.shop, { baseVersion: 0 }), "CONFLICT", /expected version 0/);
@@ -175,13 +175,13 @@ eachTarget((world) => {
       { secrets: ["same", "pin"] },
     );
     const secret = { before: "***", after: "***" };
-    assert.deepEqual(await production.shop.compare(staging.shop), {
+    assert.deepEqual(await production.shop.diff(staging.shop), {
       baseVersion: 1,
-      sourceVersion: 1,
+      version: 1,
       issues: [],
       differences: [{ path: "n", before: 1, after: 2 }, ...["db", "pin"].map((path) => ({ path, ...secret }))],
     });
-    const blind = await production.keyless.compare(staging.keyless);
+    const blind = await production.keyless.diff(staging.keyless);
     assert.deepEqual(
       blind.warnings?.map(({ path }) => path),
       ["same", "db", "pin"],

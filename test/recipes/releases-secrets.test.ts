@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, generateConfigKey } from "../../recipes/index.ts";
+import { ConfigReleases, type ConfigTree, generateEncryptionKey } from "../../recipes/index.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { assertFails, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
@@ -16,16 +16,16 @@ const db = { password: "hunter2/first" };
 
 eachTarget((world) => {
   async function setUp() {
-    const [client, keys, name] = [await world.connect(), generateConfigKey(), `${world.prefix()}shop`];
+    const [client, encryptionKeys, name] = [await world.connect(), [generateEncryptionKey()], `${world.prefix()}shop`];
     const assertHidden = async (prefix = `${name}/`): Promise<void> =>
       assert.doesNotMatch((await client.kv.list({ prefix })).items.map(({ value }) => value).join(), /hunter2/);
-    const [shop, keyless] = [new ConfigReleases(client, name, { keys }), new ConfigReleases(client, name)];
-    return { client, keys, name, shop, keyless, assertHidden };
+    const [shop, keyless] = [new ConfigReleases(client, name, { encryptionKeys }), new ConfigReleases(client, name)];
+    return { client, encryptionKeys, name, shop, keyless, assertHidden };
   }
 
   test("a secret path outlives a withdrawn canary, its removal and the history", async () => {
-    const { client, keys, name, shop, keyless, assertHidden } = await setUp();
-    await using _a = await startInstance(client, name, "a", { keys });
+    const { client, encryptionKeys, name, shop, keyless, assertHidden } = await setUp();
+    await using _a = await startInstance(client, name, "a", { encryptionKeys });
     await shop.publish({ n: 1 }, { maxHistory: 2 });
     const canary = { canary: { percent: 100 }, wait: true, secrets: [...secrets, "peers.*.token"] };
     assert.equal((await shop.publish({ db, peers: [{ token: "t" }], breaks: "a" }, canary)).outcome, "rolledBack");
@@ -90,10 +90,10 @@ eachTarget((world) => {
   });
 
   test("a rollback encrypts what has become a secret since, also under its old path", async () => {
-    const { client, keys, name, shop, keyless, assertHidden } = await setUp();
+    const { client, encryptionKeys, name, shop, keyless, assertHidden } = await setUp();
     const old = { db, login: "hunter2/second" };
     await shop.publish(old);
-    await using config = await startWith(anything, client, name, { keys });
+    await using config = await startWith(anything, client, name, { encryptionKeys });
     await shop.publish({ db, token: old.login }, { secrets: [...secrets, "token"] });
     await assertHidden(`${name}/current`);
     assert.doesNotMatch(JSON.stringify([await shop.diff(1), await shop.diff(2, { from: 1 })]), /hunter2/);
@@ -106,10 +106,10 @@ eachTarget((world) => {
   });
 
   test("an automatic rollback encrypts too, and fails without keys", async () => {
-    const { client, keys, name, shop, keyless, assertHidden } = await setUp();
+    const { client, encryptionKeys, name, shop, keyless, assertHidden } = await setUp();
     await shop.publish({ db });
-    await using _a = await startInstance(client, name, "a", { keys });
-    await using _b = await startInstance(client, name, "b", { keys });
+    await using _a = await startInstance(client, name, "a", { encryptionKeys });
+    await using _b = await startInstance(client, name, "b", { encryptionKeys });
     await shop.publish({ db, breaks: "b" }, { secrets, canary: { instances: ["a"] }, bakeTime: 0 });
     await assertFails(keyless.finish(), "CONFIG_INVALID", /is still stable.*b rejected it.*db.password: failed to enc/);
     assert.equal((await shop.status()).rollout?.verdict, "failed");
@@ -131,36 +131,48 @@ eachTarget((world) => {
   });
 
   test("a secret stays masked when the schema moves it or a message escapes it", async () => {
-    const { client, keys, name, shop } = await setUp();
+    const { client, encryptionKeys, name, shop } = await setUp();
     const password = 'hunter2"\\/';
     await shop.publish({ db: { password } }, { secrets });
     const schema = z
       .object({ db: z.object({ password: z.string() }), isBad: z.boolean().optional() })
       .transform((values) => ({ url: `db://${encodeURIComponent(values.db.password)}`, isBad: values.isBad }));
     const apply = (next: z.infer<typeof schema>): void => assert(!next.isBad, JSON.stringify([password, next.url]));
-    await using config = await startWith(schema, client, name, { keys }, { apply });
+    await using config = await startWith(schema, client, name, { encryptionKeys }, { apply });
     const { reason } = await shop.publish({ db: { password }, isBad: true }, { wait: true });
     assert.match(reason ?? "", /rejected it: \["\*\*\*","\*\*\*"\]/);
     assert.equal(JSON.stringify(config), '{"url":"***"}');
   });
 
+  test("the history restores the known secrets after their key was deleted", async () => {
+    const { client, name, shop, keyless } = await setUp();
+    await shop.publish({ db }, { secrets });
+    // More than one page of the history.
+    for (let n = 0; n < 17; n++) await shop.publish({ n });
+    await shop.publish({ token: "hunter2/token" }, { secrets: ["token"] });
+    await shop.publish({ n: 0 });
+    await client.kv.delete(`${name}/known-secrets`);
+    await assertFails(keyless.publish({ db }), "CONFIG_INVALID", /db.password: failed to encrypt/);
+    await assertFails(keyless.publish({ token: "other" }), "CONFIG_INVALID", /token: failed to encrypt/);
+  });
+
   test("a secret is bound to the absolute name, whichever client has the namespace", async (t) => {
-    const { client, keys, name, shop } = await setUp();
+    const { client, encryptionKeys, name, shop } = await setUp();
     const [inside, other] = [name.slice(0, -"shop".length), world.prefix()];
     const [app, otherApp] = [await world.connect({ namespace: inside }), await world.connect({ namespace: other })];
     const lastGood = join(tempDir(t), "cache");
     await shop.publish({ db }, { secrets });
-    await using config = await startWith(anything, app, "shop", { keys }, { lastGood });
+    await using config = await startWith(anything, app, "shop", { encryptionKeys }, { lastGood });
     assert.deepEqual(config.current, { db });
     const changed = { db: { password: "hunter2/second" } };
-    await new ConfigReleases(app, "shop", { keys }).publish(changed);
+    await new ConfigReleases(app, "shop", { encryptionKeys }).publish(changed);
     await waitForStatus(shop, ({ instances }) => instances[0]?.version === 2);
-    assert.deepEqual((await shop.get({ secrets: "decrypted" }))?.values, changed);
+    assert.deepEqual((await shop.get({ secretFormat: "decrypted" }))?.values, changed);
     assert.equal((await shop.publish(changed)).outcome, "unchanged");
     assert.doesNotMatch(readFileSync(lastGood, "utf8"), /hunter2/);
 
     await client.kv.put(`${other}shop/current`, (await client.kv.get(`${name}/current`))!.value);
-    const copied = startWith(anything, otherApp, "shop", { keys }, { lastGood });
+    const copied = startWith(anything, otherApp, "shop", { encryptionKeys }, { lastGood });
     await assertFails(copied, "CONFIG_INVALID", /^releases shop: db.password: .* another path or configuration [^;]*$/);
   });
 });

@@ -2,7 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, clusterSource, generateConfigKey, loadConfig } from "../../recipes/index.ts";
+import {
+  ConfigReleases,
+  type ConfigTree,
+  clusterSource,
+  generateEncryptionKey,
+  loadConfig,
+} from "../../recipes/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
@@ -19,15 +25,19 @@ eachTarget((world) => {
     await shop.rollback();
     // More than `current` holds.
     for (let n = 5; n <= 12; n++) await shop.publish({ n, breaks: "a" });
-    await assertFails(startInstance(client, name, "a", { fallback: false }), "CONFIG_INVALID", /does not work here/);
+    await assertFails(
+      startInstance(client, name, "a", { allowEarlierRelease: false }),
+      "CONFIG_INVALID",
+      /does not work here/,
+    );
     await using config = await startInstance(client, name, "a");
-    const { origin, rejected } = config;
+    const { fallback, rejection } = config;
     assert.deepEqual([config.current, config.releases], [{ n: 2 }, { [name]: 4 }]);
-    assert.deepEqual(origin, {
+    assert.deepEqual(fallback, {
       kind: "earlierRelease",
       source: `releases ${name}`,
       version: 4,
-      reason: rejected?.error,
+      error: rejection?.error,
     });
     const [instance] = (await shop.status()).instances;
     assert.deepEqual([instance?.state, instance?.version, instance?.targetVersion], ["rejected", 4, 12]);
@@ -37,8 +47,13 @@ eachTarget((world) => {
 
     const events: string[] = [];
     config.on("change", () => events.push("change")).on("recovered", ({ error }) => events.push(error.code));
+    assert.equal(config.state, "fallback");
+    config.on("state", (state) => events.push(`state ${state}`));
     await shop.publish({ n: 2 }, { wait: true });
-    assert.deepEqual([events, config.origin, config.rejected], [["CONFIG_INVALID"], { kind: "live" }, undefined]);
+    assert.deepEqual(
+      [events, config.fallback, config.rejection],
+      [["state live", "CONFIG_INVALID"], undefined, undefined],
+    );
   });
 
   test("without the history, an instance finds the release that the others run, also after a promotion", async () => {
@@ -55,11 +70,11 @@ eachTarget((world) => {
   test("an instance that lacks a key falls back only if publishers can see that", async () => {
     const { client, name, shop } = await setUp();
     await shop.publish({ n: 1 });
-    await new ConfigReleases(client, name, { keys: generateConfigKey() }).publish(
+    await new ConfigReleases(client, name, { encryptionKeys: [generateEncryptionKey()] }).publish(
       { n: 2, token: "t" },
       { secrets: ["token"] },
     );
-    await assertFails(startInstance(client, name, "a", { report: false }), "CONFIG_INVALID", /not in `keys`/);
+    await assertFails(startInstance(client, name, "a", { report: false }), "CONFIG_INVALID", /not in `encryptionKeys`/);
     await using config = await startInstance(client, name, "a");
     assert.deepEqual([config.current, (await shop.status()).instances[0]?.state], [{ n: 1 }, "rejected"]);
   });
@@ -76,10 +91,10 @@ eachTarget((world) => {
     assert.deepEqual(events, ["rejected", "rejected", "recovered", "change"]);
   });
 
-  test('wait: "verdicts" rolls back a rejected canary, but does not promote one', async () => {
+  test("a wait without autoPromote rolls back a rejected canary, but does not promote one", async () => {
     const { client, name, shop } = await setUp();
     await using a = await startInstance(client, name, "a");
-    const options = { canary: { percent: 100 }, bakeTime: 0, wait: "verdicts" } as const;
+    const options = { canary: { percent: 100 }, bakeTime: 0, wait: true, autoPromote: false } as const;
     assert.equal((await shop.publish({ breaks: "a" }, options)).outcome, "rolledBack");
     assert.deepEqual([(await shop.publish({ n: 2 }, options)).outcome, a.current.n], ["canary", 2]);
     await waitForStatus(shop, ({ rollout }) => rollout?.stage === "canary" && rollout.verdict === "passed");

@@ -12,7 +12,7 @@ import {
   type ConfigTree,
   defaultsSource,
   envSource,
-  generateConfigKey,
+  generateEncryptionKey,
   releaseSource,
 } from "../../recipes/index.ts";
 import { eachTarget as eachServer } from "../sdk/harness.ts";
@@ -28,14 +28,14 @@ const issuesOf = async (publisher: ConfigReleases, values: ConfigTree): Promise<
 
 eachServer(
   (world) => {
-    async function setUp(keys?: string) {
+    async function setUp(encryptionKeys?: readonly string[]) {
       const client = await world.connect();
       const name = `${world.prefix()}shop`;
-      return { client, name, shop: new ConfigReleases(client, name, { keys }) };
+      return { client, name, shop: new ConfigReleases(client, name, { encryptionKeys }) };
     }
 
     test("a secret pattern must match, covers names with dots, and applies to later releases", async () => {
-      const { client, name, shop } = await setUp(generateConfigKey());
+      const { client, name, shop } = await setUp([generateEncryptionKey()]);
       const values = { "smtp.password": "hunter2", dbs: [{ password: "hunter3" }] };
       const typo = shop.publish(values, { secrets: ["smtp.pasword"], force: true });
       await assertFails(typo, "CONFIG_INVALID", /smtp\.pasword: the secret path matches no value/);
@@ -51,7 +51,7 @@ eachServer(
     });
 
     test("a placeholder that stands for no secret is published only by force", async () => {
-      const { shop } = await setUp(generateConfigKey());
+      const { shop } = await setUp([generateEncryptionKey()]);
       await shop.publish({ db: { password: "hunter2" } }, { secrets: ["db.password"] });
       const renamed = { database: (await shop.get())?.values["db"] };
       await assertFails(shop.publish(renamed), "CONFIG_INVALID", /database\.password: "\*\*\*" does not identify/);
@@ -180,7 +180,7 @@ eachServer(
     });
 
     test("a path stays secret after a rollback to a release that did not encrypt it", async () => {
-      const { shop } = await setUp(generateConfigKey());
+      const { shop } = await setUp([generateEncryptionKey()]);
       await shop.publish({ n: 1 });
       await shop.publish({ n: 2, db: { password: "second" } }, { secrets: ["db.password"] });
       await shop.rollback();
@@ -189,8 +189,8 @@ eachServer(
     });
 
     test("secrets appear in plain text only in `current`", async () => {
-      const keys = generateConfigKey();
-      const { client, name, shop } = await setUp(keys);
+      const encryptionKeys = [generateEncryptionKey()];
+      const { client, name, shop } = await setUp(encryptionKeys);
       await using proxied = await connectThroughProxy(world);
       const lastGood = join(dir, `${world.target.name}.json`);
       const shown: unknown[] = [];
@@ -199,7 +199,13 @@ eachServer(
       const run = (): void => assert(password === "", `failed to log in with ${password}`);
       const schema = secretSchema.refine(({ note }) => note !== "bad", { error: ({ input }) => JSON.stringify(input) });
       const options = { lastGood, logger: { ...silent, info: log, warn: log } };
-      const config = await startWith(schema, proxied.client, name, { keys, check: { run, interval: 5 } }, options);
+      const config = await startWith(
+        schema,
+        proxied.client,
+        name,
+        { encryptionKeys, check: { run, interval: 5 } },
+        options,
+      );
       config.on("change", (_next, _previous, change) => shown.push(change));
       const db = { host: "a", password: "hunter2-first" };
       shown.push(await shop.diff({ db }, { secrets: ["db.password"] }));
@@ -227,20 +233,20 @@ eachServer(
       await config.close();
       shown.push(readFileSync(lastGood, "utf8"));
       assert.doesNotMatch(inspect(shown, { depth: null, maxStringLength: null }), /hunter2/);
-      assert.deepEqual((await shop.get({ secrets: "decrypted" }))?.values, changed);
+      assert.deepEqual((await shop.get({ secretFormat: "decrypted" }))?.values, changed);
       await proxied.proxy.refuse();
-      await using cached = await startWith(schema, proxied.client, name, { keys }, { lastGood, timeout: 1 });
+      await using cached = await startWith(schema, proxied.client, name, { encryptionKeys }, { lastGood, timeout: 1 });
       assert.deepEqual([cached.current, cached.toJSON()], [changed, { db: { host: "a", password: "***" } }]);
     });
 
     test("a publisher without keys can keep secrets, but cannot set, move or read them", async () => {
-      const keys = generateConfigKey();
-      const { client, name, shop } = await setUp(keys);
+      const encryptionKeys = [generateEncryptionKey()];
+      const { client, name, shop } = await setUp(encryptionKeys);
       await using config = await startWith(
         secretSchema,
         client,
         name,
-        { keys },
+        { encryptionKeys },
         { secrets: ["db.password", "peers.*.token"] },
       );
       const peers = ["a", "b"].map((host) => ({ host, token: `token-${host}` }));
@@ -257,12 +263,14 @@ eachServer(
       await assertFails(shop.publish(reordered), "CONFIG_INVALID", /peers.0.token: "\*\*\*" does not identify/);
       const plain = { db: { host: "a", password: "password2" } };
       await assertFails(keyless.publish(plain, { force: true }), "CONFIG_INVALID", /failed to encrypt/);
-      await assertFails(keyless.get({ secrets: "decrypted" }), "CONFIG_INVALID", /not in `keys`/);
+      await assertFails(keyless.get({ secretFormat: "decrypted" }), "CONFIG_INVALID", /not in `encryptionKeys`/);
 
-      const stored = (await keyless.get({ secrets: "encrypted" }))!.values as { db: { password: { $jwe: string } } };
+      const stored = (await keyless.get({ secretFormat: "encrypted" }))!.values as {
+        db: { password: { $jwe: string } };
+      };
       const moved = { note: stored.db.password };
       await assertFails(keyless.publish(moved, { force: true }), "CONFIG_INVALID", /note: .* another path/);
-      const elsewhere = new ConfigReleases(client, `${name}2`, { keys });
+      const elsewhere = new ConfigReleases(client, `${name}2`, { encryptionKeys });
       await assertFails(elsewhere.publish(stored), "CONFIG_INVALID", /another path or configuration/);
       // Rewriting the header passes a publisher that cannot verify it, but not the instance.
       const [header, ...rest] = stored.db.password.$jwe.split(".");
@@ -275,21 +283,29 @@ eachServer(
     });
 
     test("keys are rotated without locking out a running instance", async () => {
-      const [oldKey, newKey] = [generateConfigKey(), generateConfigKey()];
-      const { client, name, shop } = await setUp(oldKey);
+      const [oldKey, newKey] = [generateEncryptionKey(), generateEncryptionKey()];
+      const { client, name, shop } = await setUp([oldKey]);
       const values = { db: { host: "a", password: "password" } };
       await shop.publish(values, { secrets: ["db.password"] });
-      await assertFails(startWith(secretSchema, client, name), "CONFIG_INVALID", /db.password: .*not in `keys`/);
-      const stale = await startWith(secretSchema, client, name, { instance: "stale", keys: oldKey });
-      await using _both = await startWith(secretSchema, client, name, { keys: `${newKey},${oldKey}` });
-      const rotating = new ConfigReleases(client, name, { keys: [newKey, oldKey] });
+      await assertFails(
+        startWith(secretSchema, client, name),
+        "CONFIG_INVALID",
+        /db.password: .*not in `encryptionKeys`/,
+      );
+      const stale = await startWith(secretSchema, client, name, { instance: "stale", encryptionKeys: [oldKey] });
+      await using _both = await startWith(secretSchema, client, name, { encryptionKeys: [newKey, oldKey] });
+      const rotating = new ConfigReleases(client, name, { encryptionKeys: [newKey, oldKey] });
       const masked = (await rotating.get())!.values;
-      await assertFails(rotating.publish(masked), "CONFIG_INVALID", /is not in the `keys` of stale/);
+      await assertFails(rotating.publish(masked), "CONFIG_INVALID", /is not in the `encryptionKeys` of stale/);
       await stale.close();
       assert.equal((await rotating.publish(masked)).outcome, "released");
-      await using rotated = await startWith(secretSchema, client, name, { keys: newKey });
+      await using rotated = await startWith(secretSchema, client, name, { encryptionKeys: [newKey] });
       assert.deepEqual(rotated.current, values);
-      await assertFails(new ConfigReleases(client, name).rollback(), "CONFIG_INVALID", /is not in the `keys`/);
+      await assertFails(
+        new ConfigReleases(client, name).rollback(),
+        "CONFIG_INVALID",
+        /is not in the `encryptionKeys`/,
+      );
       await rotating.rollback({ wait: true });
       assert.deepEqual([rotated.releases[name], rotated.current], [3, values]);
     });

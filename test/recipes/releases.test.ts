@@ -9,7 +9,7 @@ import { z } from "zod";
 import {
   ConfigReleases,
   clusterSource,
-  generateConfigKey,
+  generateEncryptionKey,
   listConfigs,
   loadConfig,
   openSession,
@@ -34,15 +34,15 @@ eachTarget((world) => {
 
   test("apply runs once for each change, before it is current, and its failure rejects the release", async () => {
     const { client, name } = await setUp();
-    const keys = generateConfigKey();
-    const shop = new ConfigReleases(client, name, { keys });
+    const encryptionKeys = [generateEncryptionKey()];
+    const shop = new ConfigReleases(client, name, { encryptionKeys });
     const calls: unknown[] = [];
     let current = (): unknown => undefined;
     const apply = async ({ n, breaks }: { readonly n: number; readonly breaks?: string | undefined }) => {
       calls.push([current(), n]);
       if (breaks !== undefined) throw new Error(`failed to log in with ${breaks}`);
     };
-    await using config = await startWith(schemaFor("a"), client, name, { instance: "a", keys }, { apply });
+    await using config = await startWith(schemaFor("a"), client, name, { instance: "a", encryptionKeys }, { apply });
     current = () => config.current.n;
     await shop.publish({ n: 1 }, { wait: true });
     const options = { secrets: ["breaks"], canary: { percent: 100 }, wait: true };
@@ -55,6 +55,25 @@ eachTarget((world) => {
       [1, 2],
       [1, 3],
     ]);
+  });
+
+  test("removed options are rejected, and a missing version is not a conflict", async () => {
+    const { client, name, shop } = await setUp();
+    await shop.publish({ n: 1 });
+    await assertFails(shop.publish({ n: 2 }, { wait: "verdicts" as never }), "INVALID_ARGUMENT", /invalid wait/);
+    await assertFails(shop.publish({ n: 2 }, { autoPromote: true }), "INVALID_ARGUMENT", /pass wait: true/);
+    await assertFails(shop.diff({ n: 2 }, { copy: {} }), "INVALID_ARGUMENT", /unknown diff option "copy"/);
+    await assertFails(shop.diff(shop, { secrets: ["n"] }), "INVALID_ARGUMENT", /unknown diff option "secrets"/);
+    assert.throws(() => new ConfigReleases(client, name, { keys: [] } as never), /unknown ConfigReleases option/);
+    await assertFails(shop.diff(9), "NOT_FOUND", /not in the history/);
+    await assertFails(shop.rollback({ to: 9 }), "NOT_FOUND", /not in the history/);
+  });
+
+  test("an application that writes the bare prefix of the schemas does not break the status", async () => {
+    const { client, name, shop } = await setUp();
+    await shop.publish({ n: 1 });
+    await client.kv.put(`${name}/reports/schemas/`, "");
+    assert.equal((await shop.status()).stable?.version, 1);
   });
 
   test("an instance that turns unhealthy while apply is running fails the release", async () => {
@@ -96,10 +115,10 @@ eachTarget((world) => {
     });
     assert.deepEqual([config.current, config.releases], [{ n: 2 }, { [name]: 2 }]);
     assert.equal((await shop.publish({ n: 2 }, { wait: true })).outcome, "unchanged");
-    const { time, ...first } = (await shop.get({ version: 1 }))!;
+    const { publishedAt, ...first } = (await shop.get({ version: 1 }))!;
     const values = { n: 1, breaks: "nobody" };
     assert.deepEqual(first, { version: 1, author: "ci", message: "first", state: "released", values, secrets: [] });
-    assert(Date.parse(time) > 0);
+    assert(publishedAt.getTime() > 0);
     assert.equal((await shop.status()).summary, "version 2 is stable and runs on 1 of 1 instances");
     await client.kv.put(`${name}-other/current`, "not a configuration");
     const listed = await listConfigs(client, { prefix: name });
@@ -195,7 +214,7 @@ eachTarget((world) => {
     await a.close();
     // A canary that restarts uses the stable release instead of failing to start.
     const restarted = await startInstance(client, name, "a");
-    assert.deepEqual([restarted.current.n, restarted.rejected?.error.issues[0]?.path], [1, "breaks"]);
+    assert.deepEqual([restarted.current.n, restarted.rejection?.error.issues[0]?.path], [1, "breaks"]);
     await restarted.close();
     assert.match((await shop.status()).summary, /has failed and must be rolled back: a rejected it: breaks: does not/);
     await assertFails(shop.promote(), "CONFLICT", /a rejected it/);
@@ -358,7 +377,7 @@ eachTarget((world) => {
     await shop.rollback();
     await shop.publish({ n: 3 });
     await using config = await startWith(schemaFor("a"), proxied.client, name, {}, { lastGood, timeout: 1 });
-    assert.deepEqual([config.origin.kind, config.current.n, config.releases[name]], ["lastGood", 1, 1]);
+    assert.deepEqual([config.fallback?.kind, config.current.n, config.releases[name]], ["lastGood", 1, 1]);
     await proxied.proxy.accept();
     await waitForStatus(shop, ({ instances }) => instances[0]?.version === 3);
   });

@@ -76,7 +76,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await using config = await configOf(client);
         await restore(bump);
         await waitFor("the restored value is shown", shows(config, "saved"));
-        assert.equal(config.origin.kind, "live");
+        assert.equal(config.state, "live");
       });
 
       test(`a client that rejects the store warns once, stays lost and is not live, ${auth}`, async (t) => {
@@ -94,7 +94,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         const client = await open({ onStoreReplaced: "reject", liveness: { probeAfter: 500, deadAfter: 1000 } });
         await using config = await configOf(client);
         await restore();
-        await waitFor("the config is stale", () => config.origin.kind === "stale");
+        await waitFor("the config is stale", () => config.state === "stale");
         const statuses: string[] = [];
         client.on("state", (status) => statuses.push(status));
         const failures = (): number => client.inspect().endpoints[0]!.failures;

@@ -1,44 +1,62 @@
 // Finds the configurations that have releases.
 import type { CallOptions, Client, KeyInfo, KeyRange } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { retryRead, waitForCluster } from "../../internal/waiting.ts";
-import { codecs, currentSuffix, infoOf } from "./release-layout.ts";
-import type { ConfigSummary } from "./release-types.ts";
+import { retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
+import { codecs, currentSuffix, historyEntryOf, infoOf } from "./release-layout.ts";
+import type { ReleaseInfo } from "./release-types.ts";
 
 const pageSize = 5000;
 
 /**
  * Returns the configurations with at least one release whose names start with `prefix` (default: all), sorted by key.
  * It lists every key under the prefix, without values, and needs read permission on all of them.
+ *
+ * @experimental
  */
 export async function listConfigs(
   client: Client,
-  options: { readonly prefix?: string | undefined } & CallOptions = {},
-): Promise<readonly ConfigSummary[]> {
+  options: CallOptions & { readonly prefix?: string | undefined } = {},
+): Promise<
+  readonly {
+    /** Name of the configuration. */
+    readonly name: string;
+    /** The stable release; `undefined` if only a canary has been published. */
+    readonly stable: ReleaseInfo | undefined;
+    /** The canary in progress, if any. */
+    readonly canary: ReleaseInfo | undefined;
+  }[]
+> {
   checkOptions(options, ["prefix", "timeout", "signal"], "listConfigs");
-  const { prefix = "", ...wait } = options;
-  // UTF-8 has no byte 0xff, so incrementing the last byte cannot overflow.
-  const to = Buffer.from(prefix).map((byte, index, all) => (index === all.length - 1 ? byte + 1 : byte));
-  return waitForCluster(client, "the list of configurations", wait, async (deadline) => {
-    const configs: ConfigSummary[] = [];
-    for (let range: KeyRange | undefined = { prefix }; range !== undefined; ) {
-      const keys: KeyRange = range;
-      const page: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
-        client.kv.keys(keys, { limit: pageSize, signal }),
-      );
-      for (const { key } of page.filter(({ key }) => key.endsWith(currentSuffix))) {
-        const stored = await retryRead(deadline, (signal) => client.kv.get(key, { codec: codecs.current, signal }));
-        if (stored?.value === undefined) continue;
-        const { stable, canary } = stored.value;
-        configs.push({
-          name: key.slice(0, -currentSuffix.length),
-          stable: stable && infoOf(stable, "released"),
-          canary: canary && infoOf(canary.release, "canary"),
-        });
-      }
-      const last = page[pageSize - 1]?.keyBytes;
-      range = last && { from: Uint8Array.from([...last, 0]), ...(prefix !== "" && { to }) };
+  const { prefix = "", ...callOptions } = options;
+  return waitForCluster(client, "the list of configurations", callOptions, async (deadline) => {
+    const configs = [];
+    for await (const key of keysUnder(client, prefix, deadline)) {
+      if (!key.endsWith(currentSuffix)) continue;
+      const stored = await retryRead(deadline, (signal) => client.kv.get(key, { codec: codecs.current, signal }));
+      // Any application may have a key with this suffix.
+      if (stored?.value === undefined) continue;
+      const { stable, canary } = stored.value;
+      configs.push({
+        name: key.slice(0, -currentSuffix.length),
+        stable: stable && infoOf(historyEntryOf(stable, "released")),
+        canary: canary && infoOf(historyEntryOf(canary.release, "canary")),
+      });
     }
     return configs;
   });
+}
+
+/** Each page is read at the latest revision and retried on its own, so that a compaction does not restart the scan. */
+async function* keysUnder(client: Client, prefix: string, deadline: WaitDeadline): AsyncIterable<string> {
+  // UTF-8 has no byte 0xff, so incrementing the last byte cannot overflow.
+  const to = Buffer.from(prefix).map((byte, index, all) => (index === all.length - 1 ? byte + 1 : byte));
+  const readPage = (range: KeyRange): Promise<readonly KeyInfo[]> =>
+    retryRead(deadline, (signal) => client.kv.keys(range, { limit: pageSize, signal }));
+  let page = await readPage({ prefix });
+  for (;;) {
+    for (const { key } of page) yield key;
+    if (page.length < pageSize) return;
+    const from = Uint8Array.from([...page.at(-1)!.keyBytes, 0]);
+    page = await readPage(prefix === "" ? { from } : { from, to });
+  }
 }

@@ -20,7 +20,7 @@ import {
 import type { RevealedSecret } from "./known-secrets.ts";
 import { copyValues, type Draft, draftValues, issueOf, type SecretOptions, secretsOf } from "./release-draft.ts";
 import { encryptedPaths, type Keyring, unmask } from "./release-secrets.ts";
-import type { Snapshot } from "./release-store.ts";
+import type { Snapshot } from "./release-snapshot.ts";
 import type { CopyOptions, ReleaseDiff, ReleaseInfo } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
 
@@ -67,7 +67,7 @@ export async function compareReleases(
 export async function draftCopy(
   context: DraftContext,
   source: SourceRelease,
-  options: CopyOptions & SecretOptions,
+  options: Pick<CopyOptions, "overrides" | "copySecrets"> & SecretOptions,
 ): Promise<Draft> {
   const { copySecrets = [], secrets = [], plainText = [] } = options;
   const overrides = copyValues(options.overrides ?? {});

@@ -18,10 +18,19 @@ import {
   valueAt,
   withValueAt,
 } from "../config-tree.ts";
-import { findMoved, forget, patternsOf, type RevealedSecret, remember, reveal, trim } from "./known-secrets.ts";
+import {
+  findMoved,
+  forget,
+  type MovedSecret,
+  patternsOf,
+  type RevealedSecret,
+  remember,
+  reveal,
+  trim,
+} from "./known-secrets.ts";
 import { type EarlierRelease, earlierOf, type SecretRecord } from "./release-layout.ts";
-import { encryptedPaths, isEncrypted, legacyNameOf, unmask } from "./release-secrets.ts";
-import { type Snapshot, schemasInUse } from "./release-store.ts";
+import { encryptedPaths, isEncrypted, unmask } from "./release-secrets.ts";
+import { type DraftSnapshot, type Snapshot, schemasInUse } from "./release-snapshot.ts";
 import type { PublishOptions } from "./release-types.ts";
 import { type DraftContext, missingKeys, type Validation, validateValues } from "./release-validation.ts";
 
@@ -31,7 +40,7 @@ import { type DraftContext, missingKeys, type Validation, validateValues } from 
  */
 const maxReleaseBytes = 256 * 1024;
 const maxEarlierReleases = 5;
-const maxLegacyPatterns = 100;
+const maxSecretPatterns = 100;
 
 export interface Draft {
   /** The values to store. */
@@ -48,6 +57,9 @@ export interface Draft {
   /** The paths that messages and diffs must mask. */
   readonly hidden: PathPatterns;
 }
+
+/** Drafts a release from the snapshot that its transaction compares. It runs again after a lost race. */
+export type Drafter = (context: DraftContext) => Promise<Draft>;
 
 export type SecretOptions = Pick<PublishOptions, "secrets" | "plainText">;
 
@@ -70,7 +82,7 @@ export function copyValues(values: ConfigTree): ConfigTree {
 
 /** Returns the paths to mask: those that are or were encrypted, and those that an application or `extra` declares. */
 export function secretsOf(
-  { secrets, schemas }: Snapshot,
+  { secrets, schemas }: DraftSnapshot,
   trees: readonly ConfigTree[],
   extra: readonly string[] = [],
 ): PathPatterns {
@@ -85,48 +97,69 @@ function isUsed(pattern: string, values: ConfigTree): boolean {
   return findPaths(values, (_, path) => patterns.has(path)).length > 0;
 }
 
-const requirementsOf = (snapshot: Snapshot) =>
+const requirementsOf = (snapshot: DraftSnapshot) =>
   [...schemasInUse(snapshot).keys()].flatMap((hash) => snapshot.schemas.get(hash)?.value ?? []);
 
 /** Drafts new values on top of the stable release. */
 export async function draftValues(context: DraftContext, values: ConfigTree, options: SecretOptions): Promise<Draft> {
   const { secrets = [], plainText = [] } = options;
   const { snapshot } = context;
-  const { values: base = {}, version = 0, restores = version } = snapshot.current.stable ?? {};
+  const base = snapshot.current.stable?.values ?? {};
   const hidden = secretsOf(snapshot, [values], secrets);
   const unmasked = unmask(values, hidden, base);
   // An application without keys could not read an encrypted value, so its secrets are only masked.
   const declared = requirementsOf(snapshot).flatMap(({ keyIds, secrets: paths }) => (keyIds.length > 0 ? paths : []));
   const draft = await draftOf(context, unmasked.tree, options, declared, hidden);
+
   // A mistyped path would leave its secret in plain text.
-  const unused = secrets
-    .filter((path) => !isUsed(path, unmasked.tree))
-    .map((path) => ({ path, message: "the secret path matches no value" }));
-  const allowed = new PathPatterns([...plainText, ...patternsOf(draft.record), ...secrets, ...declared]);
-  const moved = findMoved(draft.values, base, draft.secrets, restores).filter(({ path }) => !allowed.has(path));
-  for (const { path } of moved) hidden.add(path);
-  const exposed = moved.map(({ path, from }) => ({
-    path: pathText(path),
-    message: `the value may be, or contain, the secret ${pathText(from)}; add its path to \`secrets\` (--secret), or ${plainTextRemedy}`,
-  }));
-  const size = Buffer.byteLength(JSON.stringify(trim(draft.record)));
-  const overflow = `the known secrets have ${size} bytes, but the limit is ${maxReleaseBytes}; remove unused paths with \`plainText\``;
-  // The placeholder stands for the secret that is stored at its path. At any other path, for example after a rename,
-  // the placeholder text itself would be published.
-  const isUnknownPlaceholder = (value: unknown, at: Path): boolean =>
-    value === masked && !hidden.has(at) && valueAt(base, at) !== masked;
-  const message = `"${masked}" does not identify a stored secret; give the value, or use force to publish this text`;
+  const unused = secrets.filter((path) => !isUsed(path, unmasked.tree));
+  const exposed = findExposed(snapshot, draft, [...plainText, ...secrets, ...declared]);
+  for (const { path } of exposed) hidden.add(path);
   return {
     ...draft,
     problems: [
       ...unmasked.problems.map(issueOf),
-      ...unused,
+      ...unused.map((path) => ({ path, message: "the secret path matches no value" })),
       ...draft.problems,
-      ...exposed,
-      ...(size > maxReleaseBytes ? [{ path: "", message: overflow }] : []),
+      ...exposed.map(exposureIssue),
+      ...recordSizeIssues(draft.record),
     ],
-    objections: findPaths(values, isUnknownPlaceholder).map((path) => issueOf({ path, message })),
+    objections: unknownPlaceholderIssues(values, base, hidden),
   };
+}
+
+/** Finds the plain-text values of `draft` that may be secrets, except at the paths that the publisher has `decided`. */
+function findExposed({ current }: Snapshot, draft: Draft, decided: readonly string[]): readonly MovedSecret[] {
+  const { stable } = current;
+  // After a rollback, the secrets of the withdrawn releases count as recent too: the next release often repeats them.
+  const sinceVersion = stable?.restores ?? stable?.version ?? 0;
+  const allowed = new PathPatterns([...decided, ...patternsOf(draft.record)]);
+  return findMoved(draft.values, stable?.values ?? {}, draft.secrets, sinceVersion).filter(
+    ({ path }) => !allowed.has(path),
+  );
+}
+
+function exposureIssue({ path, from }: MovedSecret): ConfigIssue {
+  const remedy = `add its path to \`secrets\` (--secret), or ${plainTextRemedy}`;
+  return issueOf({ path, message: `the value may be, or contain, the secret ${pathText(from)}; ${remedy}` });
+}
+
+function recordSizeIssues(record: SecretRecord): ConfigIssue[] {
+  const size = Buffer.byteLength(JSON.stringify(trim(record)));
+  if (size <= maxReleaseBytes) return [];
+  const cause = `the known secrets have ${size} bytes, but the limit is ${maxReleaseBytes}`;
+  return [{ path: "", message: `${cause}; remove unused paths with \`plainText\`` }];
+}
+
+/**
+ * The placeholder stands for the secret that is stored at its path. At any other path, for example after a rename, the
+ * placeholder text itself would be published.
+ */
+function unknownPlaceholderIssues(values: ConfigTree, base: ConfigTree, secrets: PathPatterns): ConfigIssue[] {
+  const isUnknown = (value: unknown, path: Path): boolean =>
+    value === masked && !secrets.has(path) && valueAt(base, path) !== masked;
+  const message = `"${masked}" does not identify a stored secret; give the value, or use force to publish this text`;
+  return findPaths(values, isUnknown).map((path) => issueOf({ path, message }));
 }
 
 const plainTextRemedy = "to `plainText` (--plain-text) to store it unencrypted";
@@ -179,13 +212,8 @@ async function draftOf(
   const allowed = new PathPatterns(plainText);
   const known = new PathPatterns([...patternsOf(snapshot.secrets), ...extra]);
   const named = new PathPatterns(secrets);
-  const readerNames = [
-    ...encryptedPaths(base).map((path) => legacyNameOf(valueAt(base, path))),
-    ...requirementsOf(snapshot).map(({ relativeName }) => relativeName),
-    ...snapshot.secrets.secrets.map(({ value }) => legacyNameOf(value)),
-  ];
   const isSecret = (path: Path): boolean => named.has(path) || (known.has(path) && !allowed.has(path));
-  const { stored, tree, problems: found } = await keyring.encrypt(values, isSecret, base, readerNames);
+  const { stored, tree, problems: found } = await keyring.encrypt(values, isSecret, base);
   const problems = found.map(({ path, message }) => {
     const isKnown = !named.has(path) && !isEncrypted(valueAt(values, path));
     return issueOf({ path, message: isKnown ? `${message}, or add the path ${plainTextRemedy}` : message });
@@ -222,11 +250,11 @@ export async function validateDraft(context: DraftContext, draft: Draft): Promis
 export function contentOf({ values, record }: Draft): { values: ConfigTree; secretPatterns: readonly string[] } {
   const absent = record.secrets.filter(({ path }) => !isEncrypted(valueAt(values, path)));
   const patterns = new Set([...record.patterns, ...absent.map(({ path }) => pathText(path))]);
-  return { values, secretPatterns: [...patterns].slice(0, maxLegacyPatterns) };
+  return { values, secretPatterns: [...patterns].slice(0, maxSecretPatterns) };
 }
 
 /** Returns whether `draft` has the values of the stable release, and the same paths are secret. */
-export function isUnchanged({ current, secrets }: Snapshot, { values, record }: Draft): boolean {
+export function isUnchanged({ current, secrets }: DraftSnapshot, { values, record }: Draft): boolean {
   const idsOf = (of: SecretRecord): Set<string> => new Set(patternsOf(of).map((pattern) => JSON.stringify(pattern)));
   return isDeepStrictEqual(values, current.stable?.values) && isDeepStrictEqual(idsOf(record), idsOf(secrets));
 }
@@ -242,15 +270,18 @@ export function selectEarlier({ current, reports }: Snapshot, draft: Draft, prev
     );
   // After several releases that instances have rejected, the one that they still run matters most.
   const running = new Set(reports.map(({ version }) => version));
-  let bytes = 0;
-  return [...(current.stable === undefined ? [] : [current.stable]), ...earlierOf(current)]
+  const candidates = [...(current.stable === undefined ? [] : [current.stable]), ...earlierOf(current)]
     .filter(({ version, values }) => version <= previous && !isExposing(values))
     .sort((a, b) => Number(running.has(b.version)) - Number(running.has(a.version)))
-    .slice(0, maxEarlierReleases)
-    .filter(({ values }) => {
-      bytes += Buffer.byteLength(JSON.stringify(values));
-      return bytes <= maxReleaseBytes;
-    })
+    .slice(0, maxEarlierReleases);
+  const selected: EarlierRelease[] = [];
+  let bytes = 0;
+  for (const release of candidates) {
+    bytes += Buffer.byteLength(JSON.stringify(release.values));
+    if (bytes > maxReleaseBytes) break;
+    selected.push(release);
+  }
+  return selected
     .sort((a, b) => b.version - a.version)
     .map((release) => ({ version: release.version, previous: release.previous, values: release.values }));
 }

@@ -11,7 +11,8 @@ import {
   valueAt,
   withValueAt,
 } from "../config-tree.ts";
-import { copyValues, type Draft, draftValues, type SecretOptions } from "./release-draft.ts";
+import type { Publisher } from "./publisher.ts";
+import { copyValues, type Draft, draftValues, isUnchanged, type SecretOptions } from "./release-draft.ts";
 import { isEncrypted } from "./release-secrets.ts";
 import type { DraftContext } from "./release-validation.ts";
 
@@ -28,11 +29,26 @@ export function checkEdits(edits: readonly Edit[]): void {
   }
 }
 
+/** @throws {QuorateError} `CONFLICT` if the edits would build on a release whose rollout is unfinished. */
 export async function draftEdits(
+  publisher: Publisher,
   context: DraftContext,
   edits: readonly Edit[],
   options: SecretOptions,
 ): Promise<Draft> {
+  const draft = await applyEdits(context, edits, options);
+  const { rollout } = context.snapshot.current;
+  // The new release would inherit values that may still fail, and would prevent their rollback.
+  if (rollout !== undefined && !isUnchanged(context.snapshot, draft)) {
+    throw publisher.conflict(
+      "publish",
+      `the rollout of version ${rollout.version} is in progress; finish it and retry`,
+    );
+  }
+  return draft;
+}
+
+async function applyEdits(context: DraftContext, edits: readonly Edit[], options: SecretOptions): Promise<Draft> {
   let values = context.snapshot.current.stable?.values ?? {};
   const { tree: plain } = await context.keyring.decrypt(values);
   const problems: ConfigIssue[] = [];

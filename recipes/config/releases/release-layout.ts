@@ -14,7 +14,7 @@ export class ReleaseKeys {
   readonly current: string;
   /** An immutable {@link StoredRelease} per version. */
   readonly releases: string;
-  /** A `ReleaseInfo` per version, so that listing the history does not read the values. */
+  /** A {@link HistoryEntry} per version, so that listing the history does not read the values. */
   readonly history: string;
   /** A {@link SecretRecord}. */
   readonly secrets: string;
@@ -75,14 +75,20 @@ export const anyInstance = "";
 /** Pads the version, so that keys sort by it. */
 export const versionKey = (prefix: string, version: number): string => prefix + String(version).padStart(10, "0");
 
-export interface StoredRelease extends Omit<ReleaseInfo, "state" | "reason"> {
+/** The stored form of a `ReleaseInfo`. */
+export interface HistoryEntry extends Omit<ReleaseInfo, "publishedAt"> {
+  /** ISO 8601. */
+  readonly time: string;
+}
+
+export interface StoredRelease extends Omit<HistoryEntry, "state" | "reason"> {
   /** Unique, so that a publisher recognizes its own write after a lost response. */
   readonly id: string;
   /** The version that a rollback of this release restores; 0 if there is none. */
   readonly previous: number;
   /** Secrets are encrypted. */
   readonly values: ConfigTree;
-  /** Secret paths that are not encrypted in `values`. Publishers of 0.3 read them instead of the {@link SecretRecord}. */
+  /** Secret paths that are not encrypted in `values`. They help to rebuild a deleted {@link SecretRecord}. */
   readonly secretPatterns?: readonly string[] | undefined;
 }
 
@@ -91,7 +97,7 @@ export type EarlierRelease = Pick<StoredRelease, "version" | "previous" | "value
 
 /** What has ever been a secret. It outlives rollbacks and the history, and only `plainText` removes from it. */
 export interface SecretRecord {
-  /** The last version that it covers. Publishers of 0.3 add releases without updating it. */
+  /** The last version that it covers. */
   readonly version: number;
   readonly patterns: readonly string[];
   /** Newest first. A path has an entry for each of its last values. */
@@ -113,7 +119,7 @@ export interface Canary {
   readonly isForced: boolean;
   /** Only publishers add to it, so that they know every instance whose verdict they must await. */
   readonly instances: readonly string[];
-  /** An instance that has one of these sets of labels may join; see {@link ReleaseKeys.joins}. 0.3 does not set it. */
+  /** An instance that has one of these sets of labels may join; see {@link ReleaseKeys.joins}. */
   readonly joinLabels?: readonly Report["labels"][] | undefined;
   /** The versions that promotion keeps in {@link Current.earlier}. Choosing them takes keys, which a promoter may lack. */
   readonly earlierVersions?: readonly number[] | undefined;
@@ -128,7 +134,7 @@ export interface Current {
   readonly rollout?: { readonly version: number; readonly bakeTimeMs: number } | undefined;
   /**
    * Releases for a starting instance that rejects the stable one, newest first: its role can read no other key. They
-   * apply only while `of` is the stable version, because a publisher of 0.3 copies the field unchanged.
+   * apply only while `of` is the stable version.
    */
   readonly earlier?: { readonly of: number; readonly releases: readonly EarlierRelease[] } | undefined;
   readonly maxHistory: number;
@@ -162,8 +168,6 @@ export interface Requirements {
   /** Patterns of secret paths. */
   readonly secrets: readonly string[];
   readonly keyIds: readonly string[];
-  /** The name within the client's namespace, if it has one. */
-  readonly relativeName?: string | undefined;
 }
 
 const decoder = new TextDecoder();
@@ -216,7 +220,7 @@ export const codecs = {
       Array.isArray(value["secrets"]) &&
       value["secrets"].every(isKnownSecret),
   ),
-  info: record<ReleaseInfo>(isVersioned),
+  history: record<HistoryEntry>(isVersioned),
   report: record<Report>(
     (value) =>
       isVersioned(value) &&
@@ -247,7 +251,7 @@ export const hasLabels = (labels: Report["labels"], wanted: Report["labels"]): b
 export const earlierOf = ({ stable, earlier }: Current): readonly EarlierRelease[] =>
   earlier !== undefined && earlier.of === stable?.version ? earlier.releases : [];
 
-export function infoOf(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): ReleaseInfo {
+export function historyEntryOf(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): HistoryEntry {
   const { version, author, time, message, restores } = release;
   return {
     version,
@@ -259,6 +263,8 @@ export function infoOf(release: StoredRelease, state: ReleaseInfo["state"], reas
     ...(restores !== undefined && { restores }),
   };
 }
+
+export const infoOf = ({ time, ...entry }: HistoryEntry): ReleaseInfo => ({ ...entry, publishedAt: new Date(time) });
 
 /** The range of the version keys under a prefix. It excludes the keys of a nested configuration, such as `NAME/history`. */
 export const versionRange = (prefix: string) => ({ from: `${prefix}0`, to: `${prefix}:` });

@@ -30,7 +30,6 @@ export interface Identity {
   readonly id: string;
   readonly labels: Report["labels"];
   readonly keyIds: readonly string[];
-  readonly relativeName: string | undefined;
   readonly check: HealthCheck | undefined;
   readonly jsonSchema: object | undefined;
 }
@@ -115,8 +114,9 @@ export class Reporter {
     if (canary === undefined) return current;
     // A listed instance has the canary in any case. A new process with its ID joins too, so that its crash is noticed.
     const isListed = canary.instances.includes(id);
-    if (isListed ? this.#running !== undefined : !canary.joinLabels?.some((wanted) => hasLabels(labels, wanted)))
-      return current;
+    const hasJoinLabels = canary.joinLabels?.some((wanted) => hasLabels(labels, wanted)) ?? false;
+    const mustJoin = isListed ? this.#running === undefined : hasJoinLabels;
+    if (!mustJoin) return current;
     const { id: releaseId, version } = canary.release;
     if (this.#join?.releaseId !== releaseId) this.#join = { releaseId, version, isJoined: false };
     const join = this.#join;
@@ -401,9 +401,11 @@ export class Reporter {
     const scope = anySignal(this.#stopping.signal, session.signal);
     this.#session = session;
     try {
-      // The compare keeps a delayed request from overwriting a newer report. If it fails, the key may have been deleted
-      // along with the schema, which is then written too.
-      for (let known = this.#written?.session === session ? this.#written : undefined, at = known?.revision ?? 0n; ; ) {
+      // What this session has written last. The compare keeps a delayed request from overwriting a newer report.
+      const written = this.#written?.session === session ? this.#written : undefined;
+      let expectedRevision = written?.revision ?? 0n;
+      let storedSchema = written?.schema;
+      for (;;) {
         this.#writer = { kind: "busy", isDirty: false };
         const failure = this.#failure;
         const { text, hasSchema } = this.#requirements();
@@ -412,8 +414,8 @@ export class Reporter {
           op.put(this.#key, this.#encode(schema, hasSchema), { leaseId: session.id }),
           ...this.#failureOps(),
         ];
-        if (schema !== known?.schema) ops.push(op.put(this.#keys.schemas + schema, text));
-        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", at), this.#isOpen);
+        if (schema !== storedSchema) ops.push(op.put(this.#keys.schemas + schema, text));
+        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", expectedRevision), this.#isOpen);
         const result = await txn
           .then(...ops)
           .else(op.keys(this.#key))
@@ -423,8 +425,9 @@ export class Reporter {
           if (this.#failure === failure) this.#failure = undefined;
           return;
         }
-        known = undefined;
-        at = result.responses[0][0]?.modRevision ?? 0n;
+        // The report may have been deleted along with the schema, so the next attempt writes both.
+        storedSchema = undefined;
+        expectedRevision = result.responses[0][0]?.modRevision ?? 0n;
       }
     } catch (error) {
       this.#unconfirmed = session;
@@ -456,14 +459,13 @@ export class Reporter {
     } catch (error) {
       this.#warn(`failed to export a JSON Schema: ${reasonOf(error)}; pass \`jsonSchema\` to have releases validated`);
     }
-    const { keyIds, relativeName } = this.#identity;
+    const { keyIds } = this.#identity;
     const requirements = {
       jsonSchema,
       below: pathsSetBy(below),
       above: pathsSetBy(above),
       secrets,
       keyIds,
-      relativeName,
     };
     return { text: JSON.stringify(requirements satisfies Requirements), hasSchema: jsonSchema !== undefined };
   }

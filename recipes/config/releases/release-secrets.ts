@@ -1,6 +1,6 @@
 // Encryption of secret values. A secret is stored as `{ "$jwe": <compact JWE> }` (RFC 7516, `dir` with A256GCM). The
 // authenticated header names the configuration and the path, so a ciphertext that is copied elsewhere does not decrypt.
-// `absoluteName` includes the client's namespace. Version 0.3 wrote and checks only `config`, the name without it.
+// `absoluteName` includes the client's namespace.
 import { createHash, randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
@@ -18,14 +18,37 @@ import {
   withValueAt,
 } from "../config-tree.ts";
 import { parseValue } from "../config-value.ts";
-import type { ConfigKeys } from "./release-types.ts";
 
 const keyBytes = 32;
 
-const keysRemedy = "pass the `keys` option, or set QUORATE_CONFIG_KEYS or --keys-file in the CLI";
+/** Holds the default keys of the SDK and of the CLI, separated by commas or white space. */
+export const encryptionKeysVariable = "QUORATECTL_ENCRYPTION_KEYS";
 
-/** Returns a new random key for the `keys` option: 32 bytes in base64url. */
-export const generateConfigKey = (): string => randomBytes(keyBytes).toString("base64url");
+const keysRemedy = `set ${encryptionKeysVariable}, or pass \`encryptionKeys\` (--encryption-keys-file)`;
+
+export const splitKeys = (text: string): string[] => text.split(/[\s,]+/).filter((key) => key !== "");
+
+/**
+ * Returns a new random key for the `encryptionKeys` option: 32 bytes in base64url.
+ *
+ * @experimental
+ */
+export const generateEncryptionKey = (): string => randomBytes(keyBytes).toString("base64url");
+
+/** Returns the keys by their ID, in the given order. `origin` names them in errors, which never quote a key. */
+function parseKeys(texts: readonly string[], origin: string): ReadonlyMap<string, Uint8Array> {
+  if (!Array.isArray(texts)) throw new InvalidArgumentError(`invalid ${origin}: expected an array of strings`);
+  const keys = new Map<string, Uint8Array>();
+  for (const [index, text] of texts.entries()) {
+    if (typeof text !== "string" || !/^[\w+/-]{43}=?$/.test(text.trim())) {
+      const remedy = "create a key with generateEncryptionKey() or quorate config keygen";
+      throw new InvalidArgumentError(`invalid ${origin}[${index}]: expected ${keyBytes} bytes in base64; ${remedy}`);
+    }
+    const key = Buffer.from(text.trim(), "base64");
+    keys.set(createHash("sha256").update(key).digest("hex").slice(0, 12), key);
+  }
+  return keys;
+}
 
 interface Encrypted {
   readonly $jwe: string;
@@ -49,10 +72,6 @@ function headerOf({ $jwe }: Encrypted): ConfigTree {
 export const keyIdAt = (values: ConfigTree, path: Path): string =>
   String(headerOf(valueAt(values, path) as Encrypted)["kid"]);
 
-/** Returns the name under which an instance of 0.3 can decrypt `secret`. */
-export const legacyNameOf = (secret: unknown): unknown =>
-  isEncrypted(secret) ? headerOf(secret)["config"] : undefined;
-
 export interface Decrypted {
   /** The values in plain text, except for those in `locked` and `problems`. */
   readonly tree: ConfigTree;
@@ -65,23 +84,15 @@ export interface Decrypted {
 export class Keyring {
   /** The name of the configuration, including the client's namespace. */
   readonly absoluteName: string;
-  /** The name within the client's namespace, if it has one. */
-  readonly relativeName: string | undefined;
-  readonly #keys = new Map<string, Uint8Array>();
+  readonly #keys: ReadonlyMap<string, Uint8Array>;
 
-  constructor(client: Client, name: string, keys: ConfigKeys = []) {
+  /** Without `keys`, those of the environment apply. An empty array means none. */
+  constructor(client: Client, name: string, keys: readonly string[] | undefined) {
     this.absoluteName = client.namespace(name).prefix;
-    this.relativeName = this.absoluteName === name ? undefined : name;
-    const texts = typeof keys === "string" ? keys.split(",").filter((text) => text.trim() !== "") : keys;
-    for (const [index, text] of texts.entries()) {
-      if (typeof text !== "string" || !/^[\w+/-]{43}=?$/.test(text.trim())) {
-        throw new InvalidArgumentError(
-          `invalid keys[${index}]: expected ${keyBytes} bytes in base64; create a key with generateConfigKey()`,
-        );
-      }
-      const key = Buffer.from(text.trim(), "base64");
-      this.#keys.set(createHash("sha256").update(key).digest("hex").slice(0, 12), key);
-    }
+    this.#keys =
+      keys === undefined
+        ? parseKeys(splitKeys(process.env[encryptionKeysVariable] ?? ""), encryptionKeysVariable)
+        : parseKeys(keys, "encryptionKeys");
   }
 
   /** The first one encrypts. */
@@ -97,15 +108,14 @@ export class Keyring {
       const secret = valueAt(values, path) as Encrypted;
       const header = headerOf(secret);
       const key = this.#keys.get(String(header["kid"]));
-      const { absoluteName, config } = header;
-      const isOwn = absoluteName === undefined ? this.#mayBeNamed(config) : absoluteName === this.absoluteName;
+      const isOwn = header["absoluteName"] === this.absoluteName;
       if (!isOwn || !isDeepStrictEqual(header["path"], path)) {
-        const names = isOwn ? "" : ` (${absoluteName ?? config}, not ${this.absoluteName})`;
+        const names = isOwn ? "" : ` (${header["absoluteName"]}, not ${this.absoluteName})`;
         problems.push({ path, message: `the secret was encrypted for another path or configuration${names}` });
       } else if (key === undefined) {
         locked.push({
           path,
-          message: `the secret is encrypted with key ${header["kid"]}, which is not in \`keys\`; ${keysRemedy}`,
+          message: `the secret is encrypted with key ${header["kid"]}, which is not in \`encryptionKeys\`; ${keysRemedy}`,
         });
       } else {
         const { compactDecrypt } = await import("jose/jwe/compact/decrypt");
@@ -122,34 +132,21 @@ export class Keyring {
     return { tree, locked, problems };
   }
 
-  /** Whether a client could know this configuration as `name`. Its namespace is taken to end at a separator. */
-  #mayBeNamed(name: unknown): name is string {
-    if (typeof name !== "string" || name === "" || !this.absoluteName.endsWith(name)) return false;
-    const start = this.absoluteName.length - name.length;
-    return start === 0 || name === this.relativeName || /[^a-z\d]/i.test(this.absoluteName.slice(start - 1, start + 1));
-  }
-
   /**
    * Encrypts the values that satisfy `isSecret` with the first key, as well as those that are already encrypted. An
    * unchanged secret keeps its ciphertext from `base`, so comparing stored values shows exactly what has changed.
-   *
-   * @param readerNames Names that instances of 0.3 may use for the configuration, the most likely first.
    */
   async encrypt(
     values: ConfigTree,
     isSecret: (path: Path) => boolean,
     base: ConfigTree,
-    readerNames: readonly unknown[],
   ): Promise<Decrypted & { stored: ConfigTree }> {
     const { tree, locked, problems: found } = await this.decrypt(values);
     const { tree: plainBase } = await this.decrypt(base);
     const problems = [...found];
     const [kid] = this.ids;
-    const config = this.relativeName ?? readerNames.find((name) => this.#mayBeNamed(name)) ?? this.absoluteName;
     const isCurrent = (header: ConfigTree): boolean =>
-      header["kid"] === kid &&
-      header["config"] === config &&
-      (header["absoluteName"] ?? header["config"]) === this.absoluteName;
+      header["kid"] === kid && header["absoluteName"] === this.absoluteName;
     let stored = values;
     for (const path of findPaths(values, (value, at) => isEncrypted(value) || isSecret(at))) {
       const [value, old] = [valueAt(tree, path), valueAt(base, path)];
@@ -159,16 +156,16 @@ export class Keyring {
         continue;
       }
       const isKept = isEncrypted(old) && isCurrent(headerOf(old)) && isDeepStrictEqual(valueAt(plainBase, path), value);
-      stored = withValueAt(stored, path, isKept ? old : await this.#encrypt(value, { kid, config, path }));
+      stored = withValueAt(stored, path, isKept ? old : await this.#encrypt(value, kid, path));
     }
     return { stored, tree, locked, problems };
   }
 
-  async #encrypt(value: unknown, fields: { kid: string; config: string; path: Path }): Promise<Encrypted> {
+  async #encrypt(value: unknown, kid: string, path: Path): Promise<Encrypted> {
     const { CompactEncrypt } = await import("jose/jwe/compact/encrypt");
-    const header = { alg: "dir", enc: "A256GCM", ...fields, absoluteName: this.absoluteName };
+    const header = { alg: "dir", enc: "A256GCM", kid, path, absoluteName: this.absoluteName };
     const jwe = new CompactEncrypt(Buffer.from(JSON.stringify(value))).setProtectedHeader(header);
-    return { $jwe: await jwe.encrypt(this.#keys.get(fields.kid)!) };
+    return { $jwe: await jwe.encrypt(this.#keys.get(kid)!) };
   }
 }
 

@@ -7,6 +7,7 @@ import { connectionError } from "../../internal/waiting.ts";
 import type { HealthCheck } from "../../registry/registration/health-probe.ts";
 import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
 import {
+  type ConfigSource,
   type ConfigSourceState,
   type FollowOptions,
   type LiveConfigSource,
@@ -27,17 +28,25 @@ import {
 } from "./release-layout.ts";
 import { Reporter } from "./release-reporter.ts";
 import { encryptedPaths, isEncrypted, Keyring } from "./release-secrets.ts";
-import type { ConfigKeys } from "./release-types.ts";
 
-/** Options of {@link releaseSource}. */
+/**
+ * Options of {@link releaseSource}.
+ *
+ * @experimental
+ */
 export interface ReleaseSourceOptions {
   /** Identifies this instance in the status and in canary selectors. Default: `<hostname>-<pid>`. */
   readonly instance?: string | undefined;
-  /** Labels by which canaries can be selected, such as `{ zone: "a" }`. An instance that starts during such a canary
-   * receives it too. Default: none. */
+  /**
+   * Labels by which canaries can be selected, such as `{ zone: "a" }`. An instance that starts during such a canary
+   * receives it too. Default: none.
+   */
   readonly labels?: { readonly [name: string]: string } | undefined;
-  /** Keys that decrypt secrets. A release with a secret that they cannot decrypt is rejected. Default: none. */
-  readonly keys?: ConfigKeys | undefined;
+  /**
+   * Decrypt the secrets of a release, which is rejected if they cannot. Default: the comma-separated keys in the
+   * environment variable `QUORATECTL_ENCRYPTION_KEYS`, or none.
+   */
+  readonly encryptionKeys?: readonly string[] | undefined;
   /**
    * A periodic health check. A rollout waits until it passes with the new release, and is rolled back if the instance
    * turns unhealthy. The first check runs once the instance has registered. Default: none.
@@ -54,7 +63,7 @@ export interface ReleaseSourceOptions {
    * If the instance rejects the stable release at startup, it starts from the last earlier release that it accepts. With
    * `false`, it fails to start, unless it has a `lastGood` file. Default: `true`.
    */
-  readonly fallback?: boolean | undefined;
+  readonly allowEarlierRelease?: boolean | undefined;
   /** The session of the instance's report. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
 }
@@ -70,11 +79,13 @@ export interface ReleaseSourceOptions {
  * @example
  * const schema = z.object({ port: z.number() });
  * const config = await loadConfig({ schema, sources: [defaultsSource({ port: 8080 }), releaseSource(client, "releases/shop")] });
+ *
+ * @experimental
  */
-export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): LiveConfigSource {
+export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): ConfigSource {
   checkOptions(
     options,
-    ["instance", "labels", "keys", "check", "jsonSchema", "report", "fallback", "session"],
+    ["instance", "labels", "encryptionKeys", "check", "jsonSchema", "report", "allowEarlierRelease", "session"],
     "releaseSource",
   );
   const { instance: id = `${hostname()}-${process.pid}`, labels = {}, check, jsonSchema, report = true } = options;
@@ -85,7 +96,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
   }
   const sessions = sessionsOf(client, options.session);
   const keys = new ReleaseKeys(name);
-  const keyring = new Keyring(client, name, options.keys);
+  const keyring = new Keyring(client, name, options.encryptionKeys);
 
   const decode = async (version: number, values: ConfigTree, revision: bigint): Promise<ConfigSourceState> => {
     const secrets = encryptedPaths(values);
@@ -99,7 +110,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     const decoded = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
     async function* earlier(signal: AbortSignal | undefined): AsyncIterable<ConfigSourceState> {
       // No later release repairs a missing key, so an instance that publishers cannot see would stay behind unnoticed.
-      if (options.fallback === false || (!report && decoded.problems.length > 0)) return;
+      if (options.allowEarlierRelease === false || (!report && decoded.problems.length > 0)) return;
       for await (const { version, values } of earlierReleases(client, keys, current, signal)) {
         yield await decode(version, values, revision);
       }
@@ -111,8 +122,8 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     return { ...(await decode(own.version, own.values, revision)), cached: stable.cached!, fallback: stable, earlier };
   };
 
-  const watch = ({ onState, onError }: FollowOptions): LiveFeed => {
-    const identity = { id, labels, keyIds: keyring.ids, relativeName: keyring.relativeName, check, jsonSchema };
+  const watch = ({ onState, onError, onEnd }: FollowOptions): LiveFeed => {
+    const identity = { id, labels, keyIds: keyring.ids, check, jsonSchema };
     const reporter = report ? new Reporter(client, keys, sessions, identity) : undefined;
     const closing = new AbortController();
     let waitingSinceMs: number | undefined = client.clock.nowMs();
@@ -138,7 +149,10 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
       codec: codecs.current,
       onBatch,
       onError,
-      onEnd: () => reporter?.stop(),
+      onEnd() {
+        reporter?.stop();
+        onEnd();
+      },
     });
     return {
       staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : client.clock.nowMs() - waitingSinceMs),
@@ -152,7 +166,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     };
   };
 
-  return {
+  const source: LiveConfigSource = {
     kind: "live",
     timing: client,
     name: `releases ${name}`,
@@ -163,6 +177,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     reserved: { client, prefix: keys.prefix },
     namespace: namespaceOf(client),
   };
+  return source;
 }
 
 /** Each one is validated and may be applied, which delays the startup. */

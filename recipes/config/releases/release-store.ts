@@ -1,70 +1,65 @@
 // Reads and transactions of a publisher. Every step of a rollout is one transaction that compares the revision of
 // `current`, so a publisher that is killed leaves a consistent state, and concurrent publishers cannot overwrite each
 // other.
-
-import { type Client, type Compare, compare, type KeyValue, type Op, op, QuorateError } from "../../../sdk/index.ts";
+import { type Client, type Compare, compare, type Op, op, QuorateError } from "../../../sdk/index.ts";
 import type { OpResults } from "../../../sdk/internal.ts";
 import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
-import { ConfigError } from "../config-error.ts";
 import { noSecrets, remember, trim } from "./known-secrets.ts";
 import {
   type Canary,
   type Current,
   codecs,
   earlierOf,
-  emptyCurrent,
-  format,
+  historyEntryOf,
   infoOf,
   type ReleaseKeys,
-  type Report,
-  type Requirements,
   type SecretRecord,
   type StoredRelease,
   versionKey,
   versionRange,
-  withJoined,
 } from "./release-layout.ts";
+import {
+  type DraftSnapshot,
+  malformedKeyError,
+  type Snapshot,
+  type StoredState,
+  schemasInUse,
+  snapshotOf,
+} from "./release-snapshot.ts";
 import type { ReleaseInfo } from "./release-types.ts";
 
-/** The keys of a configuration at one revision. */
-export interface Snapshot {
-  /** Its canary includes the instances that have joined. */
-  readonly current: Current;
-  /** Mod revision of `current`. */
-  readonly revision: bigint;
-  /** The highest version that has been published. */
-  readonly latest: number;
-  /** Sorted by ID. */
-  readonly reports: readonly Report[];
-  readonly instanceCount: number;
-  /** The first failure of the rollout. */
-  readonly failure: string | undefined;
-  /** IDs of the canaries that have shut down. */
-  readonly departed: readonly string[];
-  /** Mod revision of the last join of the canary; 0 if there is none. */
-  readonly joinRevision: bigint;
-  /** Stand-ins for the processes that have joined the canary and have no report yet. */
-  readonly placeholders: readonly Report[];
-  /** By hash. Empty without `forDraft`. */
-  readonly schemas: ReadonlyMap<string, KeyValue<Requirements | undefined>>;
-  /** Covers all releases. Empty without `forDraft`. */
-  readonly secrets: SecretRecord;
+/** A version that the history retains. */
+export interface RetainedRelease {
+  readonly release: StoredRelease;
+  readonly info: ReleaseInfo;
 }
 
 /** Keeps the transaction under etcd's limit of 128 operations. */
 const maxSchemaDeletes = 50;
-/**
- * Higher versions in reports are ignored. New versions continue after the reported ones, so a forged report could use
- * them up.
- */
-const maxOrphanedVersion = 2 ** 31;
 /** The number of reports that an error message names. */
 const sampledReports = 3;
+const noLimit = 0;
 /** Limits a page of the history to 4 MiB. */
 const releasesPerPage = 16;
 
 /** Applications write these values, so invalid UTF-8 must not fail the read. */
-const lenientText = { ...codecs.info, decode: (bytes: Uint8Array) => Buffer.from(bytes).toString() };
+const lenientText = { ...codecs.history, decode: (bytes: Uint8Array) => Buffer.from(bytes).toString() };
+
+/** The reads that make up a {@link Snapshot}. They must run in one transaction. */
+const stateReads = (keys: ReleaseKeys, maxReports: number) =>
+  [
+    op.get(keys.current, { codec: codecs.current }),
+    op.keys(versionRange(keys.history), { sort: { by: "key", order: "descending" }, limit: 1 }),
+    op.list({ prefix: keys.instances }, { codec: codecs.report, limit: maxReports }),
+    op.list({ prefix: keys.verdicts }, { codec: lenientText }),
+  ] as const;
+
+function storedStateOf(keys: ReleaseKeys, responses: OpResults<ReturnType<typeof stateReads>>): StoredState {
+  const [current, [lastEntry], reports, verdicts] = responses;
+  const lastVersion = lastEntry === undefined ? 0 : Number(lastEntry.key.slice(keys.history.length));
+  if (!Number.isSafeInteger(lastVersion)) throw malformedKeyError(lastEntry!.key);
+  return { current, lastVersion, reports: reports.items, instanceCount: reports.count, verdicts: verdicts.items };
+}
 
 export class ReleaseStore {
   readonly #client: Client;
@@ -78,101 +73,84 @@ export class ReleaseStore {
     this.deadline = deadline;
   }
 
-  /**
-   * With `forDraft`, the schemas and the known secrets are read too. With `mayOmitReports`, only a few reports are read
-   * if all instances have the same schema. Decoding a large fleet's reports would take almost as long as delivering the
-   * release.
-   */
-  async read({ forDraft = false, mayOmitReports = false } = {}): Promise<Snapshot> {
+  async read(): Promise<Snapshot> {
     const keys = this.#keys;
-    const [stored, [last], instances, verdicts, schemas, record] = await this.#read(
-      op.get(keys.current, { codec: codecs.current }),
-      op.keys(versionRange(keys.history), { sort: { by: "key", order: "descending" }, limit: 1 }),
-      op.list({ prefix: keys.instances }, { codec: codecs.report, limit: mayOmitReports ? sampledReports : 0 }),
-      op.list({ prefix: keys.verdicts }, { codec: lenientText }),
-      op.list(forDraft ? { prefix: keys.schemas } : keys.schemas, { codec: codecs.requirements }),
-      op.get(forDraft ? keys.secrets : keys.schemas, { codec: codecs.secrets }),
+    return snapshotOf(keys, storedStateOf(keys, await this.#read(...stateReads(keys, noLimit))));
+  }
+
+  /**
+   * Also reads the schemas and the known secrets. With `mayOmitReports`, only a few reports are read if all instances have
+   * the same schema: decoding a large fleet's reports would take almost as long as delivering the release.
+   */
+  async readForDraft({ mayOmitReports = false } = {}): Promise<DraftSnapshot> {
+    const keys = this.#keys;
+    const [schemas, record, ...responses] = await this.#read(
+      op.list({ prefix: keys.schemas }, { codec: codecs.requirements }),
+      op.get(keys.secrets, { codec: codecs.secrets }),
+      ...stateReads(keys, mayOmitReports ? sampledReports : noLimit),
     );
-    if (instances.more && (schemas.count !== 1 || stored === undefined)) return this.read({ forDraft });
-    const current = stored === undefined ? emptyCurrent : stored.value;
-    const listed = last === undefined ? 0 : Number(last.key.slice(keys.history.length));
+    const stored = storedStateOf(keys, responses);
+    // Only the reports show which of several schemas are in use and, without `current`, which versions are taken.
+    const needsAllReports = schemas.count !== 1 || stored.current === undefined;
+    if (needsAllReports && stored.reports.length < stored.instanceCount) return this.readForDraft();
+
+    const snapshot = snapshotOf(keys, stored);
     const secrets = record === undefined ? noSecrets : record.value;
-    if (current === undefined || secrets === undefined || !Number.isSafeInteger(listed)) {
-      const key = current === undefined ? keys.current : secrets === undefined ? keys.secrets : last?.key;
-      const message = `${key} is not in the format ${format}; upgrade this client, or delete the key if it is corrupt`;
-      throw ConfigError.of([{ path: "", message }]);
-    }
-    const version = current.rollout?.version ?? 0;
-    const below = (prefix: string) =>
-      verdicts.items.flatMap((item) =>
-        item.key.startsWith(prefix) ? { ...item, id: item.key.slice(prefix.length) } : [],
-      );
-    const joins = below(keys.joins(version));
-    const reportKeys = new Set(instances.items.map(({ key }) => key));
-    const placeholders = (current.canary === undefined ? [] : below(keys.placeholders(version)))
-      .filter(({ id }) => !reportKeys.has(keys.instances + id))
-      .flatMap(({ value }) => (codecs.report.decode(Buffer.from(value)) as Report | undefined) ?? []);
-    const reports = instances.items.flatMap(({ value }) => value ?? []);
-    // An instance may still run a release whose keys were deleted. Its version must not be reused, or the instance's
-    // report would count as having applied the new release.
-    const orphaned =
-      stored === undefined ? reports.map((report) => report.version).filter((v) => v < maxOrphanedVersion) : [];
+    if (secrets === undefined) throw malformedKeyError(keys.secrets);
     return {
-      current: withJoined(
-        current,
-        joins.map(({ id }) => id),
-      ),
-      revision: stored?.modRevision ?? 0n,
-      latest: orphaned.reduce((a, b) => Math.max(a, b), Math.max(listed, current.stable?.version ?? 0, version)),
-      reports,
-      instanceCount: instances.count,
-      failure: verdicts.items.find(({ key }) => key === keys.failure(version))?.value,
-      departed: below(keys.departures(version)).map(({ id }) => id),
-      joinRevision: joins.reduce((last, { modRevision }) => (modRevision > last ? modRevision : last), 0n),
-      placeholders,
+      ...snapshot,
       schemas: new Map(schemas.items.map((item) => [item.key.slice(keys.schemas.length), item])),
-      secrets: forDraft ? await this.#completeSecrets(secrets, current, listed) : noSecrets,
+      secrets: await this.#completeSecrets(secrets, snapshot.current, stored.lastVersion),
     };
   }
 
-  /** Adds the releases that a publisher of 0.3 has written, and the values of the stable one, which may be trimmed. */
-  async #completeSecrets(stored: SecretRecord, { stable }: Current, latest: number): Promise<SecretRecord> {
-    const { releases } = this.#keys;
+  /**
+   * Adds the releases that the record does not cover: an operator may have deleted it, and that must not turn secrets into
+   * plain text. Also adds the values of the stable release, which may have been trimmed.
+   */
+  async #completeSecrets(stored: SecretRecord, { stable }: Current, lastVersion: number): Promise<SecretRecord> {
     // If the other keys were deleted, versions have started again, and the record's version refers to an old release.
-    let record = stored.version > latest ? { ...stored, version: 0 } : stored;
-    const to = versionKey(releases, latest + 1);
-    for (let from = record.version < latest && versionKey(releases, record.version + 1); from !== false; ) {
-      const [{ items, more }] = await this.#read(
-        op.list({ from, to }, { codec: codecs.release, limit: releasesPerPage }),
-      );
-      for (const { value } of items) if (value !== undefined) record = remember(record, value);
-      from = more && `${items.at(-1)!.key}\0`;
-    }
+    let record = stored.version > lastVersion ? { ...stored, version: 0 } : stored;
+    for await (const release of this.#releases(record.version + 1, lastVersion)) record = remember(record, release);
     return stable === undefined ? record : remember(record, { version: stable.version, values: stable.values });
   }
 
-  /** Returns `undefined` if the version does not exist or is no longer retained. */
-  async release(version: number): Promise<{ release: StoredRelease; info: ReleaseInfo } | undefined> {
-    const [release, info] = await this.#read(
-      op.get(versionKey(this.#keys.releases, version), { codec: codecs.release }),
-      op.get(versionKey(this.#keys.history, version), { codec: codecs.info }),
-    );
-    return release?.value && info?.value && { release: release.value, info: info.value };
+  /** Yields the retained releases from `first` to `last`, inclusive. */
+  async *#releases(first: number, last: number): AsyncIterable<StoredRelease> {
+    if (first > last) return;
+    const to = versionKey(this.#keys.releases, last + 1);
+    let from = versionKey(this.#keys.releases, first);
+    for (;;) {
+      const [page] = await this.#read(op.list({ from, to }, { codec: codecs.release, limit: releasesPerPage }));
+      for (const { value } of page.items) if (value !== undefined) yield value;
+      if (!page.more) return;
+      from = `${page.items.at(-1)!.key}\0`;
+    }
   }
 
-  async requireRelease(version: number): Promise<{ release: StoredRelease; info: ReleaseInfo }> {
+  /** Returns `undefined` if the version does not exist or is no longer retained. */
+  async release(version: number): Promise<RetainedRelease | undefined> {
+    const [release, entry] = await this.#read(
+      op.get(versionKey(this.#keys.releases, version), { codec: codecs.release }),
+      op.get(versionKey(this.#keys.history, version), { codec: codecs.history }),
+    );
+    if (release?.value === undefined || entry?.value === undefined) return undefined;
+    return { release: release.value, info: infoOf(entry.value) };
+  }
+
+  async requireRelease(version: number): Promise<RetainedRelease> {
     const found = await this.release(version);
     if (found !== undefined) return found;
     throw new QuorateError(
-      "CONFLICT",
+      "NOT_FOUND",
       `failed to read version ${version} of ${this.#keys.name}: it is not in the history`,
     );
   }
 
   async history(limit: number): Promise<readonly ReleaseInfo[]> {
-    const options = { codec: codecs.info, sort: { by: "key", order: "descending" }, limit } as const;
+    const options = { codec: codecs.history, sort: { by: "key", order: "descending" }, limit } as const;
     const [{ items }] = await this.#read(op.list(versionRange(this.#keys.history), options));
-    return items.flatMap(({ value }) => value ?? []);
+    return items.flatMap(({ value }) => value ?? []).map(infoOf);
   }
 
   /**
@@ -180,7 +158,7 @@ export class ReleaseStore {
    * as rolled back. Returns `false` if another publisher has written first.
    */
   async add(
-    snapshot: Snapshot,
+    snapshot: DraftSnapshot,
     next: Current,
     release: StoredRelease,
     secrets: SecretRecord,
@@ -250,27 +228,31 @@ export class ReleaseStore {
   }
 
   #record(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): Op<unknown> {
-    return op.put(versionKey(this.#keys.history, release.version), JSON.stringify(infoOf(release, state, reason)));
+    return op.put(
+      versionKey(this.#keys.history, release.version),
+      JSON.stringify(historyEntryOf(release, state, reason)),
+    );
   }
 
   /** Deletes the releases before `oldest`, except `needed`: the stable release, and what a rollback would restore. */
   #expiredReleases(oldest: number, needed: readonly (number | undefined)[]): Op<unknown>[] {
-    const kept = needed
-      .map((version) => version ?? 0)
-      .filter((version) => version < oldest)
-      .sort((a, b) => a - b);
-    return [...kept, oldest].flatMap((end, index) => {
-      const start = (kept[index - 1] ?? 0) + 1;
+    const kept = needed.filter((version) => version !== undefined).filter((version) => version < oldest);
+    const deletes: Op<unknown>[] = [];
+    let start = 1;
+    // Each version to keep ends one range of expired versions.
+    for (const end of [...kept.sort((a, b) => a - b), oldest]) {
       const range = (prefix: string) => ({ from: versionKey(prefix, start), to: versionKey(prefix, end) });
-      return start < end ? [op.delete(range(this.#keys.releases)), op.delete(range(this.#keys.history))] : [];
-    });
+      if (start < end) deletes.push(op.delete(range(this.#keys.releases)), op.delete(range(this.#keys.history)));
+      start = end + 1;
+    }
+    return deletes;
   }
 
   /**
    * Deletes the schemas that no instance uses. An instance that starts meanwhile rewrites its schema, so the compare
    * keeps that one.
    */
-  #unusedSchemas(snapshot: Snapshot): Op<unknown>[] {
+  #unusedSchemas(snapshot: DraftSnapshot): Op<unknown>[] {
     const used = schemasInUse(snapshot);
     return [...snapshot.schemas]
       .filter(([hash]) => !used.has(hash))
@@ -298,19 +280,4 @@ export class ReleaseStore {
     const txn = this.#client.txn().then(...ops);
     return (await retryRead(this.deadline, (signal) => txn.commit({ signal }))).responses as OpResults<Ops>;
   }
-}
-
-/**
- * Returns the instance IDs by schema hash. Without running instances, the schema that was registered last applies, with
- * no IDs: the next instance to start is likely to have it.
- */
-export function schemasInUse({ reports, schemas }: Snapshot): ReadonlyMap<string, readonly string[]> {
-  const used = new Map<string, string[]>();
-  for (const { id, schema } of reports) {
-    if (!used.has(schema)) used.set(schema, []);
-    used.get(schema)?.push(id);
-  }
-  const [newest] = [...schemas].sort(([, a], [, b]) => Number(b.modRevision - a.modRevision));
-  if (used.size === 0 && newest !== undefined) used.set(newest[0], []);
-  return used;
 }

@@ -3,15 +3,14 @@ import type { WaitDeadline } from "../../internal/waiting.ts";
 import type { ConfigIssue } from "../config-error.ts";
 import { type ConfigTree, type Path, PathPatterns, pathText } from "../config-tree.ts";
 import { encryptedPaths, type Keyring, keyIdAt } from "./release-secrets.ts";
+import { type DraftSnapshot, schemasInUse } from "./release-snapshot.ts";
 import { listIds } from "./release-status.ts";
-import { type Snapshot, schemasInUse } from "./release-store.ts";
 import type { SchemaVerdict } from "./schema-check.ts";
 import { checkSchemas } from "./schema-threads.ts";
 
 export interface DraftContext {
   readonly keyring: Keyring;
-  /** Read with `forDraft`. */
-  readonly snapshot: Snapshot;
+  readonly snapshot: DraftSnapshot;
   readonly deadline: WaitDeadline;
 }
 
@@ -25,7 +24,7 @@ export interface Validation {
 const maxWarnings = 20;
 
 /** Returns the secrets in `stored` that an application cannot decrypt. */
-export function missingKeys(snapshot: Snapshot, stored: ConfigTree): readonly ConfigIssue[] {
+export function missingKeys(snapshot: DraftSnapshot, stored: ConfigTree): readonly ConfigIssue[] {
   const secrets = encryptedPaths(stored).map((path) => ({ path: pathText(path), keyId: keyIdAt(stored, path) }));
   return [...schemasInUse(snapshot)].flatMap(([hash, ids]) => {
     const keyIds = snapshot.schemas.get(hash)?.value?.keyIds;
@@ -34,7 +33,7 @@ export function missingKeys(snapshot: Snapshot, stored: ConfigTree): readonly Co
       .filter(({ keyId }) => keyIds !== undefined && !keyIds.includes(keyId))
       .map(({ path, keyId }) => ({
         path,
-        message: `key ${keyId} is not in the \`keys\` of ${holder}; deploy it with releaseSource(client, name, { keys })`,
+        message: `key ${keyId} is not in the \`encryptionKeys\` of ${holder}; deploy it with releaseSource(client, name, { encryptionKeys })`,
       }));
   });
 }

@@ -1,7 +1,6 @@
 // Waits for the instances of a configuration.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Client } from "../../../sdk/index.ts";
 import { TimeoutError } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
 import { toMs } from "../../../sdk/internal.ts";
@@ -10,19 +9,19 @@ import { Condition } from "../../internal/condition.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { type WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { follow } from "../../internal/watch-changes.ts";
-import type { ReleaseKeys } from "./release-layout.ts";
+import type { Publisher } from "./publisher.ts";
+import type { Snapshot } from "./release-snapshot.ts";
 import { listIds, statusOf } from "./release-status.ts";
-import { ReleaseStore, type Snapshot } from "./release-store.ts";
-import type { FinishOptions, PublishResult, ReleaseStatus } from "./release-types.ts";
+import { ReleaseStore } from "./release-store.ts";
+import type { PublishResult, ReleaseStatus, RolloutOptions } from "./release-types.ts";
 
 /** Each read returns every report, so reads are spaced out in proportion to their number. */
 const pauseMsPerInstance = 0.25;
 
 /** Calls `step` with the status, and again after each change, until it returns a result. */
 export async function watchStatus<T>(
-  client: Client,
-  keys: ReleaseKeys,
-  { timeout, signal, onProgress }: FinishOptions,
+  { client, keys }: Publisher,
+  { timeout, signal, onProgress }: RolloutOptions,
   step: (store: ReleaseStore, snapshot: Snapshot, status: ReleaseStatus) => Promise<T | undefined>,
 ): Promise<T> {
   let shown: ReleaseStatus | undefined;
@@ -65,12 +64,11 @@ export async function watchStatus<T>(
 
 /** Waits until no instance is pending, and adds to `result` which of them reject their release. */
 export const waitForReports = (
-  client: Client,
-  keys: ReleaseKeys,
-  options: FinishOptions,
+  publisher: Publisher,
+  options: RolloutOptions,
   result: PublishResult,
 ): Promise<PublishResult> =>
-  watchStatus(client, keys, options, async (_store, _snapshot, { instances }) => {
+  watchStatus(publisher, options, async (_store, _snapshot, { instances }) => {
     if (instances.some(({ state }) => state === "pending")) return undefined;
     const rejecting = instances.filter(({ state }) => state === "rejected");
     const [first] = rejecting;

@@ -1,5 +1,6 @@
 // Arguments, flags and errors that the `config` commands share.
 import { ConfigError } from "../../../recipes/index.ts";
+import { encryptionKeysVariable, splitKeys } from "../../../recipes/internal.ts";
 import { AuthError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -8,20 +9,19 @@ import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { checkOutputFormat, escapeControls } from "../printers/report.ts";
 
-export const keysVariable = "QUORATE_CONFIG_KEYS";
-
 /** There is no flag for the keys themselves, because other users can read a command line. */
 export const keysFlag = flag.string(
-  "keys-file",
-  `File with the encryption keys, one per line, newest first; overrides ${keysVariable}`,
+  "encryption-keys-file",
+  `File with the encryption keys, one per line, newest first; overrides ${encryptionKeysVariable}`,
 );
 
-export function readKeys({ flags, io }: CommandContext, flagName = "keys-file"): readonly string[] | undefined {
+/** Never returns `undefined`, for which the SDK would read `process.env` instead of the command's environment. */
+export function readKeys({ flags, io }: CommandContext, flagName = "encryption-keys-file"): readonly string[] {
   const path = flags.string(flagName);
-  const text = path === "" ? (io.environment[keysVariable] ?? "") : readInputFile(path).toString();
-  const keys = text.split(/[\s,]+/).filter((key) => key !== "");
+  const text = path === "" ? (io.environment[encryptionKeysVariable] ?? "") : readInputFile(path).toString();
+  const keys = splitKeys(text);
   if (keys.length === 0 && path !== "") throw badArguments(`invalid --${flagName}: ${path} is empty`);
-  return keys.length === 0 ? undefined : keys;
+  return keys;
 }
 
 /** Returns an integer flag, or `undefined` if it is not set. */

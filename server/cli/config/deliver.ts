@@ -43,8 +43,8 @@ interface Delivery {
   /** The flag that makes the command apply later changes. Only then does it take part in rollouts. */
   readonly watchFlag: "watch" | "restart";
   readonly check: HealthCheck | undefined;
-  /** Read before signals are handled: the read is synchronous, and `--keys-file` may be a pipe that blocks. */
-  readonly keys: readonly string[] | undefined;
+  /** Read before signals are handled: the read is synchronous, and `--encryption-keys-file` may be a pipe that blocks. */
+  readonly encryptionKeys: readonly string[];
   readonly cacheFile?: string;
   readonly signal: AbortSignal;
   /** Puts the values into effect, or throws to reject them. The error's message must not contain values. */
@@ -55,7 +55,7 @@ interface Delivery {
 function readSource(
   context: CommandContext,
   name: string,
-  { watchFlag, check, keys }: Delivery,
+  { watchFlag, check, encryptionKeys }: Delivery,
 ): (client: Client) => ConfigSource {
   const { flags } = context;
   const [kind, report] = [flags.string("source"), flags.boolean(watchFlag)];
@@ -68,10 +68,10 @@ function readSource(
   }
   if (kind !== "release") return (client) => clusterSource(client, kind === "key" ? { key: name } : { prefix: name });
   const instance = flags.string("instance") || undefined;
-  const options = { report, instance, check, labels: readLabels(context, "labels"), keys };
+  const options = { report, instance, check, labels: readLabels(context, "labels"), encryptionKeys };
   // A single render is a step of a script, which must fail rather than continue with older values.
-  const fallback = report || watchFlag === "restart";
-  return (client) => releaseSource(client, name, { ...options, fallback });
+  const allowEarlierRelease = report || watchFlag === "restart";
+  return (client) => releaseSource(client, name, { ...options, allowEarlierRelease });
 }
 
 /** Applies the current values and then each change, until the result is closed. */
@@ -163,13 +163,19 @@ const render = configCommand({
       environment: programEnvironment(context),
       warn: (message: string) => context.warn(message),
     };
-    const keys = readKeys(context);
+    const encryptionKeys = readKeys(context);
     using stop = onStop();
     const apply = async (values: ConfigTree): Promise<void> => {
       const text = orInvalid(`render ${templatePath}`, () => template(values));
       context.warn((await updateFile(text, file)) ? `updated ${path}` : `${path} is up to date`);
     };
-    const delivery = { watchFlag: "watch", check: readCheck(context), keys, signal: stop.signal, apply } as const;
+    const delivery = {
+      watchFlag: "watch",
+      check: readCheck(context),
+      encryptionKeys,
+      signal: stop.signal,
+      apply,
+    } as const;
     const { config } = await subscribe(context, name, delivery).catch((error: unknown) => {
       if (!stop.signal.aborted) throw error;
       throw flags.boolean("watch") ? new SilentExit(0) : new CommandError("interrupted");
@@ -263,13 +269,13 @@ async function runProgram(
     warn: (message) => context.warn(message),
   });
   const check = readCheck(context);
-  const keys = readKeys(context);
+  const encryptionKeys = readKeys(context);
   using signals = new SignalForwarder();
   signals.forwardOthersTo(supervisor);
   const { config, client } = await subscribe(context, name, {
     watchFlag: "restart",
     check: check && { ...check, run: (options) => supervisor.isStarting || check.run(options) },
-    keys,
+    encryptionKeys,
     cacheFile: flags.string("cache-file"),
     signal: signals.stop,
     async apply(values) {

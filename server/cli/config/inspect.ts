@@ -15,9 +15,9 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { escapeControls, print, shortTime, table } from "../printers/report.ts";
+import { escapeControls, print, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, toCommandError } from "./arguments.ts";
-import { diffText, historyText, statusText, suggestCommand } from "./output.ts";
+import { diffText, historyText, statusText, suggestCommand, timeText } from "./output.ts";
 import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 
 export const secretFlag = flag.list(
@@ -83,7 +83,7 @@ const list: Command = {
     });
     const rows = configs.map(({ name, stable, canary }) => {
       const latest = canary ?? stable;
-      return [name, stable?.version ?? "", canary?.version ?? "", shortTime(latest?.time ?? ""), latest?.author ?? ""];
+      return [name, stable?.version ?? "", canary?.version ?? "", timeText(latest?.publishedAt), latest?.author ?? ""];
     });
     await print(context, configs, () => table(["Name", "Stable", "Canary", "Published", "Author"], rows));
   },
@@ -105,9 +105,9 @@ const get = configCommand({
   async run(context, name) {
     const [, path] = context.args;
     const version = readCount(context, "version");
-    const releases = new ConfigReleases(await context.client(), name, { keys: readKeys(context) });
-    const secrets = context.flags.boolean("reveal") ? "decrypted" : "masked";
-    const release = await releases.get({ version, secrets, ...context.callOptions });
+    const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: readKeys(context) });
+    const secretFormat = context.flags.boolean("reveal") ? "decrypted" : "masked";
+    const release = await releases.get({ version, secretFormat, ...context.callOptions });
     if (release === undefined) {
       const missing = version === undefined ? "stable release" : `version ${version}`;
       throw new CommandError(`${name} has no ${missing}: run ${suggestCommand(context, "history", name)}`);
@@ -144,13 +144,13 @@ const diff = configCommand({
       throw badArguments(`config diff requires either a file, --to, or ${sourceChoices}`);
     }
     const target = source ?? to ?? (await readDocument(context, path!));
-    const releases = new ConfigReleases(await context.client(), name, { keys: readKeys(context) });
+    const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: readKeys(context) });
     const paths = { secrets: context.flags.list("secret"), plainText: context.flags.list("plain-text") };
     if (target instanceof ConfigReleases) {
       if (paths.secrets.length + paths.plainText.length > 0)
         throw badArguments("--secret and --plain-text do not apply to a comparison of environments");
-      const sourceVersion = readCount(context, "source-version");
-      return printDiff(context, await releases.compare(target, { from, sourceVersion, ...context.callOptions }));
+      const version = readCount(context, "source-version");
+      return printDiff(context, await releases.diff(target, { from, version, ...context.callOptions }));
     }
     const result = await releases.diff(target, { from, ...paths, ...context.callOptions });
     if (result.baseVersion === 0 && from === undefined)
@@ -166,7 +166,7 @@ const history = configCommand({
   flags: [flag.integer("limit", "Maximum number of releases; 0 for all", "20")],
   async run(context, name) {
     const limit = readCount(context, "limit") ?? Number(context.flags.integer("limit"));
-    const releases = new ConfigReleases(await context.client(), name);
+    const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: [] });
     const entries = await releases.history({ ...(limit === 0 ? {} : { limit }), ...context.callOptions });
     if (entries.length === 0) throw notFound(name);
     await print(context, entries, () => historyText(entries));
@@ -179,7 +179,9 @@ const status = configCommand({
   summary: "Shows the rollout of a configuration and the state of each instance",
   details: "If a rollout is unfinished, prints the command that finishes it. In JSON, that is the field next.",
   async run(context, name) {
-    const state = await new ConfigReleases(await context.client(), name).status(context.callOptions);
+    const state = await new ConfigReleases(await context.client(), name, { encryptionKeys: [] }).status(
+      context.callOptions,
+    );
     if (state.stable === undefined && state.rollout === undefined && state.instances.length === 0) throw notFound(name);
     const next = state.rollout === undefined ? undefined : suggestCommand(context, "finish", name);
     await print(context, { ...state, next }, () => statusText(state, next));

@@ -1,12 +1,5 @@
 // Output of `quorate config`: text and tables on a terminal, JSON otherwise.
-import type {
-  EnvironmentDiff,
-  PublishResult,
-  ReleaseDiff,
-  ReleaseInfo,
-  ReleaseInstance,
-  ReleaseStatus,
-} from "../../../recipes/index.ts";
+import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../../../recipes/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
@@ -22,11 +15,15 @@ export const suggestCommand = (context: CommandContext, verb: string, name: stri
     context.io.environment,
   );
 
+/** Another client wrote the time, so it may be malformed. */
+export const timeText = (time: Date | undefined): string =>
+  time === undefined || Number.isNaN(time.getTime()) ? "" : shortTime(time.toISOString());
+
 export function historyText(history: readonly ReleaseInfo[]): string {
-  const rows = history.map(({ version, state, time, author, message }) => [
+  const rows = history.map(({ version, state, publishedAt, author, message }) => [
     version,
     state === "rolledBack" ? "rolled back" : state,
-    shortTime(time),
+    timeText(publishedAt),
     author,
     message,
   ]);
@@ -36,10 +33,9 @@ export function historyText(history: readonly ReleaseInfo[]): string {
   return table(["Version", "State", "Time", "Author", "Message"], rows) + lines(reasons);
 }
 
-export function diffText(diff: ReleaseDiff | EnvironmentDiff): string {
-  const { differences, baseVersion } = diff;
+export function diffText({ differences, baseVersion, version }: ReleaseDiff): string {
   const base = baseVersion === 0 ? "no release" : `version ${baseVersion}`;
-  const heading = "sourceVersion" in diff ? `# - ${base} here, + version ${diff.sourceVersion} of the source\n` : "";
+  const heading = version === undefined ? "" : `# - ${base} here, + version ${version} of the source\n`;
   if (differences.length === 0) return `${heading}No differences.\n`;
   return (
     heading +
@@ -52,7 +48,13 @@ export function diffText(diff: ReleaseDiff | EnvironmentDiff): string {
   );
 }
 
-const stateOrder: readonly ReleaseInstance["state"][] = ["rejected", "unhealthy", "pending", "baking", "applied"];
+const stateOrder: readonly ReleaseStatus["instances"][number]["state"][] = [
+  "rejected",
+  "unhealthy",
+  "pending",
+  "baking",
+  "applied",
+];
 
 /** `next` is the command that finishes the rollout, if there is one. */
 export function statusText({ summary, instances }: ReleaseStatus, next: string | undefined): string {

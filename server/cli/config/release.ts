@@ -3,13 +3,13 @@
 import {
   type CanarySelector,
   ConfigReleases,
-  type FinishOptions,
-  generateConfigKey,
+  generateEncryptionKey,
   type PublishOptions,
   type PublishResult,
   type ReleaseStatus,
+  type RolloutOptions,
 } from "../../../recipes/index.ts";
-import { parseValue } from "../../../recipes/internal.ts";
+import { encryptionKeysVariable, parseValue } from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -18,7 +18,7 @@ import type { CommandContext } from "../client/context.ts";
 import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
-import { configCommand, keysFlag, keysVariable, readCount, readKeys, readLabels } from "./arguments.ts";
+import { configCommand, keysFlag, readCount, readKeys, readLabels } from "./arguments.ts";
 import { notFound, plainTextFlag, printDiff, readDocument, readInput, secretFlag, warnAbout } from "./inspect.ts";
 import { diffText, resultText, suggestCommand } from "./output.ts";
 import { openSource, sourceChoices, sourceFlags } from "./source.ts";
@@ -48,7 +48,7 @@ const exitStatuses =
 async function openReleases(context: CommandContext, name: string): Promise<ConfigReleases> {
   const { flags } = context;
   const author = flags.string("author") || flags.string("user").split(":")[0] || undefined;
-  return new ConfigReleases(await context.client(), name, { author, keys: readKeys(context) });
+  return new ConfigReleases(await context.client(), name, { author, encryptionKeys: readKeys(context) });
 }
 
 /** Shows each stage of a rollout on its own line, and the instances' progress within it as a bar. */
@@ -79,7 +79,11 @@ interface ChangeOptions {
   readonly timeoutMs: number;
 }
 
-function readWait({ flags }: CommandContext, isWaiting = flags.boolean("wait"), bakeTimeMs = 0): ChangeOptions {
+function readChangeOptions(
+  { flags }: CommandContext,
+  isWaiting = flags.boolean("wait"),
+  bakeTimeMs = 0,
+): ChangeOptions {
   return { isWaiting, timeoutMs: flags.isSet("wait") ? 0 : defaultTimeoutMs + bakeTimeMs };
 }
 
@@ -88,7 +92,7 @@ async function change(
   context: CommandContext,
   name: string,
   { isWaiting, isRollback = false, timeoutMs }: ChangeOptions,
-  call: (options: FinishOptions) => Promise<PublishResult>,
+  call: (options: RolloutOptions) => Promise<PublishResult>,
 ): Promise<void> {
   const { flags, io } = context;
   if (!isWaiting && flags.isSet("timeout")) throw badArguments("--timeout requires --wait");
@@ -139,9 +143,10 @@ const canaryFlags = (when: string) => [
   flag.string("canary-percent", `Release to this percentage of the running instances ${when}`),
 ];
 
-/** Only an explicit --wait promotes a canary. */
-const readWaitOption = ({ flags }: CommandContext) =>
-  flags.isSet("wait") ? flags.boolean("wait") : ("verdicts" as const);
+/** A command waits by default, but only an explicit --wait promotes a canary. */
+function readWaitOptions({ flags }: CommandContext): { readonly wait: boolean; readonly autoPromote?: boolean } {
+  return flags.boolean("wait") ? { wait: true, autoPromote: flags.isSet("wait") } : { wait: false };
+}
 
 /** The flags of the commands that create a release. */
 const publishFlags = [
@@ -159,14 +164,20 @@ const publishFlags = [
   flag.integer("max-history", "Number of releases to keep from now on, from 2 to 1000; initially 100"),
 ];
 
-function readPublishOptions(context: CommandContext) {
+/** The options that the commands which create a release read from their flags. */
+interface PublishFlags extends PublishOptions {
+  readonly wait: boolean;
+  readonly bakeTime: number | undefined;
+}
+
+function readPublishOptions(context: CommandContext): PublishFlags {
   const { flags } = context;
   return {
     message: flags.isSet("message") ? flags.string("message") : undefined,
     baseVersion: readCount(context, "base-version"),
     canary: readCanary(context),
     bakeTime: flags.isSet("bake-time") ? flags.durationMs("bake-time") : undefined,
-    wait: readWaitOption(context),
+    ...readWaitOptions(context),
     create: flags.boolean("create"),
     secrets: flags.list("secret"),
     plainText: flags.list("plain-text"),
@@ -179,11 +190,11 @@ function readPublishOptions(context: CommandContext) {
 async function release(
   context: CommandContext,
   name: string,
-  options: ReturnType<typeof readPublishOptions>,
+  options: PublishFlags,
   call: (releases: ConfigReleases, options: PublishOptions) => Promise<PublishResult>,
 ): Promise<void> {
   const releases = await openReleases(context, name);
-  await change(context, name, readWait(context, options.wait !== false, options.bakeTime), (more) =>
+  await change(context, name, readChangeOptions(context, options.wait, options.bakeTime), (more) =>
     call(releases, { ...options, ...more }),
   );
 }
@@ -290,12 +301,16 @@ const copy = configCommand({
       // An empty file name, as from an unset shell variable, must not drop the overrides.
       overrides: flags.isSet("overrides") ? await readDocument(context, flags.string("overrides")) : undefined,
       copySecrets: flags.list("copy-secrets"),
-      sourceVersion: readCount(context, "source-version"),
+    };
+    const target = await openReleases(context, name);
+    const preview = await target.diff(source, {
+      version: readCount(context, "source-version"),
+      copy: content,
       secrets: options.secrets,
       plainText: options.plainText,
-    };
-    const preview = await (await openReleases(context, name)).previewCopy(source, { ...content, ...callOptions });
-    const { baseVersion, sourceVersion } = preview;
+      ...callOptions,
+    });
+    const { baseVersion, version } = preview;
     if (flags.boolean("dry-run")) {
       if (baseVersion === 0 && !options.create)
         context.warn(`${name} has no release here, so the copy needs --create.`);
@@ -310,7 +325,7 @@ const copy = configCommand({
     if (preview.issues.length === 0 || options.force) context.io.errors.write(diffText(preview));
     // Publish what was shown, even if either environment has changed since.
     await release(context, name, options, (releases, all) =>
-      releases.copy(source, { ...all, ...content, sourceVersion, baseVersion: options.baseVersion ?? baseVersion }),
+      releases.copy(source, { ...all, ...content, version, baseVersion: options.baseVersion ?? baseVersion }),
     );
   },
 });
@@ -331,10 +346,10 @@ const widen = configCommand({
     if (selector === undefined) {
       throw badArguments("config widen requires --canary-percent, --canary-labels or --canary-instances");
     }
-    const options = { version: readCount(context, "version"), wait: readWaitOption(context) };
+    const options = { version: readCount(context, "version"), ...readWaitOptions(context) };
     const releases = await openReleases(context, name);
     const { rollout } = await releases.status(context.callOptions);
-    await change(context, name, readWait(context, options.wait !== false, rollout?.bakeTimeMs), (more) =>
+    await change(context, name, readChangeOptions(context, options.wait, rollout?.bakeTimeMs), (more) =>
       releases.widen(selector, { ...options, ...more }),
     );
   },
@@ -361,7 +376,9 @@ const promote = configCommand({
       wait: flags.isSet("wait") ? flags.boolean("wait") : !flags.boolean("force"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, readWait(context, options.wait), (more) => releases.promote({ ...options, ...more }));
+    await change(context, name, readChangeOptions(context, options.wait), (more) =>
+      releases.promote({ ...options, ...more }),
+    );
   },
 });
 
@@ -374,7 +391,7 @@ const rollback = configCommand({
     flag.integer("to", "Version to restore; by default the previous stable release"),
     flag.string("message", "Reason for the rollback", "", "m"),
     authorFlag,
-    baseVersionFlag,
+    flag.integer("version", "Fail unless the canary or, without one, the stable release has this version"),
     flag.boolean("force", "Skip validation, and allow a version that was rolled back"),
     ...waitFlagsFor("Wait until all instances have reported on the restored values, and fail if one rejects them"),
     plainTextFlag,
@@ -386,12 +403,12 @@ const rollback = configCommand({
       to: readCount(context, "to"),
       message: flags.string("message") || undefined,
       plainText: flags.list("plain-text"),
-      baseVersion: readCount(context, "base-version"),
+      version: readCount(context, "version"),
       force: flags.boolean("force"),
       wait: flags.boolean("wait"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, { ...readWait(context), isRollback: true }, (more) =>
+    await change(context, name, { ...readChangeOptions(context), isRollback: true }, (more) =>
       releases.rollback({ ...options, ...more }),
     );
   },
@@ -413,11 +430,11 @@ const finish = configCommand({
 const keygen: Command = {
   name: "config keygen",
   summary: "Prints a new key for encrypting secrets",
-  details: `Give the key to publishers and applications, in ${keysVariable} or --keys-file. The cluster never receives it.`,
+  details: `Give the key to publishers and applications, in ${encryptionKeysVariable} or --encryption-keys-file. The cluster never receives it.`,
   isStandalone: true,
   async run(context) {
     context.expectAtMost(0, "config keygen takes no arguments");
-    await context.out.write(`${generateConfigKey()}\n`);
+    await context.out.write(`${generateEncryptionKey()}\n`);
   },
 };
 
@@ -430,15 +447,17 @@ const rotateKeys = configCommand({
     "releases still need the old key.",
   flags: [...waitFlags, authorFlag, keysFlag],
   async run(context, name) {
-    if (readKeys(context) === undefined) {
-      throw badArguments(`config rotate-keys requires keys: set ${keysVariable}=NEW,OLD or --keys-file`);
+    if (readKeys(context).length === 0) {
+      throw badArguments(
+        `config rotate-keys requires keys: set ${encryptionKeysVariable}=NEW,OLD or --encryption-keys-file`,
+      );
     }
     const releases = await openReleases(context, name);
     // Read the secrets decrypted, which fails if the old key is missing. Masked ones would stay under that key.
-    const stable = await releases.get({ secrets: "decrypted", ...context.callOptions });
+    const stable = await releases.get({ secretFormat: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");
-    await change(context, name, readWait(context), (more) =>
+    await change(context, name, readChangeOptions(context), (more) =>
       releases.publish(stable.values, { message: "Rotate keys", baseVersion: stable.version, wait, ...more }),
     );
   },

@@ -13,7 +13,10 @@ export const sourceFlags = [
   flag.string("source-namespace", 'Namespace of the other environment; by default that of its context; "" for none'),
   flag.string("source-name", "Name of the configuration in the other environment; by default <name>"),
   flag.integer("source-version", "Version in the other environment; by default its stable release"),
-  flag.string("source-keys-file", "File with the keys of the other environment; by default this environment's keys"),
+  flag.string(
+    "source-encryption-keys-file",
+    "File with the encryption keys of the other environment; by default those of this one",
+  ),
 ];
 
 /** Returns the configuration that the source flags name, or `undefined` if they name none. */
@@ -29,9 +32,12 @@ export async function openSource(context: CommandContext, name: string): Promise
   }
   if (contextName === "") throw badArguments("invalid --source-context: the value is empty");
   checkNamespace(namespace ?? "");
-  const keys = readKeys(context, "source-keys-file") ?? readKeys(context);
+  const encryptionKeys =
+    flags.string("source-encryption-keys-file") === ""
+      ? readKeys(context)
+      : readKeys(context, "source-encryption-keys-file");
   const client = await (contextName === undefined
     ? context.connect(await context.endpoints(), { namespace: namespace ?? context.namespace })
     : context.connectToContext(contextName, namespace));
-  return new ConfigReleases(client, sourceName ?? name, { keys });
+  return new ConfigReleases(client, sourceName ?? name, { encryptionKeys });
 }

@@ -5,7 +5,7 @@ import { existsSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
-import { generateConfigKey } from "../../../recipes/index.ts";
+import { generateEncryptionKey } from "../../../recipes/index.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -54,7 +54,7 @@ for (const target of targets()) {
 
     test("render writes a private file, reloads only after a change, and keeps the file after a failure", async (t) => {
       const { publish, run } = cluster;
-      const [name, env] = ["config/once", { QUORATE_CONFIG_KEYS: generateConfigKey() }];
+      const [name, env] = ["config/once", { QUORATECTL_ENCRYPTION_KEYS: generateEncryptionKey() }];
       const files = createFiles(t, "{{password}} {{mode}}\n");
       const render = (...flags: string[]) =>
         run("app", ["render", name, ...files.flags, files.reload, ...flags], { env });
@@ -124,12 +124,12 @@ for (const target of targets()) {
 
     test("exec passes values but not keys, returns the exit status, and starts from its cache", async (t) => {
       const { publish, run, start } = cluster;
-      const [name, env] = ["config/env", { QUORATE_CONFIG_KEYS: generateConfigKey() }];
+      const [name, env] = ["config/env", { QUORATECTL_ENCRYPTION_KEYS: generateEncryptionKey() }];
       const dir = tempDir(t);
       const [cache, result] = [join(dir, "cache"), join(dir, "result")];
       await publish(name, { db: { password: "hunter2", maxIdle: 5 } }, ["--secret=db.password"], env);
       const script =
-        'echo "$APP_DB__PASSWORD $APP_DB__MAX_IDLE keys=$QUORATE_CONFIG_KEYS"; read line; echo $line; exit 7';
+        'echo "$APP_DB__PASSWORD $APP_DB__MAX_IDLE keys=$QUORATECTL_ENCRYPTION_KEYS"; read line; echo $line; exit 7';
       const args = ["exec", name, "--cache-file", cache, "--", "/bin/sh", "-c"];
       const child = start(t, "app", [...args, script], { env: { ...env, APP_DB__MAX_IDLE: "1" }, input: "stdin\n" });
       assert.deepEqual([await child.closed, child.stdout], [[7, null], "hunter2 5 keys=\nstdin\n"], child.stderr);
@@ -172,7 +172,7 @@ for (const target of targets()) {
       assert.deepEqual(await child.closed, [42, null], child.stderr);
     });
 
-    test("a signal ends render and exec while --keys-file is a pipe that blocks", async (t) => {
+    test("a signal ends render and exec while --encryption-keys-file is a pipe that blocks", async (t) => {
       const { dir, flags } = createFiles(t, "");
       for (const [command, ...rest] of [
         ["render", ...flags],
@@ -180,7 +180,7 @@ for (const target of targets()) {
       ] as const) {
         const pipe = join(dir, command);
         execFileSync("mkfifo", [pipe]);
-        const child = cluster.start(t, "app", [command, "config/once", `--keys-file=${pipe}`, ...rest]);
+        const child = cluster.start(t, "app", [command, "config/once", `--encryption-keys-file=${pipe}`, ...rest]);
         // Opening a pipe for writing waits until the command has opened it for reading.
         const writer = await open(pipe, "w");
         child.signal("SIGTERM");

@@ -112,7 +112,7 @@ for (const target of targets()) {
       const { json, run, publish } = cluster;
       const name = "config/secrets";
       const [oldKey, newKey] = [await keygen(), await keygen()];
-      const env = { QUORATE_CONFIG_KEYS: oldKey };
+      const env = { QUORATECTL_ENCRYPTION_KEYS: oldKey };
       const values = { db: { user: "shop", password: "hunter2" } };
       assert.equal((await publish(name, values, ["--secret=db.password"], env)).status, 0);
       const masked = await json(["get", name], { env });
@@ -124,10 +124,10 @@ for (const target of targets()) {
       assert.equal((await publish(name, { ...masked, pool: 5 })).status, 0);
       const keysFile = join(tempDir(t), "keys");
       writeFileSync(keysFile, `${newKey}\n${oldKey}\n`);
-      const incomplete = await run("deploy", ["rotate-keys", name], { env: { QUORATE_CONFIG_KEYS: newKey } });
+      const incomplete = await run("deploy", ["rotate-keys", name], { env: { QUORATECTL_ENCRYPTION_KEYS: newKey } });
       assert.equal(incomplete.status, 3, incomplete.stdout);
-      assert.equal((await json(["rotate-keys", name, "--keys-file", keysFile]))["version"], 3);
-      const revealed = await json(["get", name, "--reveal"], { env: { QUORATE_CONFIG_KEYS: newKey } });
+      assert.equal((await json(["rotate-keys", name, "--encryption-keys-file", keysFile]))["version"], 3);
+      const revealed = await json(["get", name, "--reveal"], { env: { QUORATECTL_ENCRYPTION_KEYS: newKey } });
       assert.deepEqual(revealed, { ...values, pool: 5 });
       assert.equal((await run("deploy", ["get", name, "--reveal"], { env })).status, 3);
       const stored = await runInProcess([
@@ -230,7 +230,7 @@ for (const target of targets()) {
 
     test("a known secret is published in plain text only with --plain-text", async () => {
       const { json, publish } = cluster;
-      const [name, env] = ["config/moved", { QUORATE_CONFIG_KEYS: await keygen() }];
+      const [name, env] = ["config/moved", { QUORATECTL_ENCRYPTION_KEYS: await keygen() }];
       await publish(name, { password: "hunter2" }, ["--secret=password"], env);
       const moved = await publish(name, { login: "hunter2" }, ["--force"], env);
       assert.match(moved.stderr, /^(?!.*hunter2).*login: .*--secret.*--plain-text/s);
@@ -241,7 +241,7 @@ for (const target of targets()) {
 
     test("set and unset change single values, and print no secret", async () => {
       const { json, run } = cluster;
-      const [name, env] = ["config/set", { QUORATE_CONFIG_KEYS: await keygen() }];
+      const [name, env] = ["config/set", { QUORATECTL_ENCRYPTION_KEYS: await keygen() }];
       assert.equal((await run("deploy", ["set", name, "a=1"])).status, 7);
       await json(["set", name, "--create", "a=1", 'b.c="2"', "d=1.10", "e=x=y,z", 'f=["g"]', "old=true"]);
       await json(["set", name, "--from-file=pin=-", "--secret=pin"], { input: "1234\n", env });
@@ -267,7 +267,7 @@ for (const target of targets()) {
       const { json, run } = cluster;
       const dir = tempDir(t);
       const [file, keysFile, overrides] = [join(dir, "staging.json"), join(dir, "keys"), join(dir, "overrides.yaml")];
-      const env = { QUORATE_CONFIG_KEYS: await keygen() };
+      const env = { QUORATECTL_ENCRYPTION_KEYS: await keygen() };
       writeFileSync(keysFile, await keygen());
       writeFileSync(overrides, "host: production");
       await using other = await target.start();
@@ -279,13 +279,13 @@ for (const target of targets()) {
         "host=staging",
         "token=hunter2",
         "--secret=token",
-        `--keys-file=${keysFile}`,
+        `--encryption-keys-file=${keysFile}`,
       ];
       assert.equal((await runInProcess([`--context=${file}`, "config", ...set])).status, 0);
 
       const source = ["shop", "--namespace=config/production/", `--source-context=${file}`];
       const copy = ["copy", ...source, `--overrides=${overrides}`, "--create", "-w=simple"];
-      const secrets = ["--copy-secrets=token", `--source-keys-file=${keysFile}`];
+      const secrets = ["--copy-secrets=token", `--source-encryption-keys-file=${keysFile}`];
       const outputs = [];
       for (const [status, args] of [
         [3, copy],
@@ -306,7 +306,7 @@ for (const target of targets()) {
       }
       assert.match(outputs[4]!, /\+ host: "production"\n\+ token: "\*\*\*"/);
       assert.doesNotMatch(outputs.join(), /hunter2/);
-      const { differences } = await json(["diff", ...source, `--source-keys-file=${keysFile}`], { env });
+      const { differences } = await json(["diff", ...source, `--source-encryption-keys-file=${keysFile}`], { env });
       assert.deepEqual(differences, [{ path: "host", before: "production", after: "staging" }]);
 
       const local = ["shop", "--namespace=config/test/", "--source-namespace=config/production/"];

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
-import { ConfigReleases, generateConfigKey } from "../../../recipes/index.ts";
+import { ConfigReleases, generateEncryptionKey } from "../../../recipes/index.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { targets } from "../../support/server-under-test.ts";
@@ -237,7 +237,11 @@ test("as PID 1, lock waits for an orphan but not for its zombie", async (t) => {
 test("no child process inherits credentials unless --pass-env names them", async (t) => {
   const { quorate, write } = project(t);
   const env = {
-    ...{ QUORATE_CONFIG_KEYS: generateConfigKey(), ETCDCTL_USER: "root:password", ETCDCTL_PASSWORD: "password" },
+    ...{
+      QUORATECTL_ENCRYPTION_KEYS: generateEncryptionKey(),
+      ETCDCTL_USER: "root:password",
+      ETCDCTL_PASSWORD: "password",
+    },
     ...{ QUORATE_TOKEN: "join", ETCD_DISCOVERY_PASSWORD: "password", AWS_PROFILE: "own" },
   };
   const script =

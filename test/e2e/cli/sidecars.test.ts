@@ -16,7 +16,7 @@ test("requested sidecars start with the member and exit when it is killed", asyn
     // An etcdctl user's shell may have this set.
     env: {
       ETCDCTL_USER: "root:secret",
-      QUORATE_CONFIG_KEYS: "key",
+      QUORATECTL_ENCRYPTION_KEYS: "key",
       ETCD_ROOT_PASSWORD: "pw",
       AWS_SECRET_ACCESS_KEY: "s3",
     },
@@ -50,7 +50,7 @@ test("requested sidecars start with the member and exit when it is killed", asyn
     await waitFor("the Consul API responds", isConsulUp);
     const sidecars = readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, "utf8").trim().split(" ");
     const credentials = sidecars.map((pid) =>
-      readFileSync(`/proc/${pid}/environ`, "utf8").match(/ETCDCTL_USER|CONFIG_KEYS|ROOT_PASSWORD|AWS_SECRET/g),
+      readFileSync(`/proc/${pid}/environ`, "utf8").match(/ETCDCTL_USER|ENCRYPTION_KEYS|ROOT_PASSWORD|AWS_SECRET/g),
     );
     assert.deepEqual(credentials, [null, ["ETCDCTL_USER"]], "only the discovery server logs in");
     await server.kill("SIGKILL");

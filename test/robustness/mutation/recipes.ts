@@ -422,7 +422,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/joined-canary-is-not-awaited",
     description: "Publishers do not await the verdict of an instance that has joined the canary by its labels.",
-    file: "recipes/config/releases/release-store.ts",
+    file: "recipes/config/releases/release-snapshot.ts",
     line: "joins.map(({ id }) => id)",
     broken: "[]",
     killedBy: ["releases-canary", "a joined instance that rejects"],
@@ -430,8 +430,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/rejected-canary-is-widened",
     description: "A canary is widened although one of its instances has not applied it.",
-    file: "recipes/config/releases/config-releases.ts",
-    line: 'await this.#checkCanary("widen", store, snapshot);',
+    file: "recipes/config/releases/release-canary.ts",
+    line: 'await throwIfUnproven(publisher, "widen", store, snapshot);',
     broken: "",
     killedBy: "config",
   },

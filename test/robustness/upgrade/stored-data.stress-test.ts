@@ -85,7 +85,7 @@ async function checkData(client: Client, { encryptionKey }: Written): Promise<vo
   assert(items.length > 0 && items.every(({ value }) => !value.includes("second secret")), "the secret is encrypted");
   await using config = await loadConfig({
     schema: z.object({ port: z.number(), password: z.string() }),
-    sources: [releaseSource(client, "app/config", { keys: encryptionKey })],
+    sources: [releaseSource(client, "app/config", { encryptionKeys: [encryptionKey] })],
   });
   assert.deepEqual(config.current, { port: 2, password: "second secret" });
 

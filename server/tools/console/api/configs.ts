@@ -1,15 +1,22 @@
 // API routes for configuration releases. The console has no encryption keys, so it never sees a stored secret.
 
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, listConfigs, type PublishResult } from "../../../../recipes/index.ts";
+import {
+  ConfigReleases,
+  type ConfigTree,
+  listConfigs,
+  type PublishResult,
+  type ReleaseInfo,
+} from "../../../../recipes/index.ts";
 import { parseConfigDocument } from "../../../../recipes/internal.ts";
+import type { Client } from "../../../../sdk/index.ts";
 import { isDenied } from "../../diagnostics/client-errors.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
 import { maxYamlLength } from "../keys/yaml-value.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
-import type { ConfigDetail, ConfigDiff, ConfigList, ReleaseValues } from "../shared/configs.ts";
+import type { ConfigDetail, ConfigDiff, ConfigList, ConfigRow, ReleaseRow, ReleaseValues } from "../shared/configs.ts";
 
 const timeout = "10s";
 /** How long a request waits for the instances to accept a change. It continues if the browser disconnects. */
@@ -56,7 +63,12 @@ export const configRoutes: readonly Route[] = [
         releases.status(options),
         releases.history({ ...options, limit: maxHistoryRows }),
       ]);
-      return { stable, rollout, instances, history };
+      return {
+        stable: stable && rowOf(stable),
+        rollout: rollout && { ...rollout, release: rowOf(rollout.release) },
+        instances,
+        history: history.map(rowOf),
+      };
     },
   },
   {
@@ -91,7 +103,7 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/publish",
     async write(context) {
       const { name, text, ...options } = validate(publishSchema, context.body);
-      const wait = { wait: "verdicts", timeout: rolloutTimeout } as const;
+      const wait = { wait: true, autoPromote: false, timeout: rolloutTimeout } as const;
       return unlessRolledBack(await open(context, name).publish(await parse(text), { ...options, ...wait }));
     },
   },
@@ -108,7 +120,8 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/rollback",
     async write(context) {
       const { name, message, baseVersion, target } = validate(rollbackSchema, context.body);
-      const options = { ...target, baseVersion, message: message || undefined };
+      // A canary is withdrawn by its own version. Anything else replaces the stable release that the user saw.
+      const options = { version: baseVersion, ...target, message: message || undefined };
       return unlessRejected(await open(context, name).rollback({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
@@ -124,8 +137,9 @@ function unlessRejected(result: PublishResult): PublishResult {
   throw new ApiError("CONFLICT", `version ${result.stableVersion} is stable, but ${result.rejection}`, result);
 }
 
+/** Keys in the environment of the process are not used, because every user of the console could then act with them. */
 const open = ({ client, user }: RequestContext, name: string): ConfigReleases =>
-  new ConfigReleases(client, name, { author: user ?? "console" });
+  new ConfigReleases(client, name, { author: user ?? "console", encryptionKeys: [] });
 
 const readQuery = <T>({ query }: RequestContext, schema: z.ZodType<T>): T =>
   validate(schema, Object.fromEntries(query));
@@ -133,16 +147,31 @@ const readQuery = <T>({ query }: RequestContext, schema: z.ZodType<T>): T =>
 async function list({ client, user, query, signal }: RequestContext): Promise<ConfigList> {
   const prefix = query.get("prefix") ?? "";
   try {
-    return { configs: await listConfigs(client, { prefix, timeout, signal }), isPartial: false };
+    return { configs: await listRows(client, prefix, signal), isPartial: false };
   } catch (error) {
     if (!isDenied(error) || user === undefined) throw error;
   }
   const configs = [];
   for (const root of await readablePrefixes(client, user, signal)) {
-    if (root.startsWith(prefix)) configs.push(...(await listConfigs(client, { prefix: root, timeout, signal })));
+    if (root.startsWith(prefix)) configs.push(...(await listRows(client, root, signal)));
   }
   return { configs, isPartial: true };
 }
+
+async function listRows(client: Client, prefix: string, signal: AbortSignal): Promise<ConfigRow[]> {
+  const configs = await listConfigs(client, { prefix, timeout, signal });
+  return configs.map(({ name, stable, canary }) => ({
+    name,
+    stable: stable && rowOf(stable),
+    canary: canary && rowOf(canary),
+  }));
+}
+
+/** `toJSON` returns `null` for a malformed time. */
+const rowOf = ({ publishedAt, ...release }: ReleaseInfo): ReleaseRow => ({
+  ...release,
+  time: publishedAt.toJSON() ?? "",
+});
 
 function parse(text: string): Promise<ConfigTree> {
   if (text.length > maxYamlLength) {

@@ -68,8 +68,11 @@ export const config: Workload = (cluster) => {
   }
 
   async function widen(app: App, publisher: ConfigReleases): Promise<void> {
-    const wait = app.pick([false, "verdicts"] as const);
-    const { outcome } = await publisher.widen({ percent: 100 }, { wait, timeout: 8000, onProgress: checkVerdict });
+    const waiting = app.pick([{ wait: false }, { wait: true, autoPromote: false }]);
+    const { outcome } = await publisher.widen(
+      { percent: 100 },
+      { ...waiting, timeout: 8000, onProgress: checkVerdict },
+    );
     if (outcome === "canary") world.note("canary widened");
   }
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, generateConfigKey, loadConfig, releaseSource } from "../../../../recipes/index.ts";
+import { ConfigReleases, generateEncryptionKey, loadConfig, releaseSource } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import type { ConfigDetail, ConfigList } from "../../../../server/tools/console/shared/configs.ts";
 import { silent } from "../../../recipes/releases-support.ts";
@@ -26,10 +26,13 @@ for (const target of targets()) {
       endpoints: member.endpoint,
       credentials: { username: "root", password: "password" },
     });
-    const [name, keys] = ["config/shop", generateConfigKey()];
-    const shop = new ConfigReleases(root, name, { keys });
+    const [name, encryptionKeys] = ["config/shop", [generateEncryptionKey()]];
+    const shop = new ConfigReleases(root, name, { encryptionKeys });
     await shop.publish({ token: "hunter2", limit: 1 }, { secrets: ["token"] });
     await new ConfigReleases(root, "config/other").publish({ limit: 1 });
+    // The console must not use the keys in its environment.
+    process.env["QUORATECTL_ENCRYPTION_KEYS"] = encryptionKeys.join();
+    using _restore = { [Symbol.dispose]: () => void delete process.env["QUORATECTL_ENCRYPTION_KEYS"] };
     await using server = await startConsole({ endpoints: member.endpoint });
     await using readOnly = await startConsole({ endpoints: member.endpoint, canWrite: false });
     const logIn = async (user: string, console = server) => {
@@ -57,7 +60,7 @@ for (const target of targets()) {
     assert.equal((await asRoot("/preview", { ...edit, text: "a: 1\n".repeat(10_000) })).status, 413);
     assert.equal((await asRoot("/publish", edit)).status, 200);
     assert.equal((await asRoot("/publish", { ...edit, text: "limit: 3" })).status, 409);
-    const { values, author } = (await shop.get({ secrets: "decrypted" }))!;
+    const { values, author } = (await shop.get({ secretFormat: "decrypted" }))!;
     assert.deepEqual([values, author], [{ token: "hunter2", limit: 2 }, "root"]);
 
     // Withdrawing a canary that another user has already withdrawn must not roll back the stable release.
@@ -65,7 +68,7 @@ for (const target of targets()) {
     await using _instance = await loadConfig({
       schema,
       logger: silent,
-      sources: [releaseSource(root, name, { keys })],
+      sources: [releaseSource(root, name, { encryptionKeys })],
     });
     const detail = async () => (await asViewer<ConfigDetail>(`/detail?name=${name}`)).body;
     await waitFor("the instance has reported", async () => (await detail()).instances.length === 1);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, generateConfigKey, loadConfig, releaseSource } from "../../../../../recipes/index.ts";
+import { ConfigReleases, generateEncryptionKey, loadConfig, releaseSource } from "../../../../../recipes/index.ts";
 import { connect } from "../../../../../sdk/index.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
 import { waitFor } from "../../../../support/wait.ts";
@@ -51,13 +51,13 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await confirm("Publish");
   await page.getByRole("region", { name: "Values of version 1" }).waitFor();
 
-  const [name, keys] = ["config/shop", generateConfigKey()];
-  const shop = new ConfigReleases(client, name, { keys });
+  const [name, encryptionKeys] = ["config/shop", [generateEncryptionKey()]];
+  const shop = new ConfigReleases(client, name, { encryptionKeys });
   const start = (instance: string) =>
     loadConfig({
       schema,
       logger,
-      sources: [releaseSource(client, name, { instance, keys, labels: { id: instance } })],
+      sources: [releaseSource(client, name, { instance, encryptionKeys, labels: { id: instance } })],
     });
   await using _a = await start("a");
   await using b = await start("b");
