@@ -3,8 +3,9 @@
 import type { CallOptions, Client, Codec, SchemaInput, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { validate } from "../../sdk/internal.ts";
+import type { RecipeOptions } from "../options.ts";
 import { checkedName } from "../ownership/contenders.ts";
-import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { GroupMemberList } from "./member-list.ts";
 import { type MemberRecord, memberCodec } from "./member-record.ts";
 import { type JoinOptions, Membership } from "./membership.ts";
@@ -14,11 +15,9 @@ import { type JoinOptions, Membership } from "./membership.ts";
  *
  * @experimental
  */
-export interface GroupOptions<S extends StandardSchema = StandardSchema> {
+export interface GroupOptions<S extends StandardSchema = StandardSchema> extends RecipeOptions {
   /** Standard Schema (zod, valibot, arktype, ...) that validates member data. Default: any JSON value. */
   readonly schema?: S;
-  /** The session that memberships are attached to. Default: the client's shared session. */
-  readonly session?: SessionInit | undefined;
 }
 
 /**

@@ -9,8 +9,6 @@ import { type LockOptions, Mutex } from "../lock/mutex.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 
-type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
-
 /**
  * Runs `body` unless it has already completed in this cluster. Concurrent callers wait for the one that is running it.
  * If `body` throws or its process crashes, the next caller runs it.
@@ -43,7 +41,7 @@ export async function runOnce(
      *
      * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed; nothing was written.
      */
-    readonly finish: (txn: AnyTxn) => Promise<void>;
+    readonly finish: (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>) => Promise<void>;
   }) => unknown,
   options: LockOptions & CallOptions = {},
 ): Promise<boolean> {
@@ -55,7 +53,7 @@ export async function runOnce(
     const { signal } = lock;
     if (await isDone(client, name, { signal })) return false;
     let isFinished = false;
-    const finish = async (txn: AnyTxn): Promise<void> => {
+    const finish = async (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<void> => {
       if (isFinished)
         throw new QuorateError(
           "FAILED_PRECONDITION",
@@ -76,7 +74,13 @@ const isDone = async (client: Client, name: string, options: CallOptions): Promi
 /**
  * Commits `txn` and the marker under the lock. After a lost response, the marker's value shows whether it was applied.
  */
-async function commitOnce(client: Client, name: string, lock: HeldLock, txn: AnyTxn, mark: string): Promise<void> {
+async function commitOnce(
+  client: Client,
+  name: string,
+  lock: HeldLock,
+  txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>,
+  mark: string,
+): Promise<void> {
   const guarded = client
     .txn()
     .if(lock.ifOwner(), compare(name).missing())

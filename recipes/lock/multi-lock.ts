@@ -16,8 +16,6 @@ import type { OwnershipLostError } from "../errors.ts";
 import { anySignal, WaitDeadline } from "../internal/waiting.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
-type Ops = readonly Op<unknown>[];
-
 const namesOf = (locks: readonly { readonly name: string }[]): string => locks.map(({ name }) => name).join(", ");
 
 /** A set of held locks, returned by {@link acquireLocks}. If one is lost, the whole set counts as lost. */
@@ -68,7 +66,7 @@ export class HeldLocks implements AsyncDisposable {
    *
    * @throws {OwnershipLostError} One of the locks is no longer held; nothing was written.
    */
-  async commit<Then extends Ops, Else extends Ops>(
+  async commit<Then extends readonly Op<unknown>[], Else extends readonly Op<unknown>[]>(
     txn: Txn<Then, Else>,
     options: CallOptions = {},
   ): Promise<TxnResult<Then, Else>> {

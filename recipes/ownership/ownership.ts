@@ -18,12 +18,10 @@ import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts
 import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
 import { backoff, cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
-import type { Session, SessionState } from "../session/session.ts";
+import type { Session } from "../session/session.ts";
 import { addLocalHolder } from "./local-holders.ts";
 import type { QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
-
-type Ops = readonly Op<unknown>[];
 
 /** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
 const watchDelayMs = 50;
@@ -93,10 +91,11 @@ export abstract class Ownership implements AsyncDisposable {
    * `held` and `suspended` mirror the session. The state changes from `released` to `lost` if the release finds
    * that the key was already gone.
    */
-  get state(): SessionState | "released" {
+  get state(): "held" | "suspended" | "lost" | "released" {
     this.#check();
     if (this.#lost !== undefined) return this.#lost.reason === "released" ? "released" : "lost";
-    return this.session.state;
+    const { state } = this.session;
+    return state === "closed" ? "lost" : state;
   }
 
   /** @internal Why ownership ended; `undefined` while it is held. */
@@ -130,7 +129,7 @@ export abstract class Ownership implements AsyncDisposable {
    *
    * @throws {OwnershipLostError} Ownership is no longer held; nothing was written.
    */
-  async commit<Then extends Ops, Else extends Ops>(
+  async commit<Then extends readonly Op<unknown>[], Else extends readonly Op<unknown>[]>(
     txn: Txn<Then, Else>,
     options: CallOptions = {},
   ): Promise<TxnResult<Then, Else>> {

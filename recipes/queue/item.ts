@@ -31,7 +31,6 @@ export interface Claim {
   readonly end: () => void;
 }
 
-type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 type Settlement = "done" | "fail" | "release";
 
 /** Maximum stored length of a failure reason, in characters. */
@@ -110,8 +109,11 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
    *   claimed), or `FAILED_PRECONDITION` if the item is already settled.
    */
-  done(txn: AnyTxn | undefined, options?: CallOptions): Promise<void>;
-  async done(first?: AnyTxn | CallOptions, second: CallOptions = {}): Promise<void> {
+  done(txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>, options?: CallOptions): Promise<void>;
+  async done(
+    first?: Txn<readonly Op<unknown>[], readonly Op<unknown>[]> | CallOptions,
+    second: CallOptions = {},
+  ): Promise<void> {
     const { client, idLeases } = this.#context;
     const [txn, options] = first !== undefined && "commit" in first ? [first, second] : [client.txn(), first ?? second];
     const { layout } = this.#context;
@@ -131,7 +133,11 @@ export class QueueItem<T = string> implements AsyncDisposable {
     });
   }
 
-  async #commitAndRetainId(txn: AnyTxn, idLeases: NonNullable<QueueContext["idLeases"]>, deadline: WaitDeadline) {
+  async #commitAndRetainId(
+    txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>,
+    idLeases: NonNullable<QueueContext["idLeases"]>,
+    deadline: WaitDeadline,
+  ) {
     const { layout } = this.#context;
     const { record } = this.#claim;
     // The lease may have been revoked. If a new one does not help, the error is about a lease in `txn`.
@@ -274,7 +280,11 @@ export class QueueItem<T = string> implements AsyncDisposable {
     await settling;
   }
 
-  async #commit(kind: Settlement, txn: AnyTxn, deadline: WaitDeadline): Promise<void> {
+  async #commit(
+    kind: Settlement,
+    txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>,
+    deadline: WaitDeadline,
+  ): Promise<void> {
     const { session, record } = this.#claim;
     const claimed = this.#context.layout.claimed + recordText(record);
     const settling = txn.if(this.ifOwner()).then(op.delete(this.#claimKey), op.delete(claimed));

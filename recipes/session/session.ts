@@ -24,7 +24,8 @@ import { backoff, isRetryable } from "../internal/waiting.ts";
  * State of a {@link Session}.
  * - `held`: the last keepalive was acknowledged in time.
  * - `suspended`: keepalives are failing, but the lease cannot have expired yet.
- * - `lost`: the lease has expired, may have expired, or was revoked. Final.
+ * - `lost`: the lease has expired, may have expired, or was revoked by another client. Final.
+ * - `closed`: the session or its client was closed before that. Final.
  */
 export type SessionState = LeaseState;
 
@@ -101,7 +102,8 @@ export class Session
   /** The current state. */
   get state(): SessionState {
     this.#check();
-    return this.#lost === undefined ? this.#lease.state : "lost";
+    if (this.#lost === undefined) return this.#lease.state;
+    return this.#lost.reason === "released" ? "closed" : "lost";
   }
 
   /** Aborts with a {@link SessionLostError} when the session is lost. Reading `aborted` checks the deadline first. */
@@ -109,7 +111,7 @@ export class Session
     return this.#deadlineSignal.signal;
   }
 
-  /** Why the session was lost; `undefined` while it is alive. */
+  /** @internal Why the session was lost; `undefined` while it is alive. */
   get lost(): SessionLostError | undefined {
     this.#check();
     return this.#lost;
@@ -121,7 +123,7 @@ export class Session
     return this.#lost === undefined ? this.#lease.remainingMs() : 0;
   }
 
-  /** Throws the {@link SessionLostError} if the session is lost. */
+  /** @internal Throws the {@link SessionLostError} if the session is lost. */
   throwIfLost(): void {
     this.#check();
     if (this.#lost !== undefined) throw this.#lost;
@@ -133,7 +135,7 @@ export class Session
   }
 
   /**
-   * Revokes the lease, which deletes all attached keys. The session then counts as lost, with reason `released`.
+   * Revokes the lease, which deletes all attached keys. `signal` aborts, and its error has the reason `released`.
    * Idempotent.
    *
    * Callbacks that run under its locks or leaderships come first: their signals abort, and the lease is revoked when they
@@ -216,7 +218,7 @@ export class Session
     this.#lost = lost;
     // Abort first, so that work under this session stops before any listener runs.
     this.#deadlineSignal.abort(lost);
-    this.#report("lost");
+    this.#report(reason === "released" ? "closed" : "lost");
     safeEmit(() => this.emit("close", reason === "released" ? undefined : lost));
     if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(this.client.clock, lost);
     if (reason === "deadline") void this.#revokeAfterLoss();
@@ -242,7 +244,7 @@ export class Session
 
   #report(state: SessionState): void {
     const previous = this.#reported;
-    if (state === previous || previous === "lost") return;
+    if (state === previous || previous === "lost" || previous === "closed") return;
     this.#reported = state;
     safeEmit(() => this.emit("state", state, previous));
   }

@@ -19,13 +19,13 @@ interface MetricConfiguration {
   readonly buckets?: number[];
 }
 
-interface Registry {
+interface PrometheusRegistry {
   removeSingleMetric(name: string): void;
 }
 
 /** The subset of the `prom-client` module that {@link collectMetrics} uses. */
 export interface PrometheusModule {
-  readonly register: Registry;
+  readonly register: PrometheusRegistry;
   /** @hidden */
   readonly Counter: new (
     configuration: MetricConfiguration,
@@ -69,7 +69,7 @@ export function collectMetrics(
     /** Prefix of all metric names. Default: `quorate_`. */
     readonly prefix?: string;
     /** The prom-client registry to use. Default: its global registry. */
-    readonly registry?: Registry;
+    readonly registry?: PrometheusRegistry;
     /**
      * Maps a lock or service name to the value of a `name` label on the lock, registration, resolution and service
      * request metrics. Every distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to

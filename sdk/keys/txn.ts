@@ -16,15 +16,13 @@ import type { Compare } from "./compare.ts";
 import { type Header, toHeader } from "./key-value.ts";
 import { Op, type OpContext, rangeRequest, unwrapResponse } from "./op.ts";
 
-type Ops = readonly Op<unknown>[];
-
 /** The result types of a list of operations, in order. */
-export type OpResults<List extends Ops> = {
+export type OpResults<List extends readonly Op<unknown>[]> = {
   readonly [Index in keyof List]: List[Index] extends Op<infer Result> ? Result : never;
 };
 
 /** The result of a txn. `succeeded` shows which branch ran and narrows the type of `responses`. */
-export type TxnResult<Then extends Ops, Else extends Ops> =
+export type TxnResult<Then extends readonly Op<unknown>[], Else extends readonly Op<unknown>[]> =
   | {
       readonly succeeded: true;
       readonly header: Header;
@@ -40,8 +38,8 @@ export type TxnResult<Then extends Ops, Else extends Ops> =
 
 interface Parts {
   readonly compares: readonly Compare[];
-  readonly success: Ops;
-  readonly failure: Ops;
+  readonly success: readonly Op<unknown>[];
+  readonly failure: readonly Op<unknown>[];
 }
 
 /**
@@ -58,7 +56,7 @@ interface Parts {
  * if (result.succeeded) console.log(result.responses[1]?.value);
  * else console.log("now it is", result.responses[0]?.value);
  */
-export class Txn<Then extends Ops = [], Else extends Ops = []> {
+export class Txn<Then extends readonly Op<unknown>[] = [], Else extends readonly Op<unknown>[] = []> {
   readonly #invoker: UnaryInvoker;
   readonly #context: OpContext;
   readonly #parts: Parts;
@@ -83,7 +81,7 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
 
   /** Adds operations to run when every condition holds. They run in order and see each other's writes. */
   // biome-ignore lint/suspicious/noThenProperty: matches etcd's API. Awaiting the builder is rejected below.
-  then<const Added extends Ops>(...ops: Added): Txn<[...Then, ...Added], Else> {
+  then<const Added extends readonly Op<unknown>[]>(...ops: Added): Txn<[...Then, ...Added], Else> {
     const [resolve, reject] = ops as readonly unknown[];
     if (typeof resolve === "function" && typeof reject === "function") {
       reject(new InvalidArgumentError("a txn cannot be awaited; call commit() on it"));
@@ -95,7 +93,7 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
   }
 
   /** Adds operations to run if any condition fails. */
-  else<const Added extends Ops>(...ops: Added): Txn<Then, [...Else, ...Added]> {
+  else<const Added extends readonly Op<unknown>[]>(...ops: Added): Txn<Then, [...Else, ...Added]> {
     for (const operation of ops) checkSameVersion(operation, "operation");
     const { compares, success, failure } = this.#parts;
     return new Txn(this.#invoker, this.#context, { compares, success, failure: [...failure, ...ops] });

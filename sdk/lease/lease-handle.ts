@@ -11,9 +11,10 @@ import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts"
 
 /**
  * The state of a lease. `held`: the last keepalive was acknowledged in time. `suspended`: keepalives are failing, but
- * the lease cannot have expired yet. `lost`: it has expired or may have; final.
+ * the lease cannot have expired yet. `lost`: it has expired or may have. `closed`: `close()` or
+ * `detach()` was called before that. The last two are final.
  */
-export type LeaseState = "held" | "suspended" | "lost";
+export type LeaseState = "held" | "suspended" | "lost" | "closed";
 
 export interface LeaseTimes {
   readonly ttlMs: number;
@@ -93,8 +94,7 @@ export class LeaseHandle
   /** The current state. Reading it checks the clock first. */
   get state(): LeaseState {
     this.check();
-    if (this.#lost !== undefined) return "lost";
-    return this.#isLate ? "suspended" : "held";
+    return this.#currentState();
   }
 
   /**
@@ -124,7 +124,7 @@ export class LeaseHandle
   }
 
   /**
-   * Revokes the lease, which deletes its keys. The handle is considered lost from the start of the call. It is not an
+   * Revokes the lease, which deletes its keys. `signal` aborts at the start of the call. It is not an
    * error if the lease has already expired or been revoked.
    */
   close(options: CallOptions = {}): Promise<void> {
@@ -135,7 +135,7 @@ export class LeaseHandle
   }
 
   /**
-   * Stops the keepalives without revoking the lease, so that it expires on the server. The handle is considered lost.
+   * Stops the keepalives without revoking the lease, so that it expires on the server. `signal` aborts.
    */
   detach(): void {
     this.markLost("released", "it was detached by its holder");
@@ -209,13 +209,18 @@ export class LeaseHandle
     }
   }
 
+  #currentState(): LeaseState {
+    if (this.#lost !== undefined) return this.#lost.reason === "released" ? "closed" : "lost";
+    return this.#isLate ? "suspended" : "held";
+  }
+
   #report(): void {
-    const state = this.#lost !== undefined ? "lost" : this.#isLate ? "suspended" : "held";
+    const state = this.#currentState();
     const previous = this.#reported;
     if (state === previous) return;
     this.#reported = state;
     this.emit("state", state, previous);
-    if (state === "lost") this.emit("close", this.#lost?.reason === "released" ? undefined : this.#lost);
+    if (this.#lost !== undefined) this.emit("close", state === "lost" ? this.#lost : undefined);
   }
 }
 

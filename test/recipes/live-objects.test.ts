@@ -33,6 +33,7 @@ const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<unk
 const starters: { readonly [name: string]: (client: Client) => LiveObject | Promise<LiveObject> } = {
   client: (client) => client,
   lease: (client) => client.lease.open({ ttl: "60s" }),
+  session: (client) => openSession(client),
   collection: (client) => client.watchCollection({ prefix: "users/" }),
   membership: (client) => new Group(client, "group").join(),
   "member list": (client) => new Group(client, "group").members(),
@@ -52,7 +53,7 @@ for (const [name, start] of Object.entries(starters)) {
     await waitFor("the close event", () => errors.length > 0);
     await client.close();
     assert.deepEqual(errors, [undefined]);
-    if (live.state !== undefined) assert.equal(live.state, name === "lease" ? "lost" : "closed");
+    if (live.state !== undefined) assert.equal(live.state, "closed");
   });
 }
 

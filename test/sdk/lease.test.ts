@@ -61,7 +61,7 @@ function againstServers(world: World): void {
     const lease = await client.lease.adopt(id);
     await untilRenewed(lease);
     lease.detach();
-    assert.deepEqual([lease.state], ["lost"]);
+    assert.deepEqual([lease.state], ["closed"]);
     await waitFor("the lease has expired", async () => (await client.lease.timeToLive(id)) === undefined);
     const error = await rejection(client.lease.adopt(id));
     assert(error instanceof QuorateError && error.code === "LEASE_NOT_FOUND");
@@ -97,7 +97,7 @@ simulate("an open lease outlives its TTL many times over; closing the client rev
   assert.equal((await observer.kv.get(key))?.leaseId, lease.id);
   await client.close({ timeout: "60s" });
   assert.equal(await observer.kv.get(key), undefined);
-  assert.deepEqual([lease.state, lease.lost?.reason, lease.remainingMs()], ["lost", "released", 0]);
+  assert.deepEqual([lease.state, lease.lost?.reason, lease.remainingMs()], ["closed", "released", 0]);
 });
 
 simulate(
