@@ -58,6 +58,11 @@ export class ListWatch<T> {
     return this.#watch?.horizon ?? 0n;
   }
 
+  /** Asks the server to advance {@link revision}, which otherwise ignores changes outside the range for minutes. */
+  requestProgress(): void {
+    this.#watch?.requestProgress();
+  }
+
   /** Milliseconds since the state was last known to be up to date; 0 while it is. */
   staleForMs(): number {
     const brokenMs = this.#brokenSinceMs === undefined ? 0 : this.#client.clock.nowMs() - this.#brokenSinceMs;

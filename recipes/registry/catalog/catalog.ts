@@ -145,6 +145,11 @@ export class Catalog
     return this.#range.staleForMs();
   }
 
+  /** @internal Advances `revision` to that of the store soon, even if no service has changed. */
+  requestProgress(): void {
+    this.#range.requestProgress();
+  }
+
   /** @internal Whether a recent outage of the cluster can explain expired instances. */
   get isAfterOutage(): boolean {
     return this.#range.isAfterOutage;

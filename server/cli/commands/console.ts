@@ -72,6 +72,7 @@ async function run(context: CommandContext): Promise<void> {
       tls,
       hostNames,
       namespace: context.namespace,
+      servicePrefix: context.flags.isSet("service-prefix") ? context.flags.string("service-prefix") : undefined,
       canWrite: flags.boolean("write"),
       assetsDir,
       version: productVersion,

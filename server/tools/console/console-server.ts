@@ -31,6 +31,8 @@ export interface ConsoleOptions {
   readonly hostNames: readonly string[];
   /** The namespace of those clients, which the UI shows. Default: none. */
   readonly namespace?: string;
+  /** The `servicePrefix` option of those clients, for the commands that the UI suggests. */
+  readonly servicePrefix?: string | undefined;
   /** If false, the console is read-only. */
   readonly canWrite: boolean;
   /** Directory that contains the built UI. */
@@ -94,6 +96,7 @@ export class ConsoleServer {
       cookieName: `quorate-console-${port}`,
       isSecure: tls !== undefined,
       namespace: options.namespace || undefined,
+      servicePrefix: options.servicePrefix,
       canWrite: options.canWrite,
       version: options.version,
       clock,

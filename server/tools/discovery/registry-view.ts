@@ -160,6 +160,11 @@ export class RegistryView {
     return Math.max(this.#lastIndex, (revision + 1) * stepsPerRevision - 1);
   }
 
+  /** Advances {@link horizon} soon. The view does not otherwise learn of revisions that changed no service. */
+  requestProgress(): void {
+    this.#catalog?.requestProgress();
+  }
+
   /** Milliseconds since the view was last known to be current, or 0 if it is current. */
   staleForMs(): number {
     return this.#catalog?.staleForMs() ?? 0;

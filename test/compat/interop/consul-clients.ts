@@ -10,14 +10,23 @@ import { startBackground } from "./background-program.ts";
 import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
 import { type Outcome, outcomeOf, runCases } from "./outcomes.ts";
 
-const flags = ["--user=root:root", "--consul-register", "--check-allow=127.0.0.1:*", "--consul-kv-prefix=*"];
+const flags = ["--user=registry:registry", "--consul-register", "--check-allow=127.0.0.1:*", "--consul-kv-prefix=*"];
 
 const connectAsRoot = (members: readonly ServerUnderTest[]): Promise<Client> =>
   connect({ endpoints: endpointsOf(members), credentials: { username: "root", password: "root" } });
 
+/** Gives the registry server a role that covers only the registry. It writes because it runs the health checker. */
+async function addRegistryUser({ auth }: Client): Promise<void> {
+  await auth.roles.add("registry");
+  await auth.roles.grantPermission("registry", "readwrite", { prefix: "services/" });
+  await auth.users.add("registry", "registry");
+  await auth.users.grantRole("registry", "registry");
+}
+
 export async function tryConsulGo(program: string, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
   await using client = await connectAsRoot(members);
   await enableAuth(client, ["web"]);
+  await addRegistryUser(client);
   await client.kv.put("config/web/color", "blue");
   await client.kv.put("config/web/db/url", "postgres://db");
   await using discovery = await startDiscoveryProcess(members, flags);
@@ -30,6 +39,7 @@ export async function tryConsulGo(program: string, members: readonly ServerUnder
 export async function trySpringConsul(jar: string, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
   await using client = await connectAsRoot(members);
   await enableAuth(client, ["orders"]);
+  await addRegistryUser(client);
   for (const prefix of ["config/orders,", "config/application"]) {
     await client.auth.roles.grantPermission("orders", "read", { prefix });
   }

@@ -11,11 +11,26 @@ import { endpointsOf, startDiscoveryProcess, waitWhileRunning } from "./discover
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
 export async function tryGoZero(program: string, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
+  const prefixed = await tryKey(program, members, "services/user.rpc");
+  const plain = await tryKey(program, members, "user.rpc", "none");
+  return [...prefixed, ...plain.map((outcome) => ({ ...outcome, case: `${outcome.case}, without a prefix` }))];
+}
+
+/** `key` is go-zero's `Etcd.Key`. */
+async function tryKey(
+  program: string,
+  members: readonly ServerUnderTest[],
+  key: string,
+  servicePrefix?: string,
+): Promise<readonly Outcome[]> {
   const hosts = endpointsOf(members).map((endpoint) => new URL(endpoint).host);
-  await using client = await connect(endpointsOf(members));
+  await using client = await connect({ endpoints: endpointsOf(members), ...(servicePrefix && { servicePrefix }) });
   await using catalog = await new Registry(client).openCatalog();
-  await using discovery = await startDiscoveryProcess(members);
-  await using publisher = startBackground({ program, args: [hosts.join(), "user.rpc", "10.0.0.7:8080"] });
+  await using discovery = await startDiscoveryProcess(
+    members,
+    servicePrefix === undefined ? [] : [`--service-prefix=${servicePrefix}`],
+  );
+  await using publisher = startBackground({ program, args: [hosts.join(), key, "10.0.0.7:8080"] });
   const resolver = new Resolver();
   resolver.setServers([`127.0.0.1:${discovery.dnsPort}`]);
   const entries = async () => (await ask(`${discovery.url}/v1/health/service/user.rpc?passing`)).json;

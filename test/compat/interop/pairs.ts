@@ -128,7 +128,7 @@ const experimental: Pairs = (client, peer) => {
       "Go resolves only our healthy instances",
       () =>
         checkOtherResolver(new Registry(client), "pairs/go/service", async () =>
-          JSON.parse(`[${await peer.ask("resolve", "pairs/go/service")}]`),
+          JSON.parse(`[${await peer.ask("resolve", "services/pairs/go/service")}]`),
         ),
     ],
   ];

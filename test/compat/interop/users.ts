@@ -4,6 +4,7 @@ import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { tryConsulGo, trySpringConsul } from "./consul-clients.ts";
 import { tryCoreDns } from "./coredns.ts";
 import { prepareReaders } from "./discovery.ts";
+import { tryGoResolver } from "./go-resolver.ts";
 import { tryGoZero } from "./go-zero.ts";
 import { tryHaproxy } from "./haproxy.ts";
 import { tryOutage } from "./outage.ts";
@@ -37,6 +38,16 @@ const go: User = {
   prepare() {
     const program = buildGo("go");
     return (members) => runCases({ program, args: [] }, [hostsOf(members)]);
+  },
+};
+
+const goResolver: User = {
+  name: "go-resolver",
+  implementation: "etcd's gRPC resolver and endpoint manager for Go",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("go/resolver");
+    return (members) => tryGoResolver(program, members);
   },
 };
 
@@ -196,6 +207,7 @@ const xdsClient = (name: string, client: string, programs: readonly string[], pr
 
 export const users: readonly User[] = [
   go,
+  goResolver,
   recipes,
   jetcd,
   pythonLibrary("etcd3gw", "Python's etcd3gw, over the JSON gateway"),

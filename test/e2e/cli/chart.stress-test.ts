@@ -142,7 +142,7 @@ describe("the Helm chart", { skip }, () => {
     await helm("install", "quorate", chartDir, image, "--set=backup.existingClaim=backups");
     for (const ordinal of [0, 1, 2]) await kubernetes.startPod(ordinal);
     ids = await untilVoters(3);
-    const context = await asRoot("app", "create", "shop", "--output", "-");
+    const context = await asRoot("app", "create", "shop", "--keys", "shop", "--output", "-");
     const env = { QUORATECTL_CONTEXT: join(dir, "shop.json") };
     writeFileSync(env.QUORATECTL_CONTEXT, context, { mode: 0o600 });
     shop = kubernetes.launch([process.execPath, "--input-type=module", "-e", application], env);

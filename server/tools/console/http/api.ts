@@ -25,6 +25,7 @@ export interface ConsoleApiOptions {
   /** Whether the console serves HTTPS. Sets the cookie's `Secure` attribute. */
   readonly isSecure: boolean;
   readonly namespace?: string | undefined;
+  readonly servicePrefix?: string | undefined;
   readonly canWrite: boolean;
   readonly version: string;
   readonly clock: Clock;
@@ -54,7 +55,7 @@ export class ConsoleApi {
   constructor(options: ConsoleApiOptions) {
     this.#options = options;
     const { app } = this;
-    const { authenticator, cookieName, isSecure, namespace, canWrite, version } = options;
+    const { authenticator, cookieName, isSecure, namespace, servicePrefix, canWrite, version } = options;
     const cookie = { path: "/ui", httpOnly: true, sameSite: "Strict", secure: isSecure } as const;
 
     app.onError((error, c) => this.#respondWithError(c, error));
@@ -73,7 +74,7 @@ export class ConsoleApi {
     app.get("/session", checkCsrf(), async (c) => {
       const user = authenticator.userOf(getCookie(c, cookieName));
       const isLoginRequired = user === undefined && (await authenticator.isAuthEnabled());
-      return json(c, { isLoginRequired, user, namespace, canWrite, version });
+      return json(c, { isLoginRequired, user, namespace, servicePrefix, canWrite, version });
     });
     app.post("/login", checkCsrf(), limitBody(maxLoginBytes), async (c) => {
       const { name: username, password } = validate(loginSchema, await readJson(c));

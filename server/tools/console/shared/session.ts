@@ -6,6 +6,8 @@ export interface SessionState {
   readonly user?: string;
   /** The prefix that all keys on the pages are relative to. */
   readonly namespace?: string;
+  /** The value of --service-prefix, if it is set. */
+  readonly servicePrefix?: string;
   readonly canWrite: boolean;
   readonly version: string;
 }

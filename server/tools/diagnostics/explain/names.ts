@@ -71,12 +71,13 @@ const maxNear = 3;
 /** Suggests similar names: the same name with another kind, a misspelling, or a parent or child path. */
 export async function findNear({ client, name, signal }: ExplainContext, kind: Kind): Promise<readonly Finding[]> {
   const found = new Map<string, { readonly guess: Guess; readonly distance: number }>();
-  for (const range of rangesNear(name)) {
+  const root = kind === "service" ? client.servicePrefix : "";
+  for (const range of rangesNear(root + name)) {
     // Do not suggest keys that the user cannot read.
     const page = await listKeyLeases(client, range, { limit: maxKeys, signal }).catch(ignoreCodes("PERMISSION_DENIED"));
     for (const info of page?.keys ?? []) {
       const candidate = guess(info);
-      const distance = distanceOf(candidate.name, name);
+      const distance = distanceOf(candidate.name, root + name) ?? distanceOf(candidate.name, name);
       const id = `${candidate.kind} ${candidate.name}`;
       if (distance !== undefined && !found.has(id)) found.set(id, { guess: candidate, distance });
     }

@@ -266,10 +266,11 @@ testEachStore("indexes are valid across servers of the same store", async (store
   const path = "/v1/health/service/web";
   const [atOlder, atYounger] = [await older.get(path), await younger.get(path)];
   assert(atYounger.index > atOlder.index, "it does not know that nothing has changed before it came");
-  await waitFor("the older one has heard of the other keys", () => older.view.horizon >= atYounger.index);
   const next = older.get(`${path}?index=${atYounger.index}&wait=1m`);
   await waitFor("it waits", () => clock.nextDueMs !== undefined);
-  assert(clock.nextDueMs! >= 60_000, "as long as if the index were its own");
+  await waitFor("the older one has heard of the other keys", () => older.view.horizon >= atYounger.index);
+  await clock.advance(5000);
+  await waitFor("it waits as long as if the index were its own", () => (clock.nextDueMs ?? 0) >= 55_000);
   await client.kv.put("services/web/more", goValue("10.0.0.2:80"));
   const answers = [await next, await younger.get(`${path}?index=${atYounger.index}`)];
   assert.deepEqual(

@@ -8,10 +8,14 @@ const text = texts({ en: { copy: "Copy" }, zh: { copy: "复制" } });
 
 /** A shell command with a copy button. */
 export function Command({ children }: { readonly children: string }): JSX.Element {
-  const namespace = session.value?.namespace;
-  // The names in these commands are relative to the console's namespace.
+  const { namespace, servicePrefix } = session.value ?? {};
+  // The names in these commands are relative to the console's namespace and service prefix.
+  const flags = [
+    ...(namespace === undefined ? [] : [`--namespace=${shellQuote(namespace)}`]),
+    ...(servicePrefix === undefined ? [] : [`--service-prefix=${shellQuote(servicePrefix)}`]),
+  ];
   const command = children.replace(/^quorate(?= (config|service|lock|explain|get|lease revoke) )/, (program) =>
-    namespace === undefined ? program : `${program} --namespace=${shellQuote(namespace)}`,
+    [program, ...flags].join(" "),
   );
   return (
     <span class="command">

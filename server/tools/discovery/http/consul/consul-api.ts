@@ -170,6 +170,7 @@ export class ConsulApi {
       const restMs = endMs - clock.nowMs();
       if (restMs <= 0) return;
       const isUnknownIndex = seen > view.horizon;
+      if (isUnknownIndex) view.requestProgress();
       await held.hold(subject, isUnknownIndex ? Math.min(restMs, unknownIndexWaitMs) : restMs, signal);
       if (isUnknownIndex && seen > view.horizon) return;
     }
