@@ -4,6 +4,7 @@ import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { awaitWatch, retry, retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { checkedName, lenientText } from "../ownership/contenders.ts";
 import { OrphanKeyCleaner } from "../ownership/orphan-key-cleaner.ts";
@@ -36,6 +37,7 @@ export class Barrier {
 
   /** Sends no requests. `name` is the barrier's key and must not be empty. */
   constructor(client: Client, name: string) {
+    checkClient(client);
     this.name = checkedName(name);
     this.#client = client;
   }

@@ -1,7 +1,9 @@
 // The source that reads plain keys.
+
 import { bytesCodec, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
 import {
@@ -33,6 +35,7 @@ export function clusterSource(
   client: Client,
   keys: { readonly key: string } | { readonly prefix: string },
 ): ConfigSource {
+  checkClient(client);
   checkOptions(keys, ["key", "prefix"], "clusterSource");
   if (Object.keys(keys ?? {}).length !== 1) {
     throw new InvalidArgumentError("invalid clusterSource options: expected either `key` or `prefix`");

@@ -3,6 +3,7 @@
 
 import { type CallOptions, type Client, compare, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { backoff, isRetryable, readFromCluster } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../lock/mutex.ts";
@@ -45,6 +46,7 @@ export async function runOnce(
   }) => unknown,
   options: LockOptions & CallOptions = {},
 ): Promise<boolean> {
+  checkClient(client);
   checkOptions(options, ["session", "label", "signal", "timeout"], "runOnce");
   const { session, label, ...waitOptions } = options;
   if (await isDone(client, name, waitOptions)) return false;

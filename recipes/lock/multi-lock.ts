@@ -1,4 +1,5 @@
 // Acquires several locks in a global order, which prevents deadlocks between callers.
+
 import {
   type CallOptions,
   type Client,
@@ -13,6 +14,7 @@ import {
 } from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import type { OwnershipLostError } from "../errors.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { anySignal, WaitDeadline } from "../internal/waiting.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
@@ -133,6 +135,7 @@ export class HeldLocks implements AsyncDisposable {
  * await both.commit(client.txn().then(op.put("accounts/1", "90"), op.put("accounts/2", "110")));
  */
 export async function acquireLocks(locks: readonly Lockable[], options: CallOptions = {}): Promise<HeldLocks> {
+  for (const { client } of locks) checkClient(client);
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
   if (ordered.length === 0) throw new InvalidArgumentError("invalid locks: expected at least one lock");

@@ -1,14 +1,14 @@
 // Selects the session that a recipe uses: a given one, or one shared by the recipes of a client. Existing locks are
 // never moved to a new session; after a loss, only new operations get one.
 
-import { inspect } from "node:util";
-import { type CallOptions, type Client, InvalidArgumentError, type SessionOptions } from "../../sdk/index.ts";
+import type { CallOptions, Client, SessionOptions } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { graceMsOf, toMs } from "../../sdk/internal.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { backoff, isRetryable, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, ttlDefault, withClientDefaults } from "./session.ts";
 
@@ -115,19 +115,16 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
  * const session = await sharedSession(client);
  * session.once("close", (error) => console.log("all locks of this process have ended:", error?.message));
  */
-export const sharedSession = (client: Client, options: CallOptions = {}): Promise<Session> =>
-  waitForCluster(client, "the shared session", options, ({ signal, onError }) =>
+export async function sharedSession(client: Client, options: CallOptions = {}): Promise<Session> {
+  checkClient(client);
+  return waitForCluster(client, "the shared session", options, ({ signal, onError }) =>
     sharedSource(client).get(signal, onError),
   );
+}
 
 /** Resolves a recipe's `session` option. */
 export function sessionsOf(client: Client, choice: SessionInit | undefined): Sessions {
-  if (typeof (client as Partial<Client> | undefined)?.txn !== "function") {
-    throw new InvalidArgumentError(
-      `invalid client: expected a Client from \`connect\`, got ${inspect(client, { depth: 0 })}`,
-    );
-  }
-  checkSameVersion(client, "client");
+  checkClient(client);
   checkSameVersion(choice, "session");
   if (choice === undefined) return sharedSource(client);
   if (!(choice instanceof Session)) return sharedSource(client, choice);

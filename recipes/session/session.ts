@@ -17,6 +17,7 @@ import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, formatLeaseId, type LeaseLostReason, toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { backoff, isRetryable } from "../internal/waiting.ts";
 
@@ -269,6 +270,7 @@ export function withClientDefaults<Options extends SessionOptions>(client: Clien
  * @throws {QuorateError} `INVALID_ARGUMENT` if the TTL is less than four election timeouts of the cluster.
  */
 export async function openSession(client: Client, options: SessionOptions & CallOptions = {}): Promise<Session> {
+  checkClient(client);
   const { ttl = ttlDefault, margin, ...others } = withClientDefaults(client, options);
   const lease = await client.lease.open({ ttl, ...(margin === undefined ? {} : { margin }), ...others });
   return new Session(client, lease);

@@ -17,6 +17,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { encodeValue } from "../../sdk/internal.ts";
+import { checkClient } from "../internal/check-client.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
@@ -63,6 +64,7 @@ export class Topic<T = string> {
    * @throws {InvalidArgumentError} `retention` is less than 10 s.
    */
   constructor(client: Client, name: string, options: TopicOptions<T> = {}) {
+    checkClient(client);
     checkOptions(options, ["codec", "retention"], "Topic");
     this.name = checkedName(name);
     this.#client = client;

@@ -1,9 +1,11 @@
 // The publisher's API for configuration releases. Each method checks its arguments, and hands the work to the module that
 // implements it.
+
 import { type CallOptions, type Client, InvalidArgumentError } from "../../../sdk/index.ts";
 import { brand } from "../../../sdk/internal/copies.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
+import { checkClient } from "../../internal/check-client.ts";
 import type { ConfigTree } from "../config-tree.ts";
 import { CallTimeout, Publisher } from "./publisher.ts";
 import {
@@ -67,6 +69,7 @@ export class ConfigReleases {
 
   /** @throws {InvalidArgumentError} The name is empty or ends in a slash, or an encryption key is malformed. */
   constructor(client: Client, name: string, options: ConfigReleasesOptions = {}) {
+    checkClient(client);
     checkOptions(options, ["encryptionKeys", "author"], "ConfigReleases");
     this.name = name;
     this.#publisher = new Publisher(client, name, options);

@@ -1,6 +1,8 @@
 // Finds the configurations that have releases.
+
 import type { CallOptions, Client, KeyInfo, KeyRange } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkClient } from "../../internal/check-client.ts";
 import { retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { codecs, currentSuffix, historyEntryOf, infoOf } from "./release-layout.ts";
 import type { ReleaseInfo } from "./release-types.ts";
@@ -31,6 +33,7 @@ export async function listConfigs(
   return waitForCluster(client, "the list of configurations", callOptions, async (deadline) => {
     const configs = [];
     for await (const key of keysUnder(client, prefix, deadline)) {
+      checkClient(client);
       if (!key.endsWith(currentSuffix)) continue;
       const stored = await retryRead(deadline, (signal) => client.kv.get(key, { codec: codecs.current, signal }));
       // Any application may have a key with this suffix.

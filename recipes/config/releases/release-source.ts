@@ -1,7 +1,9 @@
 // The source that follows releases.
+
 import { hostname } from "node:os";
 import { type Client, InvalidArgumentError, QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkClient } from "../../internal/check-client.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import type { HealthCheck } from "../../registry/registration/health-probe.ts";
@@ -83,6 +85,7 @@ export interface ReleaseSourceOptions {
  * @experimental
  */
 export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): ConfigSource {
+  checkClient(client);
   checkOptions(
     options,
     ["instance", "labels", "encryptionKeys", "check", "jsonSchema", "report", "allowEarlierRelease", "session"],

@@ -7,6 +7,7 @@
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkClient } from "../../internal/check-client.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf } from "../calls/destination.ts";
 import { authorityOf } from "../calls/grpc-channel.ts";
@@ -128,6 +129,7 @@ export function registerGrpcResolver(
   registry: Registry,
   options: GrpcResolverOptions = {},
 ): Disposable {
+  checkClient(registry.client);
   checkOptions(
     options,
     ["scheme", "authority", "serviceConfig", "portName", "filter", "nested", "keepLast", "preferredZones"],
