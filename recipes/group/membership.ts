@@ -137,8 +137,7 @@ export class Membership<T = unknown>
    *   background, and the key expires with its session at the latest.
    */
   async close(options: CallOptions = {}): Promise<void> {
-    const result = await this.#presence.close(options);
-    if (!result.removed) throw result.error;
+    await this.#presence.close(options);
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -153,7 +152,7 @@ export class Membership<T = unknown>
       await this.#waitFor(options, (signal) => this.#presence.reconciler.publish(signal));
     } catch (error) {
       // An unconfirmed removal is retried in the background, and must not replace the reason for the failure.
-      await this.#presence.close({});
+      await this.close().catch(() => undefined);
       throw error;
     }
   }

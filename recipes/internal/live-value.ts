@@ -1,6 +1,5 @@
-// An observable value: its current state, a promise for the first state, and an iterator of changes.
+// An observable value: its current state, a callback for the first state, and an iterator of changes.
 import { ClosedError } from "../../sdk/index.ts";
-import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { LatestQueue } from "./latest-queue.ts";
 
 export class LiveValue<T> {
@@ -25,12 +24,7 @@ export class LiveValue<T> {
     return this.#current;
   }
 
-  /** Resolves on the first value and rejects if closed before that. Keeps the process alive while pending. */
-  get ready(): Promise<void> {
-    return keepAliveDuring(this.#first);
-  }
-
-  /** Like {@link ready}, but does not keep the process alive. */
+  /** Calls `onReady` on the first value, or `onNever` if it ends before that. Does not keep the process alive. */
   whenReady(onReady: () => void, onNever: (error: Error) => void): void {
     this.#first.then(onReady, onNever);
   }
@@ -56,7 +50,7 @@ export class LiveValue<T> {
     return queue;
   }
 
-  /** Ends all iterators. `what` names the closed object in the error of {@link ready}. */
+  /** Ends all iterators. `what` names the closed object in the error of {@link whenReady}. */
   end(what: string): void {
     this.#isEnded = true;
     this.#onNever(new ClosedError(`${what} is closed`));

@@ -47,7 +47,10 @@ export const retryDelayMs = (random: Random, attempt: number, maxMs: number = 10
   backoffMs({ initialMs: 20, maxMs }, attempt, random);
 
 /** The sources of time and randomness, which a recipe takes from its client. */
-export type Timing = Pick<Client, "clock" | "random">;
+export interface Timing {
+  readonly clock: Clock;
+  readonly random: Random;
+}
 
 /** For work that has no client, or that waits for something other than the cluster. */
 export const systemTiming: Timing = { clock: systemClock, random: systemRandom };

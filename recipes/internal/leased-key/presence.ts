@@ -9,15 +9,6 @@ import type { Session } from "../../session/session.ts";
 import { anySignal, cleanupTimeoutMs, connectionError, timeLimit } from "../waiting.ts";
 import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
 
-/** Result of deregistering an instance or leaving a group. */
-export type RemovalResult =
-  | { readonly removed: true }
-  /**
-   * The cluster did not confirm the removal in time. It is retried in the background, and the key expires with its
-   * session at the latest. Until then other clients may still see it.
-   */
-  | { readonly removed: false; readonly error: IndeterminateError };
-
 /**
  * Why a presence ended.
  * - `replaced`: another process overwrote the key.
@@ -106,31 +97,31 @@ export class Presence<C> {
     this.#options.onChange(error);
   }
 
-  /** Deletes the key and stops. Never rejects, so that shutdown works while the cluster is unavailable. */
-  async close(options: CallOptions): Promise<RemovalResult> {
+  /** Deletes the key and stops. Rejects like {@link remove}. */
+  async close(options: CallOptions): Promise<void> {
     this.finish("closed", undefined);
     return this.remove(options, (signal) => this.reconciler.close(signal));
   }
 
-  /** Waits for `work`, which deletes the key, for at most `timeout` (default: 3 s). */
+  /**
+   * Waits for `work`, which deletes the key, for at most `timeout` (default: 3 s).
+   *
+   * @throws {IndeterminateError} The removal was not confirmed. The key expires with its session at the latest.
+   */
   async remove(
     { signal: given, timeout = cleanupTimeoutMs }: CallOptions,
     work: (signal: AbortSignal) => Promise<void>,
-  ): Promise<RemovalResult> {
+  ): Promise<void> {
     const limit = timeLimit(this.#options.client.clock, toMs(timeout, "timeout"));
     const deadline = anySignal(limit.signal, given);
     try {
       await work(deadline.signal);
-      return { removed: true };
     } catch (error) {
       const isLate = deadline.signal.aborted;
       const cause = isLate ? this.lastError : error;
       const state = isLate ? "no confirmation from the cluster, retrying in the background" : "it is still registered";
       const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
-      return {
-        removed: false,
-        error: new IndeterminateError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause }),
-      };
+      throw new IndeterminateError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause });
     } finally {
       deadline.stop();
       limit.dispose();

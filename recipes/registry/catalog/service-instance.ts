@@ -46,7 +46,7 @@ export interface ServiceInstance extends Endpoint {
   readonly service: string;
   /** The key in the store. It does not exist while the instance is unhealthy or drained. */
   readonly key: string;
-  /** See {@link Registration.registrationId}; `undefined` if another client library registered the instance. */
+  /** A random UUID that tells this instance from others with the same `id`; `undefined` if another client library registered it. */
   readonly registrationId: string | undefined;
   /** The lease that the instance is attached to; `0n` for none. */
   readonly leaseId: bigint;

@@ -126,7 +126,7 @@ export class Registration
   readonly address: string;
   /** The key in the store. */
   readonly key: string;
-  /** A random UUID that distinguishes this registration from others with the same instance ID. */
+  /** @internal A random UUID that distinguishes this registration from others with the same instance ID. */
   readonly registrationId: string;
   readonly #client: Client;
   /** The part of the key after the service name, without the per-process suffix. */
@@ -268,8 +268,7 @@ export class Registration
     this.#presence.hide();
     this.#statusKey.hide();
     this.#report(undefined);
-    const result = await this.#presence.remove(options, (signal) => this.#reconciler.unpublish(signal));
-    if (!result.removed) throw result.error;
+    await this.#presence.remove(options, (signal) => this.#reconciler.unpublish(signal));
   }
 
   /**
@@ -301,12 +300,11 @@ export class Registration
     checkOptions(options, ["signal", "timeout"], "close");
     this.#probe?.close();
     this.#presence.finish("closed", undefined);
-    const result = await this.#presence.remove(options, async (signal) => {
+    await this.#presence.remove(options, async (signal) => {
       await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]).finally(() =>
         this.#client.work.registrations.delete(this),
       );
     });
-    if (!result.removed) throw result.error;
   }
 
   /** Calls `close()` at the end of an `await using` block. */
