@@ -247,7 +247,7 @@ eachTarget((world) => {
     using caller = new Caller(`${scheme}:///${service}`, { "grpc.client_idle_timeout_ms": 1000 });
     assert.equal(await caller.call({ waitForReady: true }), one.address);
     const isWatching = (): boolean =>
-      client.inspect().watches.some(({ keys }) => keys.startsWith(service) && keys.endsWith("*"));
+      client.inspect().watches.some(({ keys }) => keys.startsWith(`services/${service}`) && keys.endsWith("*"));
     assert(isWatching());
     await waitFor("the resolver is let go", () => !isWatching());
     assert.equal(await caller.call({ waitForReady: true }), one.address, "nothing has changed");

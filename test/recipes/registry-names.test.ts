@@ -50,7 +50,7 @@ eachTarget((world) => {
   test("a role on a nested service cannot add an instance to its parent", async () => {
     const setUp = await world.connect();
     await setUp.auth.roles.add("admin");
-    await setUp.auth.roles.grantPermission("admin", "readwrite", { prefix: "services/prod/services/user/admin/" });
+    await setUp.auth.roles.grantPermission("admin", "readwrite", { prefix: "prod/services/user/admin/" });
     for (const user of ["root", "admin"]) {
       await setUp.auth.users.add(user, "secret");
       await setUp.auth.users.grantRole(user, user);
