@@ -92,9 +92,10 @@ async function checkData(client: Client, { encryptionKey }: Written): Promise<vo
   for (const keyLayout of keyLayouts) await checkQueue(client, keyLayout);
 }
 
+/** Without `--exact`, the member would wait for a minute for the sessions of the old cluster. */
 async function restore(snapshot: string, spec: MemberSpec): Promise<void> {
   const { status, stderr } = await runInProcess([
-    ...["snapshot", "restore", snapshot, `--data-dir=${spec.dataDir}`, `--name=${spec.name}`],
+    ...["snapshot", "restore", snapshot, "--exact", `--data-dir=${spec.dataDir}`, `--name=${spec.name}`],
     ...[`--initial-cluster=${spec.initialCluster}`, `--initial-advertise-peer-urls=${spec.peerUrl}`],
   ]);
   assert.equal(status, 0, stderr);
