@@ -1,5 +1,4 @@
-// Audits RPCs, whether they arrive over gRPC, the gateway or the v2 API. An RPC is audited unless it is known to be a
-// read or a write of data, so a new administrative RPC needs no code here.
+// Audits RPCs, whether they arrive over gRPC, the gateway or the v2 API. audit-table.ts says which ones.
 import { Status } from "nice-grpc-common";
 import { deletesRange, loggedText } from "../../core/replica/describe-command.ts";
 import type { CallObserver, ObservedCall } from "../../transport/grpc/call-observer.ts";
@@ -7,11 +6,8 @@ import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";
 import { isUnknownCaller } from "../basic-auth.ts";
 import type { AuditEvent } from "./audit-log.ts";
+import { auditCategoryOf } from "./audit-table.ts";
 import { requestFieldsOf, wireRequestOf } from "./request-fields.ts";
-
-const writes = /\/(Put|DeleteRange|Txn|LeaseGrant|LeaseRevoke|Bind|Lock|Unlock|Campaign|Proclaim|Resign)$/;
-const reads =
-  /\/(Range|RangeStream|Watch|LeaseKeepAlive|LeaseTimeToLive|LeaseLeases|Hash|HashKV|Leader|Observe|Check|RevisionAt|Attribute|(List|Get|Top)\w*|\w*(List|Get|Status))$/;
 
 /** Whether the client has no valid credentials or lacks a permission. */
 const isDenial = (status: GrpcStatus): boolean =>
@@ -37,14 +33,9 @@ export function auditCalls(
   record: (event: AuditEvent) => void,
   auditsWrites: boolean,
 ): CallObserver {
-  const audited = new Map<GrpcMethod, boolean>();
-  const isAudited = (method: GrpcMethod): boolean => {
-    let is = audited.get(method);
-    if (is === undefined) {
-      is = writes.test(method.path) ? auditsWrites : !reads.test(method.path);
-      audited.set(method, is);
-    }
-    return is;
+  const isAudited = ({ path }: GrpcMethod): boolean => {
+    const category = auditCategoryOf(path);
+    return category === "admin" || (category === "write" && auditsWrites);
   };
   return {
     ...observer,
@@ -55,8 +46,9 @@ export function auditCalls(
       if (!isDenied && !isAudited(method) && !isRangeDelete(call)) return;
       const action = method.path.slice(method.path.lastIndexOf(".") + 1);
       const details = requestFieldsOf(call.request);
-      // Listing alarms and a read-only txn are reads.
-      if (!isDenied && (details["action"] === "GET" || details["writeCount"] === 0)) return;
+      const listsAlarms = action === "Maintenance/Alarm" && details["action"] === "GET";
+      const isReadOnlyTxn = action === "KV/Txn" && details["writeCount"] === 0;
+      if (!isDenied && (listsAlarms || isReadOnlyTxn)) return;
       // Clients probe a new connection this way before they log in, possibly with a certificate that names no user.
       const isProbe = status.details === "etcdserver: user name is empty" || status.code === Status.PERMISSION_DENIED;
       if (action === "Maintenance/Status" && isProbe) return;

@@ -321,3 +321,13 @@ test("only the listed RPCs are exempt from auditing, and no secret field is logg
     [],
   );
 });
+
+test("an RPC that the table does not list is audited, even if it is named like a read or a write", () => {
+  const actions: string[] = [];
+  const observer = auditCalls({}, ({ action }) => actions.push(action), false);
+  const call = { peer: "", user: undefined, request: {}, requestBytes: 0, responseBytes: 0 };
+  const unlisted = ["Keys/GetSecret", "Keys/ResetStatus", "Keys/AllowList", "Keys/Put"];
+  for (const name of unlisted)
+    observer.afterHandler?.({ path: `/quoratepb.${name}` } as GrpcMethod, { code: 0, details: "" }, call);
+  assert.deepEqual(actions, unlisted);
+});
