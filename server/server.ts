@@ -11,9 +11,11 @@ import type { RoleState } from "./core/raft/types.ts";
 import { ReplicaError } from "./core/replica/errors.ts";
 import type { Replica } from "./core/replica/replica.ts";
 import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
+import type { TableStore } from "./core/storage/backend.ts";
 import {
   dataDirMismatchError,
   type Identity,
+  type InitialPeer,
   loadIdentity,
   recordFeatureVersion,
   replacementAdvice,
@@ -40,7 +42,8 @@ import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
-import { openManagedPki } from "./member/managed-pki.ts";
+import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
+import type { Membership } from "./member/membership.ts";
 import { MemberMemory } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import {
@@ -54,23 +57,29 @@ import {
 } from "./member/system-membership.ts";
 import { fetchCluster } from "./peers/fetch-cluster.ts";
 import { PeerListener } from "./peers/peer-listener.ts";
-import { peerClientTls } from "./peers/peer-tls.ts";
+import { type PeerClientTls, peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
 import { DataDirMismatchError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
-import { peerTimeouts } from "./peers/timeouts.ts";
+import { type PeerTimeouts, peerTimeouts } from "./peers/timeouts.ts";
+import type { ManagedPki } from "./pki/managed-pki.ts";
+import type { Access } from "./services/auth/access.ts";
 import { type AuthComponents, createAuthComponents } from "./services/auth/auth-components.ts";
 import { WaiterCleanup, WaitingCalls } from "./services/concurrency/waiting-calls.ts";
 import { createDebugHandler } from "./services/debug/debug-handler.ts";
 import { Profiles } from "./services/debug/profiles.ts";
 import { debugVariables } from "./services/debug/variables.ts";
+import type { BoundService } from "./services/grpc/bound-service.ts";
 import { ServingState } from "./services/grpc/health-service.ts";
 import { createServices, grpcOverheadBytes, pipelinedPaths } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { QuotaMonitor } from "./services/quota/quota-monitor.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
+import type { CallObserver } from "./transport/grpc/call-observer.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
+import type { HttpHandler } from "./transport/http/http-handler.ts";
+import type { TlsContext } from "./transport/tls/tls-context.ts";
 
 /** Options of {@link startMember}. */
 export interface StartOptions {
@@ -201,26 +210,27 @@ async function buildMember(
   const context: MemberContext = { env, config, random, logger, metrics, parts, onFailed };
 
   const dirs = await env.openDirs(config, { onLost: onFailed, onOpened: (close) => parts.add(close) });
-  const self = await identify(context, dirs);
+  const credentials = await identify(context, dirs);
   const storage = await openStorage(context, dirs);
-  const core = await openCore(context, self, storage, onRemoved);
+  const core = await openCore(context, credentials, storage, onRemoved);
   const fence = await prepareData(context, storage, core);
+  const opened: OpenedMember = { credentials, storage, core };
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
-  const membership = await listenForPeers(context, self, core, connections);
-  const services = await openServices(context, self, storage, core);
-  const handlers = createHandlers(context, self, storage, core, services, audit, logLevel);
+  const membership = await listenForPeers(context, opened, connections);
+  const services = await openServices(context, opened);
+  const api = createClientApi(context, opened, { services, audit, logLevel });
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
-  const { clientMux, ...urls } = await listenForClients(context, storage, core, services, handlers, connections);
-  await startAndCatchUp(context, self, core, fence);
-  await startVersionMonitor(context, storage, core);
+  const { clientMux, ...urls } = await listenForClients(context, opened, api, connections);
+  await startAndCatchUp(context, opened, fence);
+  await startVersionMonitor(context, opened);
   const { replica } = core;
   await adoptPeerUrls(context, replica);
   membership.start();
-  const joinToken = await self.pki?.start(replica);
-  handlers.onStarted();
+  const joinToken = await credentials.pki?.start(replica);
+  api.onStarted();
   clientMux.onStarted();
 
-  const { memberId, clusterId } = self.identity;
+  const { memberId, clusterId } = credentials.identity;
   const { memory } = storage;
   parts.add(
     await startAutoMaintenance({
@@ -244,14 +254,63 @@ async function buildMember(
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
 }
 
-type Self = Awaited<ReturnType<typeof identify>>;
-type Storage = Awaited<ReturnType<typeof openStorage>>;
-type Core = Awaited<ReturnType<typeof openCore>>;
-type Services = Awaited<ReturnType<typeof openServices>>;
-type Handlers = ReturnType<typeof createHandlers>;
+/** Who the member is, and how it proves that to its peers. */
+interface MemberCredentials {
+  readonly identity: Identity;
+  /** Undefined unless the member manages its certificates. */
+  readonly pki: ManagedPki | undefined;
+  /** Returns the current TLS options for dialing a peer. Undefined without peer TLS, like `listenerTls`. */
+  readonly dialTls: (() => Promise<PeerClientTls>) | undefined;
+  readonly listenerTls: TlsContext | undefined;
+  readonly hasCrl: boolean;
+  readonly timeouts: PeerTimeouts;
+  /** Asks the peers for the current member list. */
+  readonly fetchMembers: (peers: readonly InitialPeer[]) => Promise<readonly InitialPeer[] | undefined>;
+}
+
+interface MemberStorage {
+  readonly dirs: MemberDirs;
+  readonly store: TableStore;
+  readonly memory: MemberMemory;
+}
+
+/** The member core, connected to real peers. */
+interface NetworkedCore extends MemberCore<PeerTransport> {
+  readonly versions: PeerVersions;
+  /** Resolves when the member first knows a leader. */
+  readonly hasLeader: Promise<void>;
+}
+
+/** What the steps that serve peers and clients build on: the data is verified, but Raft has not started. */
+interface OpenedMember {
+  readonly credentials: MemberCredentials;
+  readonly storage: MemberStorage;
+  readonly core: NetworkedCore;
+}
+
+interface ClientServices {
+  readonly bound: readonly BoundService[];
+  readonly access: Access;
+  readonly serving: ServingState;
+  readonly waitingCalls: WaitingCalls;
+}
+
+/** Everything that answers client requests. */
+interface ClientApi {
+  readonly services: ClientServices;
+  readonly clientHttp: HttpHandler;
+  readonly metricsHttp: HttpHandler;
+  /** Records the metrics and audit events of every call. */
+  readonly observer: CallObserver;
+  readonly onStarted: () => void;
+}
+
+interface ClientListeners extends Pick<Member, "clientUrls" | "httpUrls" | "metricsUrls"> {
+  readonly clientMux: ConnectionMux;
+}
 
 /** Loads the member's peer certificates and IDs. At the first start, it founds or joins a cluster to get them. */
-async function identify(context: MemberContext, { dir }: MemberDirs) {
+async function identify(context: MemberContext, { dir }: MemberDirs): Promise<MemberCredentials> {
   const { env, config } = context;
   const { clock, disk } = env;
   const pki = await openManagedPki(context, dir);
@@ -265,13 +324,16 @@ async function identify(context: MemberContext, { dir }: MemberDirs) {
   const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki);
   const identity = await loadIdentity(disk, dir, config, fetch, join);
   // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
-  if (await pki?.afterJoin(identity)) await listenerTls?.reload();
+  if (pki !== undefined && (await fetchCaKeysAfterJoin(pki, identity))) await listenerTls?.reload();
   const fetchMembers = memberListFetcher(config, identity, fetch);
   return { identity, pki, dialTls, listenerTls, hasCrl: peerTls?.crlFile !== undefined, timeouts, fetchMembers };
 }
 
 /** Opens the storage engine and divides the memory budget. */
-async function openStorage({ env, config, logger, metrics, parts }: MemberContext, dirs: MemberDirs) {
+async function openStorage(
+  { env, config, logger, metrics, parts }: MemberContext,
+  dirs: MemberDirs,
+): Promise<MemberStorage> {
   const store = await env.openStore(dirs.dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
@@ -282,9 +344,14 @@ async function openStorage({ env, config, logger, metrics, parts }: MemberContex
 }
 
 /** Opens the WAL, the state machine and the replica, with a transport that dials real peers. Raft is not started. */
-async function openCore(context: MemberContext, self: Self, { dirs, store, memory }: Storage, onRemoved: () => void) {
+async function openCore(
+  context: MemberContext,
+  credentials: MemberCredentials,
+  { dirs, store, memory }: MemberStorage,
+  onRemoved: () => void,
+): Promise<NetworkedCore> {
   const { env, config, random, logger, metrics, parts, onFailed } = context;
-  const { identity } = self;
+  const { identity } = credentials;
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const hasLeader = createDeferred<void>();
@@ -306,7 +373,7 @@ async function openCore(context: MemberContext, self: Self, { dirs, store, memor
     logger,
     metrics,
     randomId,
-    fetchMembers: self.fetchMembers,
+    fetchMembers: credentials.fetchMembers,
     createTransport: (peerHandler, peerVerifier) =>
       new PeerTransport({
         clusterId: identity.clusterId,
@@ -315,19 +382,19 @@ async function openCore(context: MemberContext, self: Self, { dirs, store, memor
         random: random.fork("peers"),
         logger: logger.child("peers/peer-link"),
         metrics,
-        tls: self.dialTls,
+        tls: credentials.dialTls,
         ownPeerUrls: () =>
           core.replica.machine.members.get(identity.memberId)?.peerUrls ?? config.initialAdvertisePeerUrls,
         advertisedUrls: config.initialAdvertisePeerUrls,
         movedMembers: config.movedMembers,
         peerVerifier,
         versions,
-        timeouts: self.timeouts,
+        timeouts: credentials.timeouts,
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
         onRemoved: (url) => {
-          self.pki?.retire(url, identity, core.replica.machine.members);
+          credentials.pki?.retire(url, identity, core.replica.machine.members);
           peerHandler().onRemoved();
         },
       }),
@@ -347,9 +414,9 @@ async function openCore(context: MemberContext, self: Self, { dirs, store, memor
 /** Does the work on the verified data that must precede Raft. Returns the fence of a restored data directory. */
 async function prepareData(
   { env, config, logger, parts }: MemberContext,
-  { dirs }: Storage,
-  { replica, backend }: Core,
-) {
+  { dirs }: MemberStorage,
+  { replica, backend }: NetworkedCore,
+): Promise<RestoreFence | undefined> {
   const { memberId, machine, maintenance } = replica;
   checkOwnMove(config, memberId);
   await env.removeObsoleteStores?.(dirs.dir, logger.child("storage"));
@@ -367,9 +434,13 @@ async function prepareData(
 }
 
 /** Opens the peer ports, which serve Raft, joining and enrollment. Returns automatic membership, not yet started. */
-async function listenForPeers(context: MemberContext, self: Self, core: Core, connections: ConnectionLimits) {
+async function listenForPeers(
+  context: MemberContext,
+  { credentials, core }: OpenedMember,
+  connections: ConnectionLimits,
+): Promise<Membership> {
   const { env, config, logger, metrics, parts } = context;
-  const { identity, pki, listenerTls } = self;
+  const { identity, pki, listenerTls } = credentials;
   const { replica, transport } = core;
   const { machine } = replica;
   const tokenScope = () => ({
@@ -378,7 +449,7 @@ async function listenForPeers(context: MemberContext, self: Self, core: Core, co
     authority: pki?.tokenAuthority(),
   });
   const membership = openMembership(context, core, identity.clusterId, tokenScope, pki);
-  if (self.hasCrl) listenerTls?.onChange(() => transport.reconnect());
+  if (credentials.hasCrl) listenerTls?.onChange(() => transport.reconnect());
   const listener = new PeerListener({
     clusterId: identity.clusterId,
     ownId: identity.memberId,
@@ -386,7 +457,7 @@ async function listenForPeers(context: MemberContext, self: Self, core: Core, co
     checksAddresses: config.verifyPeerAddresses,
     maxConnections: connections.peers,
     tls: listenerTls,
-    timeouts: self.timeouts,
+    timeouts: credentials.timeouts,
     handler: core.peerHandler,
     peerVerifier: core.peerVerifier,
     versions: core.versions,
@@ -407,7 +478,12 @@ async function listenForPeers(context: MemberContext, self: Self, core: Core, co
 }
 
 /** Creates the gRPC services and the components that only they use. */
-async function openServices(context: MemberContext, { identity, pki }: Self, { dirs, memory }: Storage, core: Core) {
+async function openServices(
+  context: MemberContext,
+  { credentials, storage, core }: OpenedMember,
+): Promise<ClientServices> {
+  const { identity, pki } = credentials;
+  const { dirs, memory } = storage;
   const { env, config, random, logger, metrics, parts } = context;
   const { clock } = env;
   const { replica } = core;
@@ -449,15 +525,14 @@ async function openServices(context: MemberContext, { identity, pki }: Self, { d
 }
 
 /** Creates the HTTP handlers of the client and metrics ports. The APIs respond with 503 until `onStarted` is called. */
-function createHandlers(
+function createClientApi(
   { env, config, random, logger, metrics, parts }: MemberContext,
-  { identity }: Self,
-  { dirs, memory }: Storage,
-  { replica, backend, hub }: Core,
-  services: Services,
-  audit: MemberAudit,
-  logLevel: MutableLogLevel,
-) {
+  { credentials, storage, core }: OpenedMember,
+  { services, audit, logLevel }: { services: ClientServices; audit: MemberAudit; logLevel: MutableLogLevel },
+): ClientApi {
+  const { identity } = credentials;
+  const { dirs, memory } = storage;
+  const { replica, backend, hub } = core;
   let hasStarted = false;
   const isStarting = (): boolean => !hasStarted;
   const profiles = config.enablePprof ? new Profiles(env.clock) : undefined;
@@ -489,18 +564,18 @@ function createHandlers(
   const onStarted = (): void => {
     hasStarted = true;
   };
-  return { clientHttp, metricsHttp, observer, onStarted };
+  return { services, clientHttp, metricsHttp, observer, onStarted };
 }
 
 /** Opens the client and metrics ports, and registers their graceful shutdown. */
 async function listenForClients(
   context: MemberContext,
-  { dirs, memory }: Storage,
-  { replica }: Core,
-  services: Services,
-  { clientHttp, metricsHttp, observer }: Handlers,
+  { storage, core }: OpenedMember,
+  { services, clientHttp, metricsHttp, observer }: ClientApi,
   connections: ConnectionLimits,
-) {
+): Promise<ClientListeners> {
+  const { dirs, memory } = storage;
+  const { replica } = core;
   const { env, config, logger, metrics, parts } = context;
   const { reusePort, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
   const received = metrics.counter("etcd_network_client_grpc_received_bytes_total");
@@ -573,10 +648,10 @@ async function listenForClients(
 /** Starts Raft, and resolves once the member has a leader and its state is current. */
 async function startAndCatchUp(
   context: MemberContext,
-  { identity }: Self,
-  core: Core,
+  { credentials, core }: OpenedMember,
   fence: RestoreFence | undefined,
-) {
+): Promise<void> {
+  const { identity } = credentials;
   const { env, config, logger } = context;
   await fence?.wait();
   await core.start().catch((error: unknown) => {
@@ -589,13 +664,14 @@ async function startAndCatchUp(
   if (config.initialCorruptCheck) await runInitialCorruptionCheck(core.replica);
 }
 
-async function startVersionMonitor(context: MemberContext, { dirs }: Storage, { replica, transport }: Core) {
+async function startVersionMonitor(context: MemberContext, { storage, core }: OpenedMember): Promise<void> {
+  const { replica, transport } = core;
   const { env, config, logger, parts, onFailed } = context;
   const monitor = new FeatureVersionMonitor({
     replica,
     maxVersion: acceptedFeatureVersions(config).max,
     maxVersionOf: (id) => transport.maxFeatureVersionOf(id),
-    record: (version) => recordFeatureVersion(env.disk, dirs.dir, version),
+    record: (version) => recordFeatureVersion(env.disk, storage.dirs.dir, version),
     clock: env.clock,
     logger: logger.child("feature-version"),
     onFailed,

@@ -1,60 +1,14 @@
-// The certificates of a member that has a PKI directory: obtains them at the first start, renews them, enrolls other
-// members, and deletes them when the member is removed. See ../pki/DESIGN.md.
-import { existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+// Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import { readRejoinFile } from "../bootstrap/rejoin-file.ts";
-import { ReplicaError } from "../core/replica/errors.ts";
-import { putSetting } from "../core/replica/membership/records.ts";
-import type { Replica } from "../core/replica/replica.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
-import { recoverySetting } from "../core/state/cluster/settings-table.ts";
-import { StateError } from "../core/state/errors.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
-import type { Logger } from "../lib/logger.ts";
-import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
-import type { PeerProtocol } from "../peers/peer-listener.ts";
-import { type EnrollmentOptions, enroll, fetchCaKeys, isCaHeldElsewhere } from "../pki/enrollment-client.ts";
-import { enrollmentProtocol } from "../pki/enrollment-protocol.ts";
-import { EnrollmentServer } from "../pki/enrollment-server.ts";
-import { findFormerPeers } from "../pki/former-peers.ts";
-import { initializeCluster } from "../pki/initialize-cluster.ts";
-import {
-  type JoinToken,
-  parseEnrolledName,
-  parseJoinToken,
-  sharedTokenOf,
-  type TokenAuthority,
-  type TokenScope,
-} from "../pki/join-token.ts";
-import {
-  caHashOf,
-  expiryMsOf,
-  hostsOfUrls,
-  type Issued,
-  isNotYetValid,
-  type MemberHosts,
-  PkiDir,
-  withLoopbackSources,
-  writePrivateFile,
-} from "../pki/pki-dir.ts";
-import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
-import { recoveryKeyIdOf } from "../pki/recovery.ts";
-import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
-import { copySharedCas } from "../pki/shared-cas.ts";
-import { createSidecarUser } from "../pki/sidecar-user.ts";
-import { certificateNames } from "../transport/tls/certificate.ts";
+import { ManagedPki } from "../pki/managed-pki.ts";
+import { PkiSetupError } from "../pki/start-policy.ts";
 import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
-
-/** Interval of the check whether a certificate is due. It compares wall clock times, so it survives a suspend. */
-export const renewalCheckIntervalMs = 60_000;
-const endpointsIntervalMs = 1000;
-const sidecarUserRetryMs = 5000;
-/** An enrolled certificate is reused only if it lasts long enough to finish joining. */
-const minRemainingMs = 3600_000;
 
 /**
  * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.
@@ -62,57 +16,53 @@ const minRemainingMs = 3600_000;
  * @param memberDir The member directory, which must be locked.
  * @throws StartError
  */
-export async function openManagedPki(options: MemberContext, memberDir: string): Promise<ManagedPki | undefined> {
-  const { config, env } = options;
+export async function openManagedPki(context: MemberContext, memberDir: string): Promise<ManagedPki | undefined> {
+  const { config, env, logger, metrics, parts } = context;
   if (config.pki === undefined) return undefined;
-  const pki = new ManagedPki(options, new PkiDir(config.pki.dir));
-  const hasData = env.disk.list(memberDir).includes("identity.json");
-  const { isInit, sharedCaDir } = config.pki;
-  const lacksCas = (isInit || sharedCaDir !== undefined) && !existsSync(caDirOf(config.pki.dir));
-  const hasRun = hasDirectoryId(env.disk, memberDir);
-  if (!hasData && !hasRun && wouldFoundWithoutInit(options)) throw new StartError(lostDataText(config));
-  const isUpgrade = lacksCas && hasRun && hasData && (await isPlaintextSingleMember(options, memberDir));
-  await pki.prepare(hasData, isInit && lacksCas && (!hasRun || isUpgrade));
-  if (isUpgrade) options.logger.child("member/managed-pki").log("warn", upgradeWarning);
+  const pki = new ManagedPki({
+    settings: config.pki,
+    join: config.join,
+    listenPeerUrls: config.listenPeerUrls,
+    advertisedPeerUrls: config.initialAdvertisePeerUrls,
+    listenClientUrls: [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls],
+    advertisedClientUrls: config.advertiseClientUrls,
+    checksPeerAddresses: config.verifyPeerAddresses,
+    electionTimeoutMs: config.electionTimeoutMs,
+    formerPeersWaitMs: mayHaveFormerPeers(config) ? redialCycleMs(config.electionTimeoutMs) : undefined,
+    readRejoinRecord: () => {
+      const file = rejoinFileOf(env, config);
+      return file && readRejoinFile(file);
+    },
+    replacementAdvice,
+    clock: env.clock,
+    logger: logger.child("pki/managed-pki"),
+    metrics,
+  });
+  parts.add(() => pki.close());
+  await pki
+    .prepare({
+      path: config.dataDir,
+      hasData: env.disk.list(memberDir).includes("identity.json"),
+      hasRun: hasDirectoryId(env.disk, memberDir),
+      initialClusterSize: config.initialCluster.length,
+      readMembers: () => readStoredMembers(context, memberDir),
+    })
+    .catch(rethrowAsStartError);
   return pki;
 }
 
-/** Whether a member that has served before would now create an empty cluster. Only `init` may do that. */
-function wouldFoundWithoutInit({ config, env }: MemberContext): boolean {
-  const { pki, join, initialCluster } = config;
-  if (pki?.isInit !== false || join !== undefined || initialCluster.length > 1) return false;
-  const rejoinFile = rejoinFileOf(env, config);
-  return existsSync(endpointsFileOf(pki.dir)) && (rejoinFile && readRejoinFile(rejoinFile)) === undefined;
+/**
+ * See {@link ManagedPki.afterJoin}.
+ *
+ * @throws StartError
+ */
+export function fetchCaKeysAfterJoin(pki: ManagedPki, { memberId, initialPeers }: Identity): Promise<boolean> {
+  const peerUrls = initialPeers.filter(({ id }) => id !== memberId).flatMap((peer) => peer.peerUrls);
+  return pki.afterJoin(peerUrls).catch(rethrowAsStartError);
 }
 
-const lostDataText = ({ dataDir, pki }: MemberContext["config"]): string =>
-  `failed to start the member: ${dataDir} has no data, but its PKI directory belongs to a cluster. Restore a backup, or ` +
-  `start with --join; to create an empty cluster, ${pki?.sharedCaDir ? `delete ${pki.dir}` : "run `quorate init`"}`;
-
-const retiredText =
-  "this member was permanently removed from its cluster and has deleted the CA keys. " +
-  `To add it again, ${replacementAdvice}`;
-
-const upgradeWarning =
-  "securing the existing data with mutual TLS and RBAC; existing clients need an https endpoint and a certificate " +
-  "from `quorate app create`";
-
-/**
- * Whether `init` may create new CAs for a member that has run. It may not if a peer URL is https, as with managed
- * certificates: peers and clients may then still trust the CAs that were lost.
- *
- * @throws StartError if the member has plaintext peers, which could no longer reach it.
- */
-async function isPlaintextSingleMember(options: MemberContext, memberDir: string): Promise<boolean> {
-  const members = await readStoredMembers(options, memberDir);
-  const urls = members.flatMap(({ peerUrls }) => peerUrls);
-  if (urls.some((url) => url.startsWith("https:"))) return false;
-  if (members.length === 1) return true;
-  throw new StartError(
-    `failed to secure the member in ${options.config.dataDir}: it belongs to a plaintext cluster of ${members.length} ` +
-      "members. Start it without `init`, remove the others with `quorate member remove`, and run `init` again; then " +
-      "add them with empty data directories and the printed join command",
-  );
+function rethrowAsStartError(error: unknown): never {
+  throw error instanceof PkiSetupError ? new StartError(error.message, { cause: error.cause }) : error;
 }
 
 /**
@@ -120,10 +70,10 @@ async function isPlaintextSingleMember(options: MemberContext, memberDir: string
  * lags behind the WAL, so the list is completed from the files that are written synchronously.
  */
 async function readStoredMembers(
-  options: MemberContext,
+  context: MemberContext,
   memberDir: string,
 ): Promise<Pick<InitialPeer, "id" | "peerUrls">[]> {
-  const { env, config, metrics, logger } = options;
+  const { env, config, metrics, logger } = context;
   // Rejects a data directory of a newer version before its store is opened.
   const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);
   // Decides the result already. A pod with shared CAs gets here at every start.
@@ -138,383 +88,5 @@ async function readStoredMembers(
     return [...listed, ...unlisted.map((id) => ({ id, peerUrls: [] }))];
   } finally {
     await backend.close();
-  }
-}
-
-export class ManagedPki {
-  readonly #options: MemberContext;
-  readonly #dir: PkiDir;
-  readonly #logger: Logger;
-  readonly #closed = new AbortController();
-  readonly #tasks: Promise<void>[] = [];
-  /** Undefined until the member has started; until then the certificates name only the configured hosts. */
-  #replica: Replica | undefined;
-  #recordedEndpoints = "";
-  #hasNewCas = false;
-  /** The peer CAs that were trusted at startup. Connections verified with them may be open even after a rotation. */
-  #trustedAtStart = "";
-  #renewal: Promise<unknown> | undefined;
-  #isRetiring = false;
-
-  constructor(options: MemberContext, dir: PkiDir) {
-    this.#options = options;
-    this.#dir = dir;
-    this.#logger = options.logger.child("member/managed-pki");
-    options.parts.add(async () => {
-      this.#closed.abort();
-      await Promise.all(this.#tasks);
-    });
-  }
-
-  /** Whether this start has created the CAs. No existing member can then complete a handshake with this one. */
-  get hasNewCas(): boolean {
-    return this.#hasNewCas;
-  }
-
-  get dir(): PkiDir {
-    return this.#dir;
-  }
-
-  /** Reads the files each time, so that a step of a rotation takes effect at once. */
-  readonly tokenAuthority = (): TokenAuthority => {
-    const { certificate, key } = this.#dir.authority("peer");
-    const hash = caHashOf(certificate);
-    const isRotating = this.#trustedHashes() !== hash || this.#trustedAtStart !== hash;
-    return { hash, key, isRotating };
-  };
-
-  #trustedHashes(): string {
-    return [...new Set(this.#dir.trusted("peer").map(caHashOf))].join();
-  }
-
-  /**
-   * See {@link openManagedPki}.
-   *
-   * @param createsCas Whether `init` has found no CAs, and the data directory shows no use of earlier ones.
-   */
-  prepare(hasData: boolean, createsCas: boolean): Promise<void> {
-    const { config, env } = this.#options;
-    const dir = this.#dir;
-    const token = parseJoinToken(config.join?.token ?? "");
-    return this.#explained(async () => {
-      if (await settleRetirement(dir.path)) {
-        // This member was removed and has deleted the CA keys. A token in its flags must not fetch them again.
-        if (hasData && !dir.canSign) throw new Error(retiredText);
-        await endRetirement(dir.path);
-      }
-      await copySharedCas(dir, config.pki?.sharedCaDir);
-      if (createsCas) {
-        if (!hasData) await this.#checkNoFormerPeers();
-        await dir.createAuthorities(env.clock.wallMs());
-        this.#hasNewCas = true;
-        this.#logger.log("info", "created the peer and client CAs", { audit: "pki.create", dir: caDirOf(dir.path) });
-      }
-      if (!dir.canSign) return this.#enroll(token, hasData);
-      // Otherwise the token would be sent to a cluster that was verified with a CA other than the token's.
-      if (!hasData && token?.caHash !== undefined && !this.#trusts(token)) {
-        throw new Error(
-          "the CA in that directory does not match the hash in the token. To join the token's cluster, delete the " +
-            "directory; if the CA was rotated, remove the token",
-        );
-      }
-      await this.#startRenewal();
-    });
-  }
-
-  /**
-   * Fetches the CA keys if the member lacks them. Call it once the member is in the member list and before it starts
-   * Raft, so that every voter can renew certificates and enroll members by itself. Returns whether it fetched them.
-   *
-   * @throws StartError
-   */
-  async afterJoin({ memberId, initialPeers }: Identity): Promise<boolean> {
-    if (this.#dir.canSign) return false;
-    const peerUrls = initialPeers.filter(({ id }) => id !== memberId).flatMap((peer) => peer.peerUrls);
-    await this.#explained(async () => {
-      await fetchCaKeys(this.#enrollmentOptions(peerUrls));
-      await this.#startRenewal();
-    });
-    return true;
-  }
-
-  /**
-   * Starts to delete the keys of this removed member. Closing the member waits for that.
-   *
-   * @param witnessUrl The peer URL at which the removal was reported. A report without TLS could be anyone's.
-   */
-  retire(witnessUrl: string, identity: Identity, members: MemberTable): void {
-    if (this.#isRetiring || !witnessUrl.startsWith("https://")) return;
-    this.#isRetiring = true;
-    this.#closed.abort();
-    const others = members.list().filter(({ id }) => id !== identity.memberId);
-    const urls = [...new Set([witnessUrl, ...others.flatMap(({ peerUrls }) => peerUrls)])];
-    if (!this.#hasSuccessor(identity, members)) this.#tasks.push(this.#retire(urls));
-  }
-
-  /** Whether this is an old data directory of a member that has since rejoined under a new ID, and owns the keys now. */
-  #hasSuccessor({ clusterId, memberId }: Identity, members: MemberTable): boolean {
-    const file = rejoinFileOf(this.#options.env, this.#options.config);
-    try {
-      const record = file && readRejoinFile(file);
-      if (record?.clusterId !== clusterId.toString(16)) return false;
-      const id = BigInt(`0x${record.memberId}`);
-      if (id === memberId || members.wasRemoved(id)) return false;
-    } catch {
-      // The rejoin file is unreadable, so no member can have rejoined with it.
-      return false;
-    }
-    this.#logger.log("warn", "keeping the CA keys, because this member has rejoined with another data directory");
-    return true;
-  }
-
-  async #retire(urls: readonly string[]): Promise<void> {
-    const dir = this.#dir;
-    const fields = { audit: "pki.delete", dir: dir.path };
-    const keep = (cause: string): void => {
-      const remedy = "make sure that the remaining members have them, then delete the directory";
-      const message = `failed to delete the CA keys of this removed member: ${cause}; ${remedy}`;
-      this.#logger.log("error", message, { ...fields, outcome: "failure" });
-    };
-    // A renewal in flight would write a certificate after the deletion.
-    await this.#renewal;
-    try {
-      const isDeleted = await retireDir(dir.path, () =>
-        isCaHeldElsewhere({ dir, urls, clock: this.#options.env.clock }),
-      );
-      if (isDeleted) this.#logger.log("info", "deleted the CA keys and certificates of this removed member", fields);
-      else keep("the other members have not confirmed that they have their own copies");
-    } catch (error) {
-      keep((error as Error).message);
-    }
-  }
-
-  /** Returns the enrollment endpoint of the peer listener. */
-  enrollment(replica: Replica, tokenScope: () => TokenScope): PeerProtocol {
-    const { config, env } = this.#options;
-    const { verifyPeerAddresses: checksAddresses } = config;
-    const server = new EnrollmentServer({
-      dir: this.#dir,
-      replica,
-      tokenScope,
-      checksAddresses,
-      clock: env.clock,
-      logger: this.#logger,
-    });
-    return {
-      name: enrollmentProtocol,
-      // Do not respond while retiring: another removed member would see that the keys are missing and keep its own.
-      serve: async (socket, verification) =>
-        this.#isRetiring ? void socket.destroy() : server.serve(socket, verification),
-      check: (commonName, isForJoining) => server.check(commonName, isForJoining),
-    };
-  }
-
-  /** Call it before serving clients. Returns the first join token if this start has initialized the cluster. */
-  async start(replica: Replica): Promise<string | undefined> {
-    const { config, env } = this.#options;
-    this.#replica = replica;
-    await this.#renew();
-    await this.#recordEndpoints();
-    this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints());
-    const hasCas = this.#options.metrics.gauge("quorate_snapshot_has_cas", { pki: "managed" });
-    this.#options.metrics.beforeScrape(() =>
-      hasCas.set(recoveryKeyIdOf(replica.machine.settings.get(recoverySetting), this.#dir) === undefined ? 0 : 1),
-    );
-    await this.#dropReplacedCas(replica);
-    this.#repeat(renewalCheckIntervalMs, () => this.#dropReplacedCas(replica));
-    await this.#createSidecarUser(replica);
-    if (config.pki?.isInit === true) return initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs());
-    if (config.pki?.sharedCaDir !== undefined) await this.#initializeWithOthers(replica);
-    return undefined;
-  }
-
-  /** Retries if the leader changes, or if another member enables auth between a proposal and its application. */
-  async #initializeWithOthers(replica: Replica): Promise<void> {
-    const { config, env } = this.#options;
-    for (;;) {
-      try {
-        return void (await initializeCluster(replica, undefined, env.clock.wallMs()));
-      } catch (error) {
-        if (error instanceof StateError && error.code === "user-empty") continue;
-        if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
-        this.#logger.log("warn", "failed to enable RBAC; retrying", { error: error.code });
-        await sleep(env.clock, config.electionTimeoutMs, this.#closed.signal);
-      }
-    }
-  }
-
-  /** The token with which members that have shared CAs join; undefined for other members. */
-  get sharedJoinToken(): string | undefined {
-    return this.#options.config.pki?.sharedCaDir && sharedTokenOf(this.#dir.authority("peer"));
-  }
-
-  /** Keeps replaced CAs out of later snapshots, because a restore would trust their thief again. */
-  async #dropReplacedCas(replica: Replica): Promise<void> {
-    const [dir, sealed] = [this.#dir, replica.machine.settings.get(recoverySetting)];
-    try {
-      if (sealed === undefined || !dir.hasUsableKeys || recoveryKeyIdOf(sealed, dir) !== undefined) return;
-      // During a rotation, the setting may be for the CAs that other members already sign with.
-      if (this.#trustedHashes().includes(",")) return;
-      await putSetting(replica, { name: recoverySetting, value: undefined, expected: { value: sealed } });
-    } catch (error) {
-      this.#logger.log("warn", "failed to remove the replaced CAs from snapshots; retrying", { error: String(error) });
-    }
-  }
-
-  /** A failure is retried in the background, because the member must start even if its sidecar cannot work. */
-  async #createSidecarUser(replica: Replica): Promise<void> {
-    let pending = this.#options.config.pki?.sidecarUser;
-    const attempt = async (): Promise<void> => {
-      try {
-        if (pending !== undefined) await createSidecarUser(replica, pending);
-        pending = undefined;
-      } catch (error) {
-        this.#logger.log("warn", "failed to create the user of the registry sidecar; retrying", {
-          error: String(error),
-        });
-      }
-    };
-    await attempt();
-    if (pending !== undefined) this.#repeat(sidecarUserRetryMs, attempt);
-  }
-
-  /** Fails if former peers dial this member. That is stored, so a restart also fails while those peers are down. */
-  async #checkNoFormerPeers(): Promise<void> {
-    const { config, env } = this.#options;
-    const path = join(this.#dir.path, "former-peers");
-    if (!existsSync(path)) {
-      if (!mayHaveFormerPeers(config)) return;
-      const listenMs = redialCycleMs(config.electionTimeoutMs);
-      const fields = { "wait-ms": listenMs };
-      this.#logger.log("info", "listening for members of an existing cluster before creating the CAs", fields);
-      const urls = await findFormerPeers({
-        listenUrls: config.listenPeerUrls,
-        advertisedUrls: config.initialAdvertisePeerUrls,
-        listenMs,
-        clock: env.clock,
-        signal: this.#closed.signal,
-      });
-      if (urls.length === 0) return;
-      await writePrivateFile(path, urls.join());
-    }
-    throw new Error(
-      `members of an existing cluster (${readFileSync(path, "utf8")}) have dialed this one. To rejoin them, start with ` +
-        "the --join and --token that `quorate token create` prints there, instead of `init`. To create a new cluster, " +
-        `stop them or remove this member from their cluster, and delete ${path}`,
-    );
-  }
-
-  #trusts({ caHash }: JoinToken): boolean {
-    return this.#dir.trusted("peer").some((certificate) => caHashOf(certificate) === caHash);
-  }
-
-  async #enroll(token: JoinToken | undefined, hasData: boolean): Promise<void> {
-    const { config, env } = this.#options;
-    if (token?.caHash === undefined) {
-      throw new Error(
-        `${caDirOf(this.#dir.path)} does not contain the CA keys. Copy them there from another member or a backup, or ` +
-          "start with the --join and --token that `quorate token create` prints" +
-          (hasData ? `. To create new CAs for a single member, run \`quorate cert create-ca ${this.#dir.path}\`` : ""),
-      );
-    }
-    // An interrupted join continues with its certificate, because the token may have expired since.
-    const own = this.#dir.leaf("peer");
-    const nowMs = env.clock.wallMs();
-    const isUsable = own !== undefined && expiryMsOf(own) - nowMs > minRemainingMs && !isNotYetValid(own, nowMs);
-    // Enroll again if the certificate came from another token, because revoking a token invalidates it.
-    const enrolledWith = parseEnrolledName(own && certificateNames(own).commonName)?.id ?? token.id;
-    if (hasData && isUsable && enrolledWith === token.id && this.#trusts(token)) return;
-    await enroll(token, hostsOfUrls(config.initialAdvertisePeerUrls), this.#enrollmentOptions([]));
-  }
-
-  #enrollmentOptions(moreUrls: readonly string[]): EnrollmentOptions {
-    const { config, env } = this.#options;
-    const all = new Set([...(config.join?.urls ?? []), ...moreUrls]);
-    const urls = [...all].filter((url) => !config.initialAdvertisePeerUrls.includes(url));
-    if (urls.length === 0) throw new Error("--join lists only this member; give it the peer URL of a running member");
-    return { dir: this.#dir, urls, clock: env.clock, logger: this.#logger, signal: this.#closed.signal };
-  }
-
-  async #startRenewal(): Promise<void> {
-    this.#trustedAtStart = this.#trustedHashes();
-    const error = await this.#renew();
-    // A full disk must not keep a member from starting while its certificates are valid.
-    const nowMs = this.#options.env.clock.wallMs();
-    const leaves = [this.#dir.leaf("peer"), this.#dir.leaf("server")];
-    const areValid = leaves.every((leaf) => leaf && expiryMsOf(leaf) > nowMs && !isNotYetValid(leaf, nowMs));
-    if (error !== undefined && !areValid) throw error;
-    this.#repeat(renewalCheckIntervalMs, () => this.#renew());
-    // Lets the CLI find a member that waits for a long time at its first start, as after a restore. With shared CAs, the
-    // file must prove that the member has served, because no `init` overrides the check for lost data.
-    const isShared = this.#options.config.pki?.sharedCaDir !== undefined;
-    if (!isShared && !existsSync(endpointsFileOf(this.#dir.path))) await this.#recordEndpoints();
-  }
-
-  /** The listeners notice the new files by themselves. Returns the error, which it has logged, if it fails. */
-  async #renew(): Promise<Error | undefined> {
-    const { config, env, metrics } = this.#options;
-    const renewals = metrics.counter("quorate_certificate_renewals_total");
-    const failures = metrics.counter("quorate_certificate_renewal_failures_total");
-    if (this.#isRetiring) return undefined;
-    try {
-      const onIssued = (issued: Issued): void => {
-        renewals.add(1);
-        this.#logger.log("info", "issued certificate", { audit: "pki.renew", ...issued });
-      };
-      const renewal = this.#dir.renew(this.#hosts(), env.clock.wallMs(), onIssued, config.pki?.sidecarUser?.name);
-      this.#renewal = Promise.allSettled([this.#renewal, renewal]).then(() => undefined);
-      await renewal;
-      return undefined;
-    } catch (error) {
-      failures.add(1);
-      this.#logger.log("error", "failed to renew certificates", { dir: this.#dir.path, error: String(error) });
-      return error as Error;
-    }
-  }
-
-  #hosts(): MemberHosts {
-    const { config } = this.#options;
-    // `member update` changes the peer URLs without changing the flags.
-    const listed = this.#replica?.machine.members.get(this.#replica.memberId)?.peerUrls ?? [];
-    const { advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
-    const clientUrls = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
-    return {
-      peer: withLoopbackSources(hostsOfUrls([...config.initialAdvertisePeerUrls, ...listed])),
-      server: withLoopbackSources([...hostsOfUrls(clientUrls), ...(config.pki?.extraHosts ?? []), "localhost"]),
-    };
-  }
-
-  async #recordEndpoints(): Promise<void> {
-    const replica = this.#replica;
-    const others = replica?.machine.members.list().filter(({ id }) => id !== replica.memberId) ?? [];
-    const urls = [this.#options.config.advertiseClientUrls, ...others.map(({ clientUrls }) => clientUrls)];
-    const text = urls.flatMap((list) => list.find((url) => url.startsWith("https://")) ?? []).join("\n");
-    if (text === this.#recordedEndpoints) return;
-    // Not retried until the list changes: only the defaults of the CLI depend on the file.
-    this.#recordedEndpoints = text;
-    await writePrivateFile(endpointsFileOf(this.#dir.path), `${text}\n`).catch((error: unknown) =>
-      this.#logger.log("warn", "failed to record the client URLs for the CLI", { error: String(error) }),
-    );
-  }
-
-  #repeat(intervalMs: number, task: () => Promise<unknown>): void {
-    const { signal } = this.#closed;
-    const run = async (): Promise<void> => {
-      for (;;) {
-        await sleep(this.#options.env.clock, intervalMs, signal);
-        if (signal.aborted) return;
-        await task();
-      }
-    };
-    this.#tasks.push(run());
-  }
-
-  async #explained(work: () => Promise<void>): Promise<void> {
-    try {
-      await work();
-    } catch (cause) {
-      const message = `failed to set up the certificates in ${this.#dir.path}: ${(cause as Error).message}`;
-      throw new StartError(message, { cause });
-    }
   }
 }

@@ -1,0 +1,76 @@
+// Decides whether a member with managed certificates may start, and whether it may create CAs. Both checks keep a member
+// that has lost its data or its CAs from silently becoming a new cluster.
+import { existsSync } from "node:fs";
+import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
+import type { SidecarUser } from "./sidecar-user.ts";
+
+/** See `pki` in the member's configuration. */
+export interface PkiSettings {
+  readonly dir: string;
+  readonly isInit: boolean;
+  readonly sharedCaDir?: string;
+  readonly extraHosts?: readonly string[];
+  readonly sidecarUser?: SidecarUser;
+}
+
+/** The data directory as the member has found it. */
+export interface DataDirState {
+  readonly path: string;
+  /** Whether it has a member's identity, which a restore writes too. */
+  readonly hasData: boolean;
+  /** Whether a member has run on it. */
+  readonly hasRun: boolean;
+  /** The number of members in `--initial-cluster`. */
+  readonly initialClusterSize: number;
+  readonly readMembers: () => Promise<readonly { readonly peerUrls: readonly string[] }[]>;
+}
+
+/** The member cannot start with its certificates. The message gives the remedy. */
+export class PkiSetupError extends Error {
+  override readonly name = "PkiSetupError";
+}
+
+/**
+ * Rejects a member that has served before and would now create an empty cluster. Only `init` may do that.
+ *
+ * @param canJoin Whether the member has `--join` or a rejoin file.
+ * @throws PkiSetupError
+ */
+export function checkDataNotLost(settings: PkiSettings, data: DataDirState, canJoin: () => boolean): void {
+  if (data.hasData || data.hasRun || settings.isInit || data.initialClusterSize > 1) return;
+  const hasServed = existsSync(endpointsFileOf(settings.dir));
+  if (!hasServed || canJoin()) return;
+  const remedy = settings.sharedCaDir ? `delete ${settings.dir}` : "run `quorate init`";
+  throw new PkiSetupError(
+    `failed to start the member: ${data.path} has no data, but its PKI directory belongs to a cluster. Restore a ` +
+      `backup, or start with --join; to create an empty cluster, ${remedy}`,
+  );
+}
+
+export interface CaPlan {
+  readonly createsCas: boolean;
+  /** Whether a member that has run without TLS gets its first certificates. */
+  readonly securesExistingData: boolean;
+}
+
+/**
+ * `init` creates missing CAs for a member that has never run, or has run alone and without TLS. It does not if a peer
+ * URL is https, as with managed certificates: peers and clients may then still trust the CAs that were lost.
+ *
+ * @throws PkiSetupError if the member has plaintext peers, which could no longer reach it.
+ */
+export async function planCas(settings: PkiSettings, data: DataDirState): Promise<CaPlan> {
+  const unchanged = { createsCas: false, securesExistingData: false };
+  const providesCas = settings.isInit || settings.sharedCaDir !== undefined;
+  if (!providesCas || existsSync(caDirOf(settings.dir))) return unchanged;
+  if (!data.hasRun) return { createsCas: settings.isInit, securesExistingData: false };
+  if (!data.hasData) return unchanged;
+  const members = await data.readMembers();
+  if (members.some(({ peerUrls }) => peerUrls.some((url) => url.startsWith("https:")))) return unchanged;
+  if (members.length === 1) return { createsCas: settings.isInit, securesExistingData: true };
+  throw new PkiSetupError(
+    `failed to secure the member in ${data.path}: it belongs to a plaintext cluster of ${members.length} ` +
+      "members. Start it without `init`, remove the others with `quorate member remove`, and run `init` again; then " +
+      "add them with empty data directories and the printed join command",
+  );
+}
