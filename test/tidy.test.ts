@@ -28,7 +28,7 @@ const rules: readonly Rule[] = [
   // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
-  { prefix: "server/lib/foreign-requests.ts", may: ["node:net"] },
+  { prefix: "server/lib/foreign-requests.ts", may: ["node:net", "sdk/internal/loopback.ts"] },
   { prefix: "server/lib/metrics/prometheus-metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
   { prefix: "server/core/raft/", may: ["server/lib/"] },
@@ -48,7 +48,9 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/pki/",
     may: [
+      "sdk/internal/loopback.ts",
       "server/peers/line-reader.ts",
+      "server/peers/peer-listener.ts",
       "package:jose",
       "server/core/replica/",
       "server/core/state/",
@@ -75,6 +77,7 @@ const rules: readonly Rule[] = [
     prefix: "server/core/replica/",
     may: [
       "sdk/internal/heap.ts",
+      "sdk/internal/loopback.ts",
       "server/core/raft/",
       "server/core/wal/",
       "server/core/state/",
@@ -156,6 +159,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/services/",
     may: [
+      "sdk/internal/loopback.ts",
       "server/services/",
       "server/core/replica/",
       "server/core/watch/",

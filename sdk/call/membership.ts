@@ -1,11 +1,13 @@
 // Reads the member list in the background, and gives the pool those advertised URLs that are safe to try. The calls bypass
 // the invoker, so that their failures cause no failover, use no retry budget and do not keep the process alive.
+
 import type { MemberListResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Address, parseAddress } from "../connection/address.ts";
 import type { Connection } from "../connection/connection.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import type { Timer } from "../internal/clock.ts";
+import { dialsOwnMachine } from "../internal/loopback.ts";
 import { clusterMethods } from "./methods.ts";
 import { isTokenRejected } from "./server-errors.ts";
 import type { UnaryInvoker } from "./unary-invoker.ts";
@@ -19,8 +21,7 @@ const intervalMs = 5000;
 const firstDelayMs = 1000;
 const maxUrls = 32;
 
-const isLoopback = ({ target }: Address): boolean =>
-  "host" in target && /^((.+\.)?localhost\.?|127(\.\d+){3}|0\.0\.0\.0|::1?|::ffff:7f.+)$/.test(target.host);
+const isOnOwnMachine = ({ target }: Address): boolean => "host" in target && dialsOwnMachine(target.host);
 
 const portOf = ({ target }: Address): number | undefined => ("port" in target ? target.port : undefined);
 
@@ -105,11 +106,11 @@ export class Membership {
     // same cluster ID. A member that is reached at the loopback port that it advertises is on this host.
     const reached = pool.connected?.address;
     const own = tcpAddresses(members.find(({ ID }) => ID === header?.memberId)?.clientURLs ?? []);
-    if (reached !== undefined && isLoopback(reached))
-      this.#sharesLoopback ||= own.some((address) => isLoopback(address) && portOf(address) === portOf(reached));
+    if (reached !== undefined && isOnOwnMachine(reached))
+      this.#sharesLoopback ||= own.some((address) => isOnOwnMachine(address) && portOf(address) === portOf(reached));
     const allowsPlaintext = pool.endpoints.every(({ address }) => address.url.startsWith("http:"));
     const isSafe = (address: Address): boolean =>
-      (address.isTls || allowsPlaintext) && (this.#sharesLoopback || !isLoopback(address));
+      (address.isTls || allowsPlaintext) && (this.#sharesLoopback || !isOnOwnMachine(address));
     const addressesOf = (isLearner: boolean): readonly Address[] =>
       members
         .filter((member) => member.isLearner === isLearner)

@@ -3,7 +3,9 @@
 //
 // - `Origin` names the page. Browsers send it with every write and every cross-origin read. Other clients do not.
 // - `Host` names the attacker's domain if that domain was rebound to the listener's address, which makes reads same-origin.
+
 import { isIP } from "node:net";
+import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 
 /** The exceptions that an operator has configured. In both lists, `*` allows everything. */
 export interface AllowedSites {
@@ -32,8 +34,6 @@ export interface RequestRejection {
 
 /** Names that no attacker can register in public DNS. Sidecar proxies forward such requests to a loopback address. */
 const privateName = /^[^.]*$|\.(svc|cluster\.local|internal|consul)$/;
-
-export const isLoopbackAddress = (address = ""): boolean => /^(::ffff:)?127\.|^::1$/.test(address);
 
 /** Extracts the lowercase host from a `Host` header, without the port, IPv6 brackets and trailing dot. */
 export const hostNameOf = (header: string): string =>
@@ -72,7 +72,7 @@ export function checkHost(
   // Off loopback, clients may use names that the listener cannot know, so only browsers are checked there. They can
   // reach a port that is forwarded from loopback. A page that can change these two headers evades the check.
   const isBrowser = header("user-agent")?.startsWith("Mozilla/") === true && header("accept-language") !== undefined;
-  if (isTls || hosts.includes("*") || !(isLoopbackAddress(localAddress) || isBrowser)) return undefined;
+  if (isTls || hosts.includes("*") || !(isLoopbackHost(localAddress ?? "") || isBrowser)) return undefined;
   const name = hostNameOf(host);
   if (isOwnHost(name, hosts) || privateName.test(name)) return undefined;
   const message = `failed to serve the request: the Host header ${JSON.stringify(name)} is unknown, as in a DNS rebinding attack; if you control this name, add it to ${hostsFlag}`;

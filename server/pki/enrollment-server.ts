@@ -3,6 +3,7 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -23,7 +24,7 @@ import {
   type TokenScope,
   verifyJoinToken,
 } from "./join-token.ts";
-import { hostsOfUrls, isLoopback, type PkiDir, withLoopbackSources } from "./pki-dir.ts";
+import { hostsOfUrls, type PkiDir, withLoopbackSources } from "./pki-dir.ts";
 import { recordTokenUse } from "./token-store.ts";
 import { signLeaf } from "./x509.ts";
 
@@ -147,7 +148,7 @@ export class EnrollmentServer {
       throw new Rejection(
         `the member connects from ${address} but advertises ${requested.join(", ")}; set --advertise-host to that address`,
         // Retryable if a host name was requested, because its DNS record may not have propagated yet.
-        requested.some((host) => isIP(host) === 0 && !isLoopback(host)),
+        requested.some((host) => isIP(host) === 0 && !isLoopbackHost(host)),
       );
     }
     const commonName = enrolledName(verified.id, await this.#recordUse(verified.id, { address }));
@@ -192,7 +193,7 @@ export class EnrollmentServer {
 
   async #isAt(host: string, remoteAddress: string): Promise<boolean> {
     if (!this.#options.checksAddresses) return true;
-    if (isLoopback(host)) return isLoopback(remoteAddress);
+    if (isLoopbackHost(host)) return isLoopbackHost(remoteAddress);
     const names = isIP(host) === 0 ? { dnsNames: [host], ipAddresses: [] } : { dnsNames: [], ipAddresses: [host] };
     // No reverse lookup: the owner of an address also controls its PTR record, and could claim any name.
     return (

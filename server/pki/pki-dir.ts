@@ -4,6 +4,7 @@ import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { systemDisk } from "../lib/system/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
@@ -61,11 +62,9 @@ export function hostsOfUrls(urls: readonly string[]): string[] {
   return [...new Set(hosts)].filter((host) => !["", "0.0.0.0", "::"].includes(host));
 }
 
-export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
-
 /** A connection from any loopback host has 127.0.0.1 or ::1 as its source address, which peers verify. */
 export const withLoopbackSources = (hosts: readonly string[]): string[] => [
-  ...new Set([...hosts, ...(hosts.some(isLoopback) ? ["127.0.0.1", "::1"] : [])]),
+  ...new Set([...hosts, ...(hosts.some(isLoopbackHost) ? ["127.0.0.1", "::1"] : [])]),
 ];
 
 /** Replaces a file atomically and durably. Only its owner can read it. */

@@ -1,5 +1,6 @@
 // HTTP, TCP and gRPC probes. Each opens a new connection, so it also verifies that clients can connect. A host name is
 // resolved once and the connection goes to the resulting address, so DNS cannot change the target after it was allowed.
+
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { request as httpRequest, type IncomingMessage } from "node:http";
@@ -7,7 +8,7 @@ import { connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
 import { request as httpsRequest } from "node:https";
 import { connect, isIP, isIPv6 } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { isLoopback } from "../records/address.ts";
+import { dialsOwnMachine } from "../../../sdk/internal/loopback.ts";
 import { type CheckFields, describeTarget, type ProbeTarget, targetOf } from "../records/check-options.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 
@@ -86,7 +87,7 @@ async function probeOnce(
 /** Returns the check for the target of a redirect. Credentials stay with their host, and never move to plaintext. */
 function redirected(check: CheckFields, location: URL): CheckFields {
   const [from, to] = [targetOf(check), targetOf({ http: location.href })];
-  if (isLoopback(to.host) && !isLoopback(from.host) && check.runOn === undefined) {
+  if (dialsOwnMachine(to.host) && !dialsOwnMachine(from.host) && check.runOn === undefined) {
     throw new Error(`${describeTarget(check)} redirected to ${to.host}, which is the checker's own host`);
   }
   const isTrusted = to.host === from.host && (to.isTls || !from.isTls);

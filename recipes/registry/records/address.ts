@@ -1,5 +1,5 @@
 // Validation and parsing of the addresses that instances advertise.
-import { BlockList, isIP, isIPv6 } from "node:net";
+import { isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 
@@ -50,17 +50,6 @@ function isEveryAddress(host: string): boolean {
   // `URL` normalizes the different spellings of an IPv6 address.
   return ["[::]", "[::ffff:0:0]"].includes(new URL(`http://[${host.replace(/%.*/, "")}]`).hostname);
 }
-
-const loopback = new BlockList();
-loopback.addSubnet("127.0.0.0", 8);
-loopback.addAddress("0.0.0.0");
-loopback.addSubnet("::", 127, "ipv6");
-
-/** Whether a connection to `host` stays on the machine that opens it. This includes the wildcard addresses. */
-export const isLoopback = (host: string): boolean =>
-  isIP(host) === 0
-    ? /(^|\.)(localhost(\.localdomain)?|ip6-localhost|ip6-loopback)\.?$/i.test(host)
-    : loopback.check(host, isIPv6(host) ? "ipv6" : "ipv4");
 
 /** Returns this machine's network interfaces, or `undefined` in a sandbox that forbids listing them. */
 export function listInterfaces(): ReturnType<typeof networkInterfaces> | undefined {

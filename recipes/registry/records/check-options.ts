@@ -1,13 +1,15 @@
 // Options of the checks of persistent instances, and their validation. Stored checks pass through the same validation,
 // because the checker must not trust what other clients have written.
+
 import { validateHeaderName, validateHeaderValue } from "node:http";
 import { isIP } from "node:net";
 import { type Duration, type DurationString, InvalidArgumentError } from "../../../sdk/index.ts";
+import { dialsOwnMachine } from "../../../sdk/internal/loopback.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { ttlToMs } from "../../../sdk/internal/ttl.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
-import { isLoopback, splitAddress } from "./address.ts";
+import { splitAddress } from "./address.ts";
 
 /** Status of a check. An instance receives traffic unless one of its checks is `critical`. */
 export type CheckStatus = "passing" | "warning" | "critical";
@@ -106,9 +108,9 @@ export const ttlOf = ({ ttl, runOn }: Check): number | undefined =>
 /** Whether a probe tests the host of whichever checker is elected, although the instance is on one particular host. */
 export const needsRunOn = (check: CheckFields, address: string): boolean =>
   (check.ttl ?? check.runOn) === undefined &&
-  isLoopback(targetOf(check).host) &&
+  dialsOwnMachine(targetOf(check).host) &&
   !address.startsWith("unix:") &&
-  !isLoopback(splitAddress(address).host);
+  !dialsOwnMachine(splitAddress(address).host);
 
 /** The annotation that holds Consul's `Weights.Warning`: the weight of an instance while a check is a warning. */
 export const warningWeightAnnotation = "consulWarningWeight";

@@ -3,10 +3,10 @@
 import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
 import { fileURLToPath } from "node:url";
+import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { parseHost } from "../../lib/foreign-requests.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import type { KeyPairSource } from "../../lib/system/system-https.ts";
-import { isLoopback } from "../../pki/pki-dir.ts";
 import { productVersion } from "../../version.ts";
 import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
@@ -94,7 +94,7 @@ async function chooseCertificate(
 ): Promise<KeyPairSource | undefined> {
   const [given, isPlaintext] = [readListenerTls(context), context.flags.boolean("plaintext")];
   if (given !== undefined && isPlaintext) throw badArguments("--cert-file and --plaintext are mutually exclusive");
-  if (given !== undefined || isLoopback(host)) return given;
+  if (given !== undefined || isLoopbackHost(host)) return given;
   if (isPlaintext) {
     context.warn(`The console serves plain HTTP on ${host}: passwords and data are readable on the network.`);
     return undefined;

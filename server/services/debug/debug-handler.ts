@@ -1,5 +1,7 @@
 // The /debug/ endpoints: /debug/vars, /debug/pprof (with --enable-pprof) and /debug/log-level.
 
+import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
+import { hostNameOf } from "../../lib/foreign-requests.ts";
 import type { MutableLogLevel } from "../../lib/logger.ts";
 import {
   type HttpHandler,
@@ -54,7 +56,7 @@ function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLeve
   if (request.method === "GET") return json({ level: dial.level });
   if (request.method !== "PUT") return plainText(405, "Method Not Allowed\n", { allow: "GET, PUT" });
   // Also reject requests with an Origin header, since any web page in a local browser can reach localhost.
-  if (!isLoopback(request.connection.peer) || request.headers.has("origin")) {
+  if (!isLocalPeer(request.connection.peer) || request.headers.has("origin")) {
     return plainText(403, "the log level can only be changed from localhost\n");
   }
   const level = levelIn(body.toString("utf8"));
@@ -75,7 +77,7 @@ function levelIn(text: string): string | undefined {
 }
 
 /** Matches loopback addresses and Unix sockets, whose peer is `unknown`. */
-const isLoopback = (peer: string): boolean => /^(127\.|\[::1\]:|\[::ffff:127\.|unknown$)/.test(peer);
+const isLocalPeer = (peer: string): boolean => peer === "unknown" || isLoopbackHost(hostNameOf(peer));
 
 const secretFlag = /^(--?discovery-(?:password|user)|--?discovery|--?token)(=|$)/;
 

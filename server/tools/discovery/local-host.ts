@@ -1,14 +1,12 @@
 // The host that this server runs on. A Consul client that calls it over loopback takes it for the agent of that host, and
 // leaves the host's address to it.
+
 import { once } from "node:events";
 import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
-import { isLoopback, listInterfaces } from "../../../recipes/registry/records/address.ts";
-import {
-  defaultRouteProbe,
-  isLoopback as isLoopbackListener,
-  sourceAddress,
-} from "../../../recipes/service/detect-address.ts";
+import { listInterfaces } from "../../../recipes/registry/records/address.ts";
+import { defaultRouteProbe, sourceAddress } from "../../../recipes/service/detect-address.ts";
+import { dialsOwnMachine, isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import type { Clock } from "../../lib/clock.ts";
 
 export interface LocalHost {
@@ -62,7 +60,7 @@ export function createLocalHost(options: LocalHostOptions): LocalHost {
       internal || /^(fe80:|169\.254\.)/i.test(address) ? [] : [address],
     );
     if (own === undefined) return undefined;
-    if (own.length === 0) return hostsOf(options.endpoints).every(isLoopback) ? "127.0.0.1" : undefined;
+    if (own.length === 0) return hostsOf(options.endpoints).every(dialsOwnMachine) ? "127.0.0.1" : undefined;
     const isHidden = await isPrivate(options, own);
     if (isHidden === false) return detect(options, own);
     if (isHidden === undefined && privateAtMs === undefined) return undefined;
@@ -78,7 +76,7 @@ export function createLocalHost(options: LocalHostOptions): LocalHost {
       });
       const found = await pending;
       // The address scopes service IDs, so it must not change. Loopback is provisional: the network may not be up yet.
-      if (found !== undefined && !isLoopback(found)) known = found;
+      if (found !== undefined && !dialsOwnMachine(found)) known = found;
       return found;
     },
     isOnBridge(address) {
@@ -101,10 +99,10 @@ async function isPrivate(
   { listenHost, dnsHost = listenHost, endpoints, memberUrls }: LocalHostOptions,
   own: readonly string[],
 ): Promise<boolean | undefined> {
-  if (![listenHost, dnsHost, ...hostsOf(endpoints)].every(isLoopbackListener)) return false;
+  if (![listenHost, dnsHost, ...hostsOf(endpoints)].every(isLoopbackHost)) return false;
   const members = await memberUrls().catch(() => undefined);
   if (members === undefined) return undefined;
-  if (!hostsOf(members).every(isLoopbackListener)) return false;
+  if (!hostsOf(members).every(isLoopbackHost)) return false;
   // A member may listen on more addresses than it advertises.
   const ports = new Set(parseUrls([...endpoints, ...members]).flatMap(({ port }) => (port ? [Number(port)] : [])));
   return (await Promise.all(own.flatMap((host) => [...ports].map((port) => isClosed(host, port))))).every(Boolean);
@@ -141,7 +139,7 @@ async function detect(
   // The cluster may be unavailable. The next request tries again.
   const members = await memberUrls().then(hostsOf, () => undefined);
   if (members === undefined) return undefined;
-  return sourceFor(members.every(isLoopback) ? [defaultRouteProbe] : members);
+  return sourceFor(members.every(dialsOwnMachine) ? [defaultRouteProbe] : members);
 }
 
 const parseUrls = (urls: readonly string[]): readonly URL[] =>

@@ -1,5 +1,6 @@
 // Detects peer URLs with which a new member could never exchange messages with the existing ones. Adding such a voter
 // to a single member would cost the quorum, and with it the means to undo the change.
+import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 
 export interface PeerUrlContext {
@@ -20,8 +21,7 @@ export const hostOf = (url: string): string =>
   /^https?:/.test(url) && URL.canParse(url) ? new URL(url).hostname.replace(/^\[|\]$/g, "") : "localhost";
 
 /** Whether the URLs can be dialed only from the machine that listens on them. */
-export const areLoopback = (urls: readonly string[]): boolean =>
-  urls.every((url) => /^(localhost|127(\.\d+){3}|::1|0\.0\.0\.0|::)$/.test(hostOf(url)));
+export const areLoopback = (urls: readonly string[]): boolean => urls.every((url) => dialsOwnMachine(hostOf(url)));
 
 /** Whether none of the URLs refers to this machine. */
 export async function areRemote(urls: readonly string[], isLocalHost: PeerUrlContext["isLocalHost"]): Promise<boolean> {

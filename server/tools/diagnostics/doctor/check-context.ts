@@ -1,6 +1,7 @@
 // The input of the health checks. Each check is a pure function from this context to findings, so tests can use
 // synthetic contexts.
 
+import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
 import type { ClusterReport, MemberReport } from "../cluster-report.ts";
 import type { Failure } from "../port.ts";
 import { isTlsFailure, targetOf } from "../port.ts";
@@ -34,9 +35,10 @@ export const hostOf = (url: string): string | undefined => {
   return target !== undefined && "host" in target ? target.host : undefined;
 };
 
-export const isLoopback = (url: string): boolean => {
+/** Whether a URL works only on the machine that it was configured on. */
+export const isLocalOnlyUrl = (url: string): boolean => {
   const host = hostOf(url);
-  return host !== undefined && /^(localhost|127\.\d+\.\d+\.\d+|::1|0\.0\.0\.0|::)$/.test(host);
+  return host !== undefined && dialsOwnMachine(host);
 };
 
 /** Whether the member is reachable but requires valid credentials. */

@@ -3,7 +3,7 @@ import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";
-import { type CheckContext, hostOf, isLoopback, nameOf } from "./check-context.ts";
+import { type CheckContext, hostOf, isLocalOnlyUrl, nameOf } from "./check-context.ts";
 import { movesOf } from "./moves.ts";
 
 const isDisconnected = (from: MemberReport, to: MemberReport): boolean =>
@@ -34,22 +34,22 @@ export function checkPeerLinks({ report }: CheckContext): readonly Finding[] {
 export function checkAddresses({ report, peerPorts }: CheckContext): readonly Finding[] {
   const { members } = report;
   // All loopback addresses count as one host.
-  const machineOf = (url: string): string | undefined => (isLoopback(url) ? "localhost" : hostOf(url));
+  const machineOf = (url: string): string | undefined => (isLocalOnlyUrl(url) ? "localhost" : hostOf(url));
   const hosts = new Set(members.flatMap(({ peerUrls }) => peerUrls.map(machineOf)));
   const isSpread = hosts.size > 1;
   const findings: Finding[] = [];
   for (const member of members) {
     const name = nameOf(member);
     const { id, endpoint, clientUrls, peerUrls } = member;
-    for (const url of peerUrls.filter((candidate) => isSpread && isLoopback(candidate))) {
+    for (const url of peerUrls.filter((candidate) => isSpread && isLocalOnlyUrl(candidate))) {
       const routable = routableUrlOf(member, url);
       const advice =
         routable && clusterCommand(report, `member update ${id} --peer-urls=${shellQuote(routable)}`, member);
       findings.push(finding("problem", "peer.loopback", { member: name, url }, advice));
     }
     // A member that was reached remotely, or that has remote peers, probably has remote clients.
-    const isFar = isSpread || (endpoint !== undefined && !isLoopback(endpoint));
-    for (const url of clientUrls.filter((candidate) => isFar && isLoopback(candidate))) {
+    const isFar = isSpread || (endpoint !== undefined && !isLocalOnlyUrl(endpoint));
+    for (const url of clientUrls.filter((candidate) => isFar && isLocalOnlyUrl(candidate))) {
       findings.push(finding("warning", "client.loopback", { member: name, url }));
     }
     // A firewall that admits only members to the peer port is good practice.
@@ -70,7 +70,7 @@ export function checkAddresses({ report, peerPorts }: CheckContext): readonly Fi
 
 /** Returns `peerUrl` with the host at which the member serves clients, unless that is a loopback address too. */
 function routableUrlOf({ endpoint, clientUrls }: MemberReport, peerUrl: string): string | undefined {
-  const clientUrl = [endpoint ?? "", ...clientUrls].find((url) => /^https?:/.test(url) && !isLoopback(url));
+  const clientUrl = [endpoint ?? "", ...clientUrls].find((url) => /^https?:/.test(url) && !isLocalOnlyUrl(url));
   if (clientUrl === undefined || !URL.canParse(clientUrl)) return undefined;
   return peerUrl.replace(/\/\/.*:/, `//${new URL(clientUrl).hostname}:`);
 }

@@ -4,7 +4,7 @@ import type { AddressReport, ClusterReport, MemberReport } from "../cluster-repo
 import { type Finding, finding } from "../finding.ts";
 import { isTlsFailure, withOtherScheme } from "../port.ts";
 import { clusterCommand, endpointsFlag, replacementOf } from "./advice.ts";
-import { type CheckContext, isLoginFailure, isLoopback, isRunning, nameOf } from "./check-context.ts";
+import { type CheckContext, isLocalOnlyUrl, isLoginFailure, isRunning, nameOf } from "./check-context.ts";
 import { movesOf } from "./moves.ts";
 
 const asRoot = "quorate doctor --user=root";
@@ -69,7 +69,7 @@ function checkEndpoint(context: CheckContext, address: AddressReport): readonly 
   if (metrics?.isLearner) return [finding(level, "endpoint.learner", { endpoint })];
   if (version !== undefined) return [finding(level, "member.closed", { member: endpoint, reason })];
   // The user probably omitted --endpoints, which defaults to loopback.
-  const isDefault = code === "ECONNREFUSED" && report.endpoints.length === 1 && isLoopback(endpoint);
+  const isDefault = code === "ECONNREFUSED" && report.endpoints.length === 1 && isLocalOnlyUrl(endpoint);
   return [
     finding(level, "endpoint.dead", { endpoint, reason }),
     ...(isDefault && report.members.length === 0 ? [finding("note", "endpoint.default", {})] : []),

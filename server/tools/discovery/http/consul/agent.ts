@@ -1,10 +1,11 @@
 // Consul's agent endpoints: registration, heartbeats and maintenance mode. A registration is a persistent instance, so
 // it outlives its TTL, and any registry server can take its next heartbeat.
+
 import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, Registry } from "../../../../../recipes/index.ts";
-import { isLoopback } from "../../../../../recipes/registry/records/address.ts";
 import { needsRunOn, warningWeightAnnotation } from "../../../../../recipes/registry/records/check-options.ts";
 import { InvalidArgumentError, QuorateError } from "../../../../../sdk/index.ts";
+import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import { annotationsOf, type Instance } from "../../instance.ts";
@@ -123,7 +124,7 @@ export class ConsulAgent {
       // Hosts share the former scope, so an instance there with another address may be another host's.
       const previous = this.#index
         .byId(origin, id)
-        .filter((one) => isOwn(one) || one.host === host || isLoopback(one.host));
+        .filter((one) => isOwn(one) || one.host === host || dialsOwnMachine(one.host));
       const added = previous.some(({ service }) => service === name) ? 0 : 1;
       if (added > 0 && this.#index.size + this.#pendingRegistrations >= maxRegistrations) {
         throw new HttpError(429, `too many registrations (limit ${maxRegistrations}); see --consul-max-registrations`);

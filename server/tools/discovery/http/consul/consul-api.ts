@@ -1,6 +1,7 @@
 // Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
+
 import { hostname } from "node:os";
-import { isLoopback } from "../../../../../recipes/registry/records/address.ts";
+import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import type { Random } from "../../../../lib/random.ts";
@@ -143,7 +144,7 @@ export class ConsulApi {
       checkedStaleForMs();
       if (["_agent", "_ip"].includes(query.get("near") ?? "")) {
         // `_agent` means the agent's node. A Consul agent runs on the caller's host, so both mean that host.
-        query.set("near", isLoopback(request.remoteAddress) ? await this.#nodeName() : request.remoteAddress);
+        query.set("near", dialsOwnMachine(request.remoteAddress) ? await this.#nodeName() : request.remoteAddress);
       }
       const reading = await find(name, query);
       await this.#untilChanged(reading.subject, request);

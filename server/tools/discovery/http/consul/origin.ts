@@ -1,10 +1,12 @@
 // Consul has one agent per host, so its clients send IDs that are unique only on their host, omit their address, and
 // check `localhost`. This file decides which host a request comes from.
+
 import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
 import type { PersistentCheck } from "../../../../../recipes/index.ts";
-import { isLoopback, splitAddress } from "../../../../../recipes/registry/records/address.ts";
+import { splitAddress } from "../../../../../recipes/registry/records/address.ts";
 import { hostProbeTtlMs, needsRunOn, targetOf } from "../../../../../recipes/registry/records/check-options.ts";
+import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";
@@ -27,7 +29,7 @@ export interface Origin {
 export async function originOf(request: HttpRequest, localHost: LocalHost, idScope: IdScope): Promise<Origin> {
   const { remoteAddress: caller } = request;
   const isGlobal = idScope === "global";
-  const [viaLoopback, viaBridge] = [isLoopback(caller), localHost.isOnBridge(caller)];
+  const [viaLoopback, viaBridge] = [dialsOwnMachine(caller), localHost.isOnBridge(caller)];
   const isLocal = viaLoopback || caller === splitAddress(request.localAddress).host;
   const host = viaLoopback || viaBridge ? await localHost.address() : isLocal ? caller : undefined;
   if (host === undefined && (viaLoopback || viaBridge) && !isGlobal) {
@@ -35,7 +37,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
       "failed to detect the address of this host; start quorate registry serve with --consul-advertise-addr",
     );
   }
-  const isSingleHost = host !== undefined && isLoopback(host);
+  const isSingleHost = host !== undefined && dialsOwnMachine(host);
   // Other hosts cannot reach a container bridge, and often cannot resolve this host's name.
   const resolvesOnlyLocally = (target: string): boolean =>
     localHost.isOnBridge(target) || target.toLowerCase() === hostname().toLowerCase();
@@ -43,7 +45,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     if (check.ttl !== undefined) return check;
     const target = targetOf(check).host;
     // A loopback target is valid only for a caller on this host. With global IDs, such a caller may be a proxy.
-    const isOwn = isLoopback(target) ? isLocal && (!isGlobal || isSingleHost) : undefined;
+    const isOwn = dialsOwnMachine(target) ? isLocal && (!isGlobal || isSingleHost) : undefined;
     if (isOwn === false) {
       const cause = `a check of ${target} would probe the registry server's host, not the caller's`;
       throw new HttpError(400, `Invalid check: ${cause}; use the address of the instance`);
@@ -52,7 +54,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     return isBound && host !== undefined ? { ...check, runOn: host } : check;
   };
   const hostChecks: Origin["hostChecks"] = async (id, instanceHost) => {
-    const isLocalInstance = instanceHost === host || isLoopback(instanceHost) || resolvesOnlyLocally(instanceHost);
+    const isLocalInstance = instanceHost === host || dialsOwnMachine(instanceHost) || resolvesOnlyLocally(instanceHost);
     if (host === undefined || isSingleHost || isGlobal || !isLocalInstance) return [];
     // Use the detected address: a checker that cannot list its interfaces recognizes its host only by that.
     const runOn = await localHost.address();
