@@ -264,7 +264,10 @@ async function memberOf({ flags }: CommandContext) {
   const problems = resolved.kind === "problems" ? resolved.problems : [];
   throw new CommandError(
     problems
-      .map(({ label, found, expected, type }) => `invalid ${label}: expected ${expected}, got ${found}; try ${type}`)
+      .map(
+        ({ label, found, expected, suggestion }) =>
+          `invalid ${label}: expected ${expected}, got ${found}; try ${suggestion}`,
+      )
       .join("\n"),
   );
 }

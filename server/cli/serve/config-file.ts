@@ -54,7 +54,7 @@ export function readConfigFile(path: string, label: string): Settings {
     text = readFileSync(path, "utf8");
   } catch (error) {
     const found = `${path}: ${(error as Error).message}`;
-    const problem = { label, found, expected: "a readable YAML file", type: `${label}=FILE` };
+    const problem = { label, found, expected: "a readable YAML file", suggestion: `${label}=FILE` };
     return { settings: [], problems: [problem], warnings: [] };
   }
   return parseConfig(text, path);
@@ -66,12 +66,17 @@ export function parseConfig(text: string, path: string): Settings {
   const warnings: string[] = [];
   const document = parseDocument(text);
   for (const { message } of document.errors) {
-    problems.push({ label: path, found: message.split("\n")[0] ?? "", expected: "YAML", type: "name: default" });
+    problems.push({ label: path, found: message.split("\n")[0] ?? "", expected: "YAML", suggestion: "name: default" });
   }
   const root = document.contents;
   if (problems.length > 0 || root === null) return { settings, problems, warnings };
   if (!isMap(root)) {
-    problems.push({ label: path, found: "a scalar or a sequence", expected: "a YAML mapping", type: "name: default" });
+    problems.push({
+      label: path,
+      found: "a scalar or a sequence",
+      expected: "a YAML mapping",
+      suggestion: "name: default",
+    });
     return { settings, problems, warnings };
   }
   const visit = (map: YAMLMap, above: string): void => {
@@ -94,13 +99,13 @@ export function parseConfig(text: string, path: string): Settings {
         continue;
       }
       const found = textOf(value, flag.type === "duration");
-      if (found !== undefined) settings.push({ flag, text: found, source: "file", label });
+      if (found !== undefined) settings.push({ flag, text: found, source: "file", label, fileKey: key });
       else
         problems.push({
           label,
           found: "a nested structure",
           expected: "a scalar or a list of scalars",
-          type: `${key}: ...`,
+          suggestion: `${key}: ...`,
         });
     }
   };

@@ -18,11 +18,16 @@ function invalidFlag({ kind, name }: ArgumentError): Problem {
   const label = `--${name}`;
   if (kind === "missing-value") {
     const flag = flagsByName.get(name)!;
-    return { label, found: "no value", expected: `a value: ${flag.help}`, type: `${label}=${flag.default || "..."}` };
+    return {
+      label,
+      found: "no value",
+      expected: `a value: ${flag.help}`,
+      suggestion: `${label}=${flag.default || "..."}`,
+    };
   }
   const near = nearestName(name, [...flagsByName.keys()]);
-  const type = near === undefined ? `removing ${label}` : `--${near}`;
-  return { label, found: "an unknown flag", expected: "a flag listed by `quorate serve --help`", type };
+  const suggestion = near === undefined ? `removing ${label}` : `--${near}`;
+  return { label, found: "an unknown flag", expected: "a flag listed by `quorate serve --help`", suggestion };
 }
 
 function unexpectedArgument(arg: string, commandLine: readonly string[]): Problem {
@@ -33,6 +38,11 @@ function unexpectedArgument(arg: string, commandLine: readonly string[]): Proble
     .map((previous) => flagsByName.get(previous.replace(/^--?/, "")))
     .find((flag) => flag?.type === "boolean");
   return boolean === undefined
-    ? { label: arg, found, expected: "only flags, such as --name=a", type: `removing ${arg}` }
-    : { label: arg, found, expected: `"=" between a boolean flag and its value`, type: `--${boolean.name}=${arg}` };
+    ? { label: arg, found, expected: "only flags, such as --name=a", suggestion: `removing ${arg}` }
+    : {
+        label: arg,
+        found,
+        expected: `"=" between a boolean flag and its value`,
+        suggestion: `--${boolean.name}=${arg}`,
+      };
 }

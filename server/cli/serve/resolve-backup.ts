@@ -2,12 +2,12 @@
 import { awsSdkInstallCommand, BackupLocationError, parseLocation } from "../../backup/location.ts";
 import type { BackupConfig } from "../../config.ts";
 import type { Problem } from "./setting.ts";
-import { type SettingsTable, typedAs } from "./settings-table.ts";
+import type { SettingsTable } from "./settings-table.ts";
 
 /** Returns undefined if backups are disabled. */
 export function resolveBackup(table: SettingsTable, problems: Problem[], warnings: string[]): BackupConfig | undefined {
   const report = (name: string, expected: string, example: string, found = `"${table.string(name)}"`): void => {
-    problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
+    problems.push({ label: table.label(name), found, expected, suggestion: table.assignment(name, example) });
   };
   const location = table.string("backup-location");
   const intervalMs = table.durationMs("backup-interval");
@@ -25,7 +25,7 @@ export function resolveBackup(table: SettingsTable, problems: Problem[], warning
     const install = parseLocation(location) && awsSdkInstallCommand();
     if (install !== undefined) {
       const found = "an s3:// URL, but the AWS SDK is not installed";
-      problems.push({ label: table.label("backup-location"), found, expected: "the AWS SDK", type: install });
+      problems.push({ label: table.label("backup-location"), found, expected: "the AWS SDK", suggestion: install });
     }
   } catch (error) {
     if (!(error instanceof BackupLocationError)) throw error;

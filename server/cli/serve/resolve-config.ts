@@ -30,7 +30,7 @@ import { resolveLog } from "./resolve-log.ts";
 import { resolvePki } from "./resolve-pki.ts";
 import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
-import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
+import { mergeSettings, type SettingsTable } from "./settings-table.ts";
 import { checkSidecars, resolveSidecars, type Sidecar, sidecarUserOf } from "./sidecars.ts";
 
 export interface ServeConfig {
@@ -139,7 +139,7 @@ function resolveMember(
       label: "--advertise-client-urls",
       found: `not set, but ${table.label("listen-client-urls")} is set`,
       expected: "the URLs that clients use to reach this member",
-      type: `--advertise-client-urls=${table.string("listen-client-urls")}`,
+      suggestion: `--advertise-client-urls=${table.string("listen-client-urls")}`,
     });
   }
   const backup = resolveBackup(table, problems, warnings);
@@ -209,7 +209,7 @@ function checkRanges(table: SettingsTable, problems: Problem[]): void {
   const expect = (isValid: boolean, name: string, expected: string, example: string): void => {
     const found = `"${table.string(name)}"`;
     if (!isValid)
-      problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
+      problems.push({ label: table.label(name), found, expected, suggestion: table.assignment(name, example) });
   };
 
   const heartbeatIntervalMs = table.integer("heartbeat-interval");
@@ -260,7 +260,12 @@ export function apiVersionOf(environment: Environment, problems: Problem[] = [])
   const text = environment[label] ?? "";
   if (text === "") return defaultApiVersion;
   if (!/^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$/.test(text)) {
-    problems.push({ label, found: `"${text}"`, expected: "a semantic version", type: `${label}=${defaultApiVersion}` });
+    problems.push({
+      label,
+      found: `"${text}"`,
+      expected: "a semantic version",
+      suggestion: `${label}=${defaultApiVersion}`,
+    });
   }
   return text;
 }
@@ -269,9 +274,9 @@ function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluste
   const { label = "--initial-cluster", text = "" } = table.setting("initial-cluster") ?? {};
   const name = table.string("name");
   const advertised = table.list("initial-advertise-peer-urls");
-  const type = typedAs(label, advertised.map((url) => `${name}=${url}`).join(","));
+  const suggestion = table.assignment("initial-cluster", advertised.map((url) => `${name}=${url}`).join(","));
   const report = (found: string, expected: string): void => {
-    problems.push({ label, found, expected, type });
+    problems.push({ label, found, expected, suggestion });
   };
   const own = cluster.find((member) => member.name === name);
   if (cluster.length === 0 || cluster.some((member) => member.name === "")) {
@@ -293,7 +298,12 @@ function resolveHttpAccess(table: SettingsTable, problems: Problem[]): MemberCon
         const site = parse(text);
         if (typeof site === "string") return [site];
         const label = table.label(name);
-        problems.push({ label, found: `"${text}"`, expected: site.expected, type: typedAs(label, site.example) });
+        problems.push({
+          label,
+          found: `"${text}"`,
+          expected: site.expected,
+          suggestion: table.assignment(name, site.example),
+        });
         return [];
       });
   return { corsOrigins: read("cors", parseOrigin), hostWhitelist: read("host-whitelist", parseHost) };
@@ -311,16 +321,21 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
     const urls = table.list(name);
     const label = table.label(name);
     const example = name.includes("peer") ? "http://127.0.0.1:2380" : "http://127.0.0.1:2379";
-    const type = typedAs(label, example);
+    const suggestion = table.assignment(name, example);
     if (urls.length === 0 && !optionalFlags.includes(name)) {
-      problems.push({ label, found: "no URL", expected: "at least one URL", type });
+      problems.push({ label, found: "no URL", expected: "at least one URL", suggestion });
     }
     for (const url of urls) {
       const expected = listenFlags.includes(name) ? faultOfListenUrl(url) : faultOfUrl(url);
-      if (expected !== undefined) problems.push({ label, found: url, expected, type });
+      if (expected !== undefined) problems.push({ label, found: url, expected, suggestion });
       else if (isTaken(name, url)) {
         const apart = "a URL that is not also in --listen-client-urls";
-        problems.push({ label, found: url, expected: apart, type: typedAs(label, "http://127.0.0.1:2381") });
+        problems.push({
+          label,
+          found: url,
+          expected: apart,
+          suggestion: table.assignment(name, "http://127.0.0.1:2381"),
+        });
       }
     }
   }
@@ -360,7 +375,7 @@ function resolveAuthToken(table: SettingsTable, problems: Problem[]): TokenSetti
   const label = table.label("auth-token");
   const fail = (found: string, expected: string): void => {
     const example = "jwt,sign-method=RS256,pub-key=jwt.pub,priv-key=jwt.key";
-    problems.push({ label, found, expected, type: typedAs(label, example) });
+    problems.push({ label, found, expected, suggestion: table.assignment("auth-token", example) });
   };
   const [kind, ...parts] = text.split(",");
   if (text === "") return { kind: "none" };
@@ -413,7 +428,12 @@ function resolveAutoCompaction(
     const expected = isRevisions
       ? "a number of revisions, or 0 to disable auto-compaction"
       : "a number of hours, a duration such as 90m, or 0 to disable auto-compaction";
-    problems.push({ label, found: `"${text}"`, expected, type: typedAs(label, isRevisions ? "10000" : "8") });
+    problems.push({
+      label,
+      found: `"${text}"`,
+      expected,
+      suggestion: table.assignment(retentionName, isRevisions ? "10000" : "8"),
+    });
     return undefined;
   }
   if (amount === 0) return undefined;
@@ -470,14 +490,24 @@ function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery 
   if (ways.length > 1) {
     const label = ways.map(table.label).join(" and ");
     const expected = "only one of --initial-cluster, --discovery-endpoints and --discovery-srv";
-    problems.push({ label, found: "conflicting bootstrap flags", expected, type: "removing all but one of them" });
+    problems.push({
+      label,
+      found: "conflicting bootstrap flags",
+      expected,
+      suggestion: "removing all but one of them",
+    });
   }
   if ((endpoints.length === 0) !== (token === "")) {
     const missing = token === "" ? "discovery-token" : "discovery-endpoints";
     const present = token === "" ? "discovery-endpoints" : "discovery-token";
-    const type = typedAs(`--${missing}`, token === "" ? "$(uuidgen)" : "http://127.0.0.1:2379");
+    const suggestion = table.assignment(missing, token === "" ? "$(uuidgen)" : "http://127.0.0.1:2379");
     const found = `not set, but ${table.label(present)} is set`;
-    problems.push({ label: `--${missing}`, found, expected: "both --discovery-endpoints and --discovery-token", type });
+    problems.push({
+      label: `--${missing}`,
+      found,
+      expected: "both --discovery-endpoints and --discovery-token",
+      suggestion,
+    });
   }
   if (domain !== "") return { kind: "srv", domain, suffix: table.string("discovery-srv-name") };
   if (endpoints.length === 0) return undefined;
@@ -485,7 +515,7 @@ function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery 
   if ((certFile === "") !== (keyFile === "")) {
     const missing = certFile === "" ? "--discovery-cert" : "--discovery-key";
     const expected = "both a certificate and a key";
-    problems.push({ label: missing, found: "not set", expected, type: `${missing}=FILE` });
+    problems.push({ label: missing, found: "not set", expected, suggestion: `${missing}=FILE` });
   }
   // As in etcdctl, the password is given either as `user:password` or in its own flag.
   const [user = "", ...rest] = table.string("discovery-user").split(":");

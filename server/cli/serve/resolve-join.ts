@@ -8,7 +8,7 @@ import { isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { Problem } from "./setting.ts";
-import { type SettingsTable, typedAs } from "./settings-table.ts";
+import type { SettingsTable } from "./settings-table.ts";
 
 type JoinSettings = Pick<
   MemberConfig,
@@ -22,7 +22,7 @@ export function resolveJoin(
   problems: Problem[],
 ): JoinSettings {
   const report = (name: string, found: string, expected: string, example: string): void => {
-    problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
+    problems.push({ label: table.label(name), found, expected, suggestion: table.assignment(name, example) });
   };
   const urls = table.list("join");
   for (const url of urls.filter((each) => !isValidPeerUrl(each)))
@@ -30,7 +30,12 @@ export function resolveJoin(
   for (const name of ["discovery-srv", "discovery-endpoints"]) {
     if (urls.length === 0 || table.string(name) === "") continue;
     const label = `${table.label("join")} and ${table.label(name)}`;
-    problems.push({ label, found: "conflicting bootstrap flags", expected: "only one", type: "removing one of them" });
+    problems.push({
+      label,
+      found: "conflicting bootstrap flags",
+      expected: "only one",
+      suggestion: "removing one of them",
+    });
   }
 
   let token = table.string("token");

@@ -3,7 +3,7 @@ import type { LogLevel } from "../../lib/logger.ts";
 import type { LogRotation } from "../../lib/system/system-log-file.ts";
 import type { LogSettings } from "./log-output.ts";
 import type { Problem } from "./setting.ts";
-import { type SettingsTable, typedAs } from "./settings-table.ts";
+import type { SettingsTable } from "./settings-table.ts";
 
 const mebibyte = 1024 * 1024;
 const rotationKeys = ["maxsize", "maxage", "maxbackups", "localtime", "compress"] as const;
@@ -14,7 +14,12 @@ export function resolveLog(table: SettingsTable, problems: Problem[]): LogSettin
   const outputs = table.list("log-outputs").map((output) => (stderrNames.includes(output) ? "stderr" : output));
   const label = table.label("log-outputs");
   if (outputs.length === 0) {
-    problems.push({ label, found: "no output", expected: "at least one output", type: typedAs(label, "default") });
+    problems.push({
+      label,
+      found: "no output",
+      expected: "at least one output",
+      suggestion: table.assignment("log-outputs", "default"),
+    });
   }
   const level = table.string("log-level");
   const formatSetting = table.setting("log-format");
@@ -37,13 +42,18 @@ function resolveRotation(
       label: table.label("enable-log-rotation"),
       found: `log outputs ${outputs.join(", ")}`,
       expected: "a single file in --log-outputs",
-      type: "--log-outputs=quorate.log",
+      suggestion: "--log-outputs=quorate.log",
     });
   }
   const name = "log-rotation-config-json";
   const label = table.label(name);
   const fail = (found: string, expected: string): undefined => {
-    problems.push({ label, found, expected, type: typedAs(label, `'{"maxsize": 100, "maxbackups": 5}'`) });
+    problems.push({
+      label,
+      found,
+      expected,
+      suggestion: table.assignment(name, `'{"maxsize": 100, "maxbackups": 5}'`),
+    });
   };
   let config: unknown;
   try {

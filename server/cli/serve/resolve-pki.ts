@@ -43,11 +43,11 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
   if (!isInit && !isManaged(table, dir)) {
     const problems = Object.entries(unmanagedEquivalents)
       .filter(([name]) => (table.setting(name)?.text ?? "") !== "")
-      .map(([name, type]) => ({
+      .map(([name, suggestion]) => ({
         label: table.label(name),
         found: "a member without managed certificates",
         expected: "`quorate init`, a join token from such a cluster, or --pki-dir",
-        type,
+        suggestion,
       }));
     return { pki: undefined, settings: given, problems };
   }
@@ -115,7 +115,7 @@ const unmanagedEquivalents = {
 function conflicts(table: SettingsTable, isInit: boolean, dataDir: string, dir: string): Problem[] {
   const remove = (name: string, found: string, expected: string): Problem => {
     const label = table.label(name);
-    return { label, found, expected, type: `removing ${label}` };
+    return { label, found, expected, suggestion: `removing ${label}` };
   };
   const plaintext = ["join", "listen-peer-urls", "initial-advertise-peer-urls"].flatMap((name) =>
     (table.setting(name) === undefined ? [] : table.list(name))
@@ -124,7 +124,7 @@ function conflicts(table: SettingsTable, isInit: boolean, dataDir: string, dir: 
         label: table.label(name),
         found: url,
         expected: "an https URL, because the cluster manages its certificates",
-        type: `--${name}=${url.replace(/^\w+:/, "https:")}`,
+        suggestion: `--${name}=${url.replace(/^\w+:/, "https:")}`,
       })),
   );
   const notForInit = ["join", "discovery-endpoints", "discovery-srv"].filter((name) => isInit && isSet(table, name));

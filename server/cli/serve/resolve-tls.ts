@@ -29,7 +29,7 @@ export function resolveTls(table: SettingsTable, side: TlsSide, problems: Proble
       label: `--${missing}`,
       found: `not set, but --${present} is set`,
       expected: "both a certificate and a key",
-      type: `--${missing}=FILE`,
+      suggestion: `--${missing}=FILE`,
     });
   }
   return { certFile, keyFile, ...versions, ...trustOf(table, side), ...callerOf(table, side) };
@@ -50,7 +50,7 @@ function checkUrls(table: SettingsTable, side: TlsSide, hasTls: boolean, problem
           name === "listen-metrics-urls"
             ? "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
             : "a TLS certificate and key for this URL",
-        type: `--${prefix}cert-file=FILE --${prefix}key-file=FILE, or --${prefix}auto-tls`,
+        suggestion: `--${prefix}cert-file=FILE --${prefix}key-file=FILE, or --${prefix}auto-tls`,
       });
     }
   }

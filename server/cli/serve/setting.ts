@@ -11,15 +11,21 @@ export interface Setting {
   readonly source: Source;
   /** The setting's name in its source: `--name`, `QUORATE_NAME` or `name in etcd.conf.yml`. */
   readonly label: string;
+  /** The YAML key of a setting from a configuration file, without the keys of the mappings around it. */
+  readonly fileKey?: string;
 }
+
+/** Formats an assignment of `value` to a setting, in the syntax of its source. */
+export const formatAssignment = ({ label, fileKey }: Pick<Setting, "label" | "fileKey">, value: string): string =>
+  fileKey === undefined ? `${label}=${value}` : `${fileKey}: ${value}`;
 
 /** A configuration error that prevents the member from starting. */
 export interface Problem {
   readonly label: string;
   readonly found: string;
   readonly expected: string;
-  /** A suggested fix, usually a corrected setting. */
-  readonly type: string;
+  /** What to try, usually a corrected setting. */
+  readonly suggestion: string;
 }
 
 /** The result of parsing one source. Warnings do not prevent startup. */
@@ -33,8 +39,8 @@ export interface Settings {
 export function formatProblems(problems: readonly Problem[]): string {
   const count = problems.length === 1 ? "1 error" : `${problems.length} errors`;
   const blocks = problems.map(
-    ({ label, found, expected, type }) =>
-      `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${type}\n`,
+    ({ label, found, expected, suggestion }) =>
+      `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${suggestion}\n`,
   );
   return `quorate: invalid configuration (${count})\n${blocks.join("")}\nRun 'quorate serve --help' for a list of flags.\n`;
 }

@@ -7,7 +7,7 @@ import { nearestName } from "../nearest-name.ts";
 import type { Flag } from "./flag.ts";
 import { faultOf, isDefault, parseBoolean, parseInteger, parseList } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
-import { type Problem, type Setting, sources } from "./setting.ts";
+import { formatAssignment, type Problem, type Setting, sources } from "./setting.ts";
 
 const gatesName = "feature-gates";
 
@@ -17,6 +17,8 @@ export interface SettingsTable {
   setting(name: string): Setting | undefined;
   /** The flag, variable or file key that set the value, for use in messages. */
   label(name: string): string;
+  /** Formats an assignment of `value` in the syntax of the source that set the flag, or else as a flag. */
+  assignment(name: string, value: string): string;
   string(name: string): string;
   boolean(name: string): boolean;
   integer(name: string): number;
@@ -86,33 +88,29 @@ function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[
   return {
     setting: (name) => winners.get(name),
     label: (name) => winners.get(name)?.label ?? `--${name}`,
+    assignment: (name, value) => formatAssignment(winners.get(name) ?? { label: `--${name}` }, value),
     string: text,
     boolean: (name) => parseBoolean(text(name))!,
     integer: (name) => parseInteger(text(name))!,
     durationMs: (name) => parseDurationMs(text(name))!,
     list: (name) => parseList(text(name)),
     gate: (name) => {
-      const result = parseList(text(gatesName)).findLast((part) => part.split("=")[0]?.trim() === name);
-      const older = gates.findLast(({ flag }) => flag.effect.kind === "renamed" && flag.effect.gate === name);
-      const value = parseBoolean(result?.split("=")[1]?.trim() ?? older?.text ?? "");
+      const listed = parseList(text(gatesName)).findLast((part) => part.split("=")[0]?.trim() === name);
+      const deprecatedFlag = gates.findLast(({ flag }) => flag.effect.kind === "renamed" && flag.effect.gate === name);
+      const value = parseBoolean(listed?.split("=")[1]?.trim() ?? deprecatedFlag?.text ?? "");
       return value ?? featureGates.find((gate) => gate.name === name)!.default;
     },
   };
 }
 
-function checkValue({ flag, text, label }: Setting): Problem | undefined {
+function checkValue(setting: Setting): Problem | undefined {
+  const { flag, text, label } = setting;
   if (flag.effect.kind === "ignored") return undefined;
   const target = flagsByName.get(nameOf(flag))!;
   const typed: Flag = flag.effect.kind === "renamed" && flag.effect.gate === undefined ? target : flag;
   const fault = faultOf(typed, text);
   if (fault === undefined) return undefined;
-  return { label, found: `"${text}"`, expected: fault.expected, type: typedAs(label, fault.example) };
-}
-
-/** Formats an assignment of `value` in the syntax of the source that `label` belongs to. */
-export function typedAs(label: string, value: string): string {
-  const inFile = /^(?:.*\.)?(\S+) in /.exec(label);
-  return inFile === null ? `${label}=${value}` : `${inFile[1]}: ${value}`;
+  return { label, found: `"${text}"`, expected: fault.expected, suggestion: formatAssignment(setting, fault.example) };
 }
 
 /** Returns a warning for a flag that has no effect, or a problem for one that is unsupported. */
@@ -131,7 +129,7 @@ function checkEffect({ flag, text, label }: Setting): Problem | string | undefin
     label,
     found: `"${text}"`,
     expected: `${shown}: ${effect.reason}`,
-    type: `removing ${label}`,
+    suggestion: `removing ${label}`,
   };
 }
 
@@ -147,11 +145,18 @@ function checkGates(setting: Setting | undefined): (Problem | string)[] {
       const names = featureGates.map((candidate) => candidate.name);
       const near = nearestName(name, names) ?? names[0];
       const expected = `one of ${[...names, "AllAlpha", "AllBeta"].join(", ")}`;
-      return [{ label, found: `unknown feature gate "${name}"`, expected, type: typedAs(label, `${near}=true`) }];
+      return [
+        {
+          label,
+          found: `unknown feature gate "${name}"`,
+          expected,
+          suggestion: formatAssignment(setting, `${near}=true`),
+        },
+      ];
     }
     if (value === undefined) {
       const expected = "true or false for each feature gate";
-      return [{ label, found: `"${part}"`, expected, type: typedAs(label, `${name}=true`) }];
+      return [{ label, found: `"${part}"`, expected, suggestion: formatAssignment(setting, `${name}=true`) }];
     }
     return gate !== undefined && gate.default !== value && gate.isUsed !== true
       ? [gateWarning(label, name, value)]

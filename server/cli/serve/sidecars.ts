@@ -6,13 +6,14 @@ import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
+import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import type { MemberConfig } from "../../config.ts";
 import type { Permission } from "../../core/state/auth/user-role-codec.ts";
 import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { hostsOfUrls, isLoopback } from "../../pki/pki-dir.ts";
+import { hostsOfUrls } from "../../pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { SidecarUser } from "../../pki/sidecar-user.ts";
 import {
@@ -25,8 +26,8 @@ import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
 import { withoutCredentials } from "../process/credentials.ts";
 import { readHostPort } from "./flag-value.ts";
-import type { Problem } from "./setting.ts";
-import { type SettingsTable, typedAs } from "./settings-table.ts";
+import { formatAssignment, type Problem } from "./setting.ts";
+import type { SettingsTable } from "./settings-table.ts";
 
 export interface Sidecar {
   readonly name: "console" | "registry";
@@ -83,7 +84,9 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
   const invalid = all.flatMap(({ name, example, expected, isValid }) => {
     const setting = table.setting(name);
     if (setting === undefined || isValid(setting.text)) return [];
-    return [{ label: setting.label, found: `"${setting.text}"`, expected, type: typedAs(setting.label, example) }];
+    return [
+      { label: setting.label, found: `"${setting.text}"`, expected, suggestion: formatAssignment(setting, example) },
+    ];
   });
   const registers = table.boolean("registry-consul-register");
   const needsHttp = ["kv-prefix", "advertise-addr"].some((name) => table.string(`registry-consul-${name}`) !== "");
@@ -97,16 +100,16 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       label: `--${name}`,
       found: "not set, but a --registry-consul flag requires it",
       expected,
-      type: typedAs(`--${name}`, example),
+      suggestion: `--${name}=${example}`,
     }));
   const served = table.setting("registry-namespace");
   if (served !== undefined && !hasRegistry(table)) {
-    const type = "--registry-dns-addr=127.0.0.1:8600";
+    const suggestion = "--registry-dns-addr=127.0.0.1:8600";
     missing.push({
       label: served.label,
       found: "set, but the registry is not served",
       expected: "an address for it",
-      type,
+      suggestion,
     });
   }
   return [...invalid, ...missing, ...checkRegistryTls(table), ...checkConsoleTls(table)];
@@ -118,10 +121,14 @@ function checkRegistryTls(table: SettingsTable): Problem[] {
   const label = files.map(table.label).join(", ");
   if (table.string("registry-http-addr") === "" && table.string("registry-xds-addr") === "") {
     const expected = "--registry-http-addr or --registry-xds-addr";
-    return [{ label, found: "no listener that uses TLS", expected, type: "adding --registry-xds-addr=0.0.0.0:8502" }];
+    return [
+      { label, found: "no listener that uses TLS", expected, suggestion: "adding --registry-xds-addr=0.0.0.0:8502" },
+    ];
   }
-  const type = "--registry-cert-file=FILE --registry-key-file=FILE";
-  return files.length === 2 ? [] : [{ label, found: "only one file", expected: "a certificate and its key", type }];
+  const suggestion = "--registry-cert-file=FILE --registry-key-file=FILE";
+  return files.length === 2
+    ? []
+    : [{ label, found: "only one file", expected: "a certificate and its key", suggestion }];
 }
 
 function checkConsoleTls(table: SettingsTable): Problem[] {
@@ -129,7 +136,8 @@ function checkConsoleTls(table: SettingsTable): Problem[] {
   const given = [...files, ...(table.boolean("console-plaintext") ? ["console-plaintext"] : [])];
   if (given.length === 0) return [];
   const label = given.map(table.label).join(", ");
-  if (!hasConsole(table)) return [{ label, found: "no console", expected: "--console", type: "adding --console" }];
+  if (!hasConsole(table))
+    return [{ label, found: "no console", expected: "--console", suggestion: "adding --console" }];
   if (files.length === 0 || (files.length === 2 && given.length === 2)) return [];
   const expected = "either both a certificate and a key, or --console-plaintext";
   return [
@@ -137,7 +145,7 @@ function checkConsoleTls(table: SettingsTable): Problem[] {
       label,
       found: "an incomplete or conflicting choice",
       expected,
-      type: "--console-cert-file=FILE --console-key-file=FILE",
+      suggestion: "--console-cert-file=FILE --console-key-file=FILE",
     },
   ];
 }
@@ -224,7 +232,9 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
 function consoleOf(table: SettingsTable): Sidecar {
   const [listenAddress, isPlaintext] = [table.string("console-addr"), table.boolean("console-plaintext")];
   const sharesCertificate =
-    table.string("console-cert-file") === "" && !isPlaintext && !isLoopback(readHostPort(listenAddress)?.host ?? "");
+    table.string("console-cert-file") === "" &&
+    !isPlaintext &&
+    !isLoopbackHost(readHostPort(listenAddress)?.host ?? "");
   const [cert, key] = ["cert-file", "key-file"].map((name) =>
     table.string(sharesCertificate ? name : `console-${name}`),
   );

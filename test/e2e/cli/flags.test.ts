@@ -148,7 +148,7 @@ test("all Go flag syntaxes are accepted, and the last occurrence wins", async ()
   assert.equal((await configOf(["--data-dir="])).member.dataDir, "");
   assert.equal((await configOf(["--pre-vote=f"])).member.preVote, false);
   assert.equal((await configOf(["--pre-vote=f", "--pre-vote"])).member.preVote, true);
-  assert.equal((await problemsOf(["--pre-vote", "false"]))[0]?.type, "--pre-vote=false");
+  assert.equal((await problemsOf(["--pre-vote", "false"]))[0]?.suggestion, "--pre-vote=false");
 });
 
 test("auto-compaction retention accepts hours, a duration or revisions", async () => {
@@ -346,7 +346,7 @@ test("--max-request-bytes is limited to what peers can replicate", async () => {
   assert.equal((await resolve([`--max-request-bytes=${most}`], {})).kind, "config");
   const problems = await problemsOf([`--max-request-bytes=${most + 1}`]);
   assert.deepEqual(
-    problems.map(({ label, type }) => [label, type]),
+    problems.map(({ label, suggestion }) => [label, suggestion]),
     [["--max-request-bytes", `--max-request-bytes=${most}`]],
   );
 });
@@ -385,7 +385,7 @@ test("all configuration errors are reported together, with suggestions", async (
       "stray",
     ];
     assert.deepEqual(labels, expected.toSorted());
-    for (const { found, expected: wanted, type } of problems) assert(found !== "" && wanted !== "" && type !== "");
+    for (const { found, expected: wanted, suggestion } of problems) assert(found !== "" && wanted !== "" && suggestion !== "");
     const text = formatProblems(problems);
     assert.match(text, /^quorate: invalid configuration \(13 errors\)\n/);
     assert.match(
@@ -559,7 +559,7 @@ test("help lists every flag by group, with its default", async () => {
 test("a byte size with a unit is rejected with the expected form and a usable example", async () => {
   const [problem] = await problemsOf(["--memory-budget-bytes", "128MiB"]);
   assert.match(problem!.expected, /bytes without a unit/);
-  assert.equal(problem!.type, "--memory-budget-bytes=536870912");
+  assert.equal(problem!.suggestion, "--memory-budget-bytes=536870912");
 });
 
 test("origins and host names are normalized, or rejected if no request can match them", async () => {
@@ -580,7 +580,7 @@ test("origins and host names are normalized, or rejected if no request can match
     ["--host-whitelist=a.example/v3", "--host-whitelist=a.example"],
     ["--host-whitelist=*.a.example", "--host-whitelist=etcd.example.com"],
   ] as const) {
-    const advice = (await problemsOf([given])).map(({ type }) => type);
+    const advice = (await problemsOf([given])).map(({ suggestion }) => suggestion);
     assert.deepEqual(advice, [advised]);
   }
 });

@@ -66,7 +66,7 @@ test("Consul registration requires an HTTP address and a valid allow list", asyn
   for (const flags of [[], ["--registry-check-allow=10.0.0.0/8"]]) {
     const resolved = await resolveConfig(["--registry-consul-register", ...flags], {});
     assert(resolved.kind === "problems");
-    assert.deepEqual(resolved.problems.map(({ type }) => type).sort(), [
+    assert.deepEqual(resolved.problems.map(({ suggestion }) => suggestion).sort(), [
       "--registry-check-allow=10.0.0.0/8:8080",
       "--registry-http-addr=127.0.0.1:8500",
     ]);
@@ -80,7 +80,7 @@ test("an invalid sidecar address or domain prevents startup", async () => {
   );
   assert(resolved.kind === "problems");
   assert.deepEqual(
-    resolved.problems.map(({ type }) => type),
+    resolved.problems.map(({ suggestion }) => suggestion),
     ["--registry-dns-addr=127.0.0.1:8600", "--registry-http-addr=127.0.0.1:8500", "--registry-domain=quorate"],
   );
 });
