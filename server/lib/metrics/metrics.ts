@@ -1,4 +1,4 @@
-// The metrics interface of the lower layers. services/metrics.ts implements it with Prometheus; `noMetrics` is a no-op.
+// The metrics interface of the lower layers. prometheus-metrics.ts implements it with Prometheus; `noMetrics` is a no-op.
 
 export interface Counter {
   add(amount: number): void;
