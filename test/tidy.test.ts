@@ -211,6 +211,7 @@ const rules: readonly Rule[] = [
       "recipes/registry/records/address.ts",
       "recipes/registry/records/check-options.ts",
       "recipes/service/detect-address.ts",
+      "sdk/internal/loopback.ts",
       "server/lib/",
       "node:",
     ],

@@ -4,12 +4,11 @@ import { createSocket } from "node:dgram";
 import { type AddressInfo, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { InvalidArgumentError } from "../../sdk/index.ts";
+import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { splitAddress } from "../registry/records/address.ts";
 
 /** A documentation address (RFC 5737), which only the default route matches. */
 export const defaultRouteProbe = "192.0.2.1";
-
-export const isLoopback = (host: string): boolean => /^(127\.|::1$|::ffff:127\.|localhost$)/.test(host);
 
 /**
  * Returns the user's choice of address: the option, or else the environment variable.
@@ -35,7 +34,7 @@ export const remoteHosts = (urls: readonly string[]): readonly string[] =>
   urls
     .filter((url) => url.startsWith("http"))
     .map((url) => splitAddress(url.replace(/^https?:\/\//, "")).host)
-    .filter((host) => !isLoopback(host));
+    .filter((host) => !isLoopbackHost(host));
 
 /**
  * Returns the `address` and `port` to register for a server.
@@ -58,7 +57,7 @@ export async function detectAddress(
   // A server on `::` also accepts IPv4 connections.
   const types = address === "::" ? (["udp4", "udp6"] as const) : (["udp4"] as const);
   const isUsable = (host: string): boolean =>
-    !isLoopback(host) && !/^(fe80:|169\.254\.)/i.test(host) && (address === "::" || !isIPv6(host));
+    !isLoopbackHost(host) && !/^(fe80:|169\.254\.)/i.test(host) && (address === "::" || !isIPv6(host));
   // A loopback address would be wrong even if the cluster is local, since that may be a proxy or one of many members.
   for (const destination of [...clusterHosts, defaultRouteProbe]) {
     for (const type of types) {

@@ -17,6 +17,7 @@ import {
   type SessionOptions,
 } from "../../sdk/index.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
+import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import type { Config } from "../config/config.ts";
@@ -28,7 +29,7 @@ import { splitAddress } from "../registry/records/address.ts";
 import { checkedService } from "../registry/records/endpoint-record.ts";
 import type { RegisterOptions, Registration } from "../registry/registration/registration.ts";
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
-import { configuredAddress, detectAddress, isComplete, isLoopback, remoteHosts } from "./detect-address.ts";
+import { configuredAddress, detectAddress, isComplete, remoteHosts } from "./detect-address.ts";
 import { deregister, Shutdown, toDrainDelayMs } from "./shutdown.ts";
 import { SignalHandler, type StopApplication } from "./signal-handler.ts";
 import { Connections, ShutdownStep, type Stoppable } from "./stoppable.ts";
@@ -422,7 +423,7 @@ export class QuorateService<T = unknown>
         ? process.emitWarning(message, "QuorateServiceWarning")
         : logger.warn({ service, address }, message);
     logger?.info({ service, address }, `registered ${service} at ${address}`);
-    if (configured === undefined && clusterHosts.length > 0 && isLoopback(splitAddress(address).host)) {
+    if (configured === undefined && clusterHosts.length > 0 && isLoopbackHost(splitAddress(address).host)) {
       warn(`${service} is registered at ${address}, which other machines cannot reach; listen on 0.0.0.0 or ::`);
     }
     registration.on("warning", (error) => warn(`failed to update the registration of ${service}: ${reasonOf(error)}`));

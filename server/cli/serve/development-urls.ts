@@ -1,6 +1,6 @@
 // Derives the other URLs of a single development member from --listen-client-urls. etcd refuses to start if that flag is
 // set without --advertise-client-urls, so this changes the meaning of no command line that etcd accepts.
-import { isLoopback } from "../../pki/pki-dir.ts";
+import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Setting } from "./setting.ts";
@@ -55,7 +55,7 @@ function firstPortOf(urls: readonly string[]): number | undefined {
 function loopbackPortOf(url: string): number | undefined {
   try {
     const { target } = parseListenUrl(url);
-    return target.kind === "tcp" && isLoopback(target.host) ? target.port : undefined;
+    return target.kind === "tcp" && isLoopbackHost(target.host) ? target.port : undefined;
   } catch {
     // Reported with the other invalid URLs.
     return undefined;

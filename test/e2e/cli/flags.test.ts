@@ -385,7 +385,8 @@ test("all configuration errors are reported together, with suggestions", async (
       "stray",
     ];
     assert.deepEqual(labels, expected.toSorted());
-    for (const { found, expected: wanted, suggestion } of problems) assert(found !== "" && wanted !== "" && suggestion !== "");
+    for (const { found, expected: wanted, suggestion } of problems)
+      assert(found !== "" && wanted !== "" && suggestion !== "");
     const text = formatProblems(problems);
     assert.match(text, /^quorate: invalid configuration \(13 errors\)\n/);
     assert.match(

@@ -39,6 +39,9 @@ export interface HttpCase {
   readonly headers?: { readonly [name: string]: string };
 }
 
+// A single member elects itself immediately. The election timeout here only extends the request timeout.
+const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--enable-v2", "--election-timeout=50000"];
+
 export class InProcessServices {
   readonly #calls: LocalCalls;
   readonly #httpHandler: HttpHandler;
@@ -51,8 +54,6 @@ export class InProcessServices {
   }
 
   static async open(t: TestContext): Promise<InProcessServices> {
-    // A single member elects itself immediately. The election timeout here only extends the request timeout.
-    const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--enable-v2", "--election-timeout=50000"];
     const resolved = await resolveConfig(flags, {});
     assert(resolved.kind === "config");
     const config = resolved.config.member;
@@ -135,7 +136,7 @@ export class InProcessServices {
       logger,
     });
     const httpHandler = createClientHttpHandler({
-      logger: silentLogger,
+      logger,
       isStarting: () => false,
       access: auth.access,
       memory: new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes),
