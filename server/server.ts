@@ -305,7 +305,7 @@ interface ClientApi {
   readonly onStarted: () => void;
 }
 
-interface ClientListeners extends Pick<Member, "clientUrls" | "httpUrls" | "metricsUrls"> {
+interface ClientListeners extends Pick<RunningMember, "clientUrls" | "httpUrls" | "metricsUrls"> {
   readonly clientMux: ConnectionMux;
 }
 
