@@ -11,7 +11,7 @@ import { Ownership } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { LeaderWatch, type Leader } from "./leader-watch.ts";
+import { type Leader, LeaderWatch } from "./leader-watch.ts";
 
 /**
  * A won election, returned by {@link Election.campaign}. Use `commit` for leader-only writes, and pass
