@@ -51,7 +51,9 @@ export function adviceWithFlags({ flags, namespace }: CommandContext, advice: st
     .filter((name) => flags.isTyped(name))
     .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.string(name)] as const);
   const [user = ""] = flags.string("user").split(":");
-  const lacksRoot = flags.isTyped("auth-jwt-token") || !(isRoot ?? (user === "" || user === "root"));
+  const seemsRoot = user === "" || user === "root";
+  // The token is never repeated, so the advice cannot use its permissions.
+  const lacksRoot = flags.isTyped("auth-jwt-token") || !(isRoot ?? seemsRoot);
   const complete = (command: string): string => {
     if (!command.startsWith("quorate ")) return command;
     const values = new Map<string, string>(typed);

@@ -73,13 +73,7 @@ export async function planInstall(
     : "install Node.js and Quorate for all users, as with `sudo npm install --global`";
   for (const path of program) checkPath(path, remedy);
   const dirs = writableDirs(config);
-  const owned = [stateDir, defaultPkiDir, ...dirs];
-  const location = member.backup?.location.startsWith("s3://") ? undefined : member.backup?.location;
-  if (location !== undefined) checkPath(location);
-  const backupDir = owned.some((dir) => isInside(dir, location ?? dir)) ? undefined : location;
-  const nested = dirs.find((dir) => backupDir !== undefined && isInside(backupDir, dir));
-  if (nested !== undefined)
-    throw badArguments(`failed to use ${nested}: it is inside --backup-location; choose another path`);
+  const backupDir = separateBackupDir(member.backup?.location, dirs);
   const token = given.some(isToken) ? member.join?.token : undefined;
   return {
     config,
@@ -147,4 +141,19 @@ function hasPrivilegedPorts(member: MemberConfig, flags: ReadonlyMap<string, str
   return [...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls, ...listenPeerUrls, ...sidecars].some(
     (address) => Number(/:(\d+)\/?$/.exec(address)?.[1]) < 1024,
   );
+}
+
+/**
+ * Returns the backup directory, unless the backups go to S3 or into a directory that the service can write anyway.
+ *
+ * @param dirs The member's own writable directories.
+ */
+function separateBackupDir(location: string | undefined, dirs: readonly string[]): string | undefined {
+  if (location === undefined || location.startsWith("s3://")) return undefined;
+  checkPath(location);
+  if ([stateDir, defaultPkiDir, ...dirs].some((dir) => isInside(dir, location))) return undefined;
+  const nested = dirs.find((dir) => isInside(location, dir));
+  if (nested !== undefined)
+    throw badArguments(`failed to use ${nested}: it is inside --backup-location; choose another path`);
+  return location;
 }
