@@ -292,9 +292,8 @@ export class Config<T>
   }
 
   async #waitFor(work: Promise<unknown>, options: CallOptions): Promise<void> {
-    const [timing = systemTiming] = this.#slots.flatMap(
-      ({ source }) => (source.kind === "live" && source.timing) || [],
-    );
+    const live = this.#slots.map(({ source }) => source).find((source) => source.kind === "live");
+    const timing = live?.timing ?? systemTiming;
     const deadline = new WaitDeadline(timing, "configuration", options);
     try {
       await keepAliveDuring(raceAbort(work, deadline.signal));
@@ -312,13 +311,14 @@ export class Config<T>
     const reason = await this.#applyLatest(undefined);
     if (reason === undefined) return undefined;
     if (this.#current !== undefined) {
+      // A canary was rejected, and its stable release has been applied instead.
       this.#reject(reason, this.#slots.find(({ state }) => state?.fallback !== undefined)!);
       return undefined;
     }
     if (reason.code === "CONFIG_INVALID" && (await this.#beginWithEarlier(reason))) return undefined;
     // A file that has none of the sources was written for another configuration, such as that of another namespace.
     const isOwn = saved && this.#slots.some(({ source }) => source.kind === "live" && findSaved(saved, source));
-    const failure = await (isOwn ? this.#beginWith(saved, reason) : this.#beginWithout(states, reason));
+    const failure = await (isOwn ? this.#beginWithLastGood(saved, reason) : this.#beginIncomplete(states, reason));
     if (failure === undefined) this.#report(reason);
     return failure;
   }
@@ -345,7 +345,7 @@ export class Config<T>
     return false;
   }
 
-  async #beginWith(saved: SavedConfig, reason: ConfigError): Promise<ConfigError | undefined> {
+  async #beginWithLastGood(saved: SavedConfig, reason: ConfigError): Promise<ConfigError | undefined> {
     const states = await Promise.all(
       this.#slots.map(async ({ source, state }) =>
         source.kind === "static" ? state : ((await restoreState(saved, source)) ?? silence),
@@ -367,7 +367,7 @@ export class Config<T>
    * Starts without the sources that have not responded. A source with invalid values is never skipped, because it may
    * be meant to override the others.
    */
-  async #beginWithout(
+  async #beginIncomplete(
     states: readonly (ConfigSourceState | undefined)[],
     reason: ConfigError,
   ): Promise<ConfigError | undefined> {
@@ -453,7 +453,8 @@ export class Config<T>
     if (this.#isClosed) return;
     const slots = [...updates.keys()];
     const isChanged = (slot: Slot): boolean => differingPaths(slot.state?.tree, updates.get(slot)?.tree).length > 0;
-    const cause = slots.find((slot) => slots.length === 1 || isChanged(slot)) ?? slots[0]!;
+    // Sources that are read together all get a new state, so the update is attributed to the first that has changed.
+    const cause = slots.length === 1 ? slots[0]! : (slots.find(isChanged) ?? slots[0]!);
     for (const [slot, state] of updates) {
       // A running source's revision only decreases when its client has accepted another store (`onStoreReplaced:
       // "follow"`).
@@ -537,20 +538,27 @@ export class Config<T>
     this.#first ??= next;
     this.#rejection = undefined;
     this.#fallback = undefined;
-    this.#revision = 0n;
-    for (const [index, { source, applied }] of this.#slots.entries()) {
-      const revision = states[index]?.revision ?? 0n;
-      if (revision > this.#revision) this.#revision = revision;
-      const clusterId = source.kind === "live" ? (source.clusterId() ?? applied?.clusterId ?? 0n) : 0n;
-      // A restored revision belongs to the cluster that it was saved from, which may not be this one.
-      if (!isRestored) this.#slots[index]!.applied = { name: source.name, clusterId, revision };
-      this.#slots[index]!.inEffect = states[index];
-    }
+    this.#recordApplied(states, isRestored);
     this.#updateState();
     if (previous !== undefined && differences.length > 0) this.#notify(next, previous, differences, cause);
     // Do not save a state that lacks the cluster's values.
     if (!isRestored && !states.includes(silence)) await this.#save(states);
     return undefined;
+  }
+
+  /** Records which state of each source `current` was built from. */
+  #recordApplied(states: readonly (ConfigSourceState | undefined)[], isRestored: boolean): void {
+    this.#revision = 0n;
+    for (const [index, slot] of this.#slots.entries()) {
+      slot.inEffect = states[index];
+      const revision = slot.inEffect?.revision ?? 0n;
+      if (revision > this.#revision) this.#revision = revision;
+      // A restored revision belongs to the cluster that it was saved from, which may not be this one.
+      if (isRestored) continue;
+      const { source, applied } = slot;
+      const clusterId = source.kind === "live" ? (source.clusterId() ?? applied?.clusterId ?? 0n) : 0n;
+      slot.applied = { name: source.name, clusterId, revision };
+    }
   }
 
   #reject(error: ConfigError, { source, state }: Slot): void {

@@ -120,25 +120,30 @@ export function findMoved(
   const renamed = added.length < new Set(recent.map(({ path }) => pathId(path))).size ? recent : [];
   const byShape = new Map(secrets.map((secret) => [shapeOf(secret.path), secret]));
   const byName = new Map(missing.map((secret) => [lastName(secret.path), secret]));
+
+  /** The secret that the value at a new path is named like. */
+  const namesakeOf = (path: Path): RevealedSecret | undefined => {
+    // A secret may be an object, so every new parent counts too.
+    const prefixes = path.map((_, depth) => path.slice(0, depth + 1));
+    for (const at of prefixes.filter((prefix) => valueAt(base, prefix) === undefined)) {
+      const secret = byShape.get(shapeOf(at)) ?? (isIndex(at.at(-1)) ? undefined : byName.get(lastName(at)));
+      if (secret !== undefined) return secret;
+    }
+    return undefined;
+  };
+  /** The missing secret that a string may be. One that cannot be decrypted for a comparison may be anywhere. */
+  const renamedTo = (value: unknown, isRelated: (secretPath: Path) => boolean): RevealedSecret | undefined =>
+    typeof value === "string" ? renamed.find(({ texts, path }) => texts === undefined || isRelated(path)) : undefined;
+
   const originOf = (path: Path): RevealedSecret | undefined => {
     const [value, old] = [valueAt(values, path), valueAt(base, path)];
     if (isEncrypted(value) || value === old || value === masked || value === "") return undefined;
     const copied = secrets.find(({ texts = [] }) => quotesAny(value, texts));
     if (copied !== undefined) return copied;
-    if (old !== undefined) {
-      const mayBeHere = (secret: RevealedSecret): boolean =>
-        secret.texts === undefined || (!isIndex(path.at(-1)) && lastName(secret.path) === lastName(path));
-      return typeof value === "string" ? renamed.find(mayBeHere) : undefined;
-    }
-    const newPrefixes = path
-      .map((_, depth) => path.slice(0, depth + 1))
-      .filter((at) => valueAt(base, at) === undefined);
-    const named = newPrefixes.flatMap(
-      (at) => byShape.get(shapeOf(at)) ?? (isIndex(at.at(-1)) ? undefined : byName.get(lastName(at))) ?? [],
-    );
-    if (named.length > 0 || typeof value !== "string") return named[0];
-    const parent = pathId(path.slice(0, -1));
-    return renamed.find((secret) => secret.texts === undefined || pathId(secret.path.slice(0, -1)) === parent);
+    const hasSameName = (other: Path): boolean => !isIndex(path.at(-1)) && lastName(other) === lastName(path);
+    if (old !== undefined) return renamedTo(value, hasSameName);
+    const isSibling = (other: Path): boolean => pathId(other.slice(0, -1)) === pathId(path.slice(0, -1));
+    return namesakeOf(path) ?? renamedTo(value, isSibling);
   };
   return findPaths(values, (value) => isEncrypted(value) || /^(string|number)$/.test(typeof value)).flatMap((path) => {
     const origin = originOf(path);

@@ -29,10 +29,7 @@ export interface SchemaJob {
 /** The values at `opaque`, and those that the application's other sources supply, are assumed to be valid. */
 export function checkSchema({ jsonSchema, below, above }: Requirements, { values, opaque }: SchemaJob): SchemaVerdict {
   try {
-    const isVisible = (path: Path): boolean =>
-      valueAt(values, path) === undefined &&
-      path.every((_, depth) => [undefined, true].includes(isObjectAt(values, path.slice(0, depth))));
-    const supplied = [...below.filter(isVisible), ...above];
+    const supplied = [...below.filter((path) => !isOverridden(values, path)), ...above];
     const merged = supplied.reduce((tree, path) => withValueAt(tree, path, null), values);
     const root = JSON.parse(JSON.stringify(jsonSchema), dropForeignPatterns) as Schema;
     const relaxed = { ...relax(root, [...supplied, ...opaque], root), $defs: root["$defs"] };
@@ -75,16 +72,19 @@ function childrenOf(schema: Schema, name: string, isArray: boolean): unknown[] {
   return (named.some(Boolean) ? named : others).filter(Boolean);
 }
 
-function isObjectAt(values: ConfigTree, path: Path): boolean | undefined {
-  const value = valueAt(values, path);
-  return value === undefined ? undefined : isTree(value);
+/** Returns whether `values` hides what a lower source has at `path`: it sets the path, or replaces one of its parents. */
+function isOverridden(values: ConfigTree, path: Path): boolean {
+  if (valueAt(values, path) !== undefined) return true;
+  const parents = path.map((_, depth) => valueAt(values, path.slice(0, depth)));
+  return parents.some((parent) => parent !== undefined && !isTree(parent));
 }
 
 /** The validator compiles patterns with the flag `u`, which rejects escapes that are common without it, such as `\_`. */
 function dropForeignPatterns(name: string, value: unknown): unknown {
   if (name !== "pattern" || typeof value !== "string") return value;
   try {
-    return new RegExp(value, "u") && value;
+    new RegExp(value, "u");
+    return value;
   } catch {
     // The pattern is not valid with the `u` flag, which the validator uses. The instances still check it with their own
     // schema.

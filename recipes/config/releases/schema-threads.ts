@@ -36,16 +36,27 @@ export async function checkSchemas(
   timeoutMs = defaultTimeoutMs,
 ): Promise<SchemaVerdicts> {
   if (job.schemas.length === 0) return { verdicts: [] };
-  const acquire = (): boolean => !busy.has(name) && busy.size < maxThreads && busy.add(name).has(name);
-  await released.until(acquire, signal, () => undefined);
+  await released.until(
+    () => tryAcquire(name),
+    signal,
+    () => undefined,
+  );
   try {
     signal.throwIfAborted();
     const worker = takeWorker();
-    return (worker && (await runOnThread(worker, job, signal, timeoutMs))) ?? (await runHere(job, timeoutMs));
+    const result = worker === undefined ? undefined : await runOnThread(worker, job, signal, timeoutMs);
+    return result ?? (await runHere(job, timeoutMs));
   } finally {
     busy.delete(name);
     released.notifyAll();
   }
+}
+
+/** Checks and takes the slot in one step, because all waiters wake up together. */
+function tryAcquire(name: string): boolean {
+  if (busy.has(name) || busy.size >= maxThreads) return false;
+  busy.add(name);
+  return true;
 }
 
 /** Returns `undefined` if this process cannot have the thread. */
@@ -102,11 +113,19 @@ function runOnThread(
       end();
       reject(signal.reason);
     };
-    const onError = (error: unknown): void => finish(timer && { verdicts, failure: reasonOf(error) });
+    const onError = (error: unknown): void => {
+      const hasStarted = timer !== undefined;
+      finish(hasStarted ? { verdicts, failure: reasonOf(error) } : undefined);
+    };
+    const onTimeout = (): void => finish({ verdicts, failure: tooSlow(timeoutMs) });
     const onMessage = (verdict: SchemaVerdict | null): void => {
-      if (verdict === null)
-        timer = systemClock.setTimer(timeoutMs, () => finish({ verdicts, failure: tooSlow(timeoutMs) }), { ref: true });
-      else if (verdicts.push(verdict) === job.schemas.length) finish({ verdicts });
+      // `null` announces the start of the job, so that the startup of the thread does not count against the limit.
+      if (verdict === null) {
+        timer = systemClock.setTimer(timeoutMs, onTimeout, { ref: true });
+        return;
+      }
+      verdicts.push(verdict);
+      if (verdicts.length === job.schemas.length) finish({ verdicts });
     };
     signal.addEventListener("abort", onAbort);
     worker.on("message", onMessage).on("error", onError);

@@ -17,6 +17,9 @@ export const keysFlag = flag.string(
 
 /** Never returns `undefined`, for which the SDK would read `process.env` instead of the command's environment. */
 export function readKeys({ flags, io }: CommandContext, flagName = "encryption-keys-file"): readonly string[] {
+  if (io.environment["QUORATE_CONFIG_KEYS"]) {
+    throw badArguments(`unknown variable QUORATE_CONFIG_KEYS: set ${encryptionKeysVariable} instead`);
+  }
   const path = flags.string(flagName);
   const text = path === "" ? (io.environment[encryptionKeysVariable] ?? "") : readInputFile(path).toString();
   const keys = splitKeys(text);

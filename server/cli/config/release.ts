@@ -79,11 +79,8 @@ interface ChangeOptions {
   readonly timeoutMs: number;
 }
 
-function readChangeOptions(
-  { flags }: CommandContext,
-  isWaiting = flags.boolean("wait"),
-  bakeTimeMs = 0,
-): ChangeOptions {
+/** An explicit --wait has no time limit. The default wait has one, which leaves room for the bake time. */
+function readChangeOptions({ flags }: CommandContext, isWaiting: boolean, bakeTimeMs = 0): ChangeOptions {
   return { isWaiting, timeoutMs: flags.isSet("wait") ? 0 : defaultTimeoutMs + bakeTimeMs };
 }
 
@@ -408,7 +405,7 @@ const rollback = configCommand({
       wait: flags.boolean("wait"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, { ...readChangeOptions(context), isRollback: true }, (more) =>
+    await change(context, name, { ...readChangeOptions(context, options.wait), isRollback: true }, (more) =>
       releases.rollback({ ...options, ...more }),
     );
   },
@@ -457,7 +454,7 @@ const rotateKeys = configCommand({
     const stable = await releases.get({ secretFormat: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");
-    await change(context, name, readChangeOptions(context), (more) =>
+    await change(context, name, readChangeOptions(context, wait), (more) =>
       releases.publish(stable.values, { message: "Rotate keys", baseVersion: stable.version, wait, ...more }),
     );
   },

@@ -124,6 +124,8 @@ for (const target of targets()) {
       assert.equal((await publish(name, { ...masked, pool: 5 })).status, 0);
       const keysFile = join(tempDir(t), "keys");
       writeFileSync(keysFile, `${newKey}\n${oldKey}\n`);
+      const misnamed = await run("deploy", ["get", name], { env: { QUORATE_CONFIG_KEYS: oldKey } });
+      assert.match(misnamed.stderr, /set QUORATECTL_ENCRYPTION_KEYS instead/);
       const incomplete = await run("deploy", ["rotate-keys", name], { env: { QUORATECTL_ENCRYPTION_KEYS: newKey } });
       assert.equal(incomplete.status, 3, incomplete.stdout);
       assert.equal((await json(["rotate-keys", name, "--encryption-keys-file", keysFile]))["version"], 3);
