@@ -51,12 +51,12 @@ import { waitForReports } from "./release-watch.ts";
  * All calls retry while the cluster is unavailable. They reject with {@link TimeoutError} after `timeout`, or with
  * {@link IndeterminateError} if a write may have been applied.
  *
+ * @experimental
+ *
  * @example
  * const shop = new ConfigReleases(client, "releases/shop");
  * const result = await shop.publish({ timeoutMs: 250 }, { message: "fail faster", canary: { percent: 10 }, wait: true });
  * if (result.outcome === "rolledBack") console.error(result.reason);
- *
- * @experimental
  */
 export class ConfigReleases {
   static {

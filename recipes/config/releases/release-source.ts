@@ -78,11 +78,11 @@ export interface ReleaseSourceOptions {
  *
  * @throws {InvalidArgumentError} The name or an option is invalid.
  *
+ * @experimental
+ *
  * @example
  * const schema = z.object({ port: z.number() });
  * const config = await loadConfig({ schema, sources: [defaultsSource({ port: 8080 }), releaseSource(client, "releases/shop")] });
- *
- * @experimental
  */
 export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): ConfigSource {
   checkClient(client);

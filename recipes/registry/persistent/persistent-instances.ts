@@ -60,10 +60,10 @@ export interface PersistentInstanceOptions extends CallOptions {
  * Every method requires read and write permission on `services/<service>/`, retries while the cluster is unavailable, and rejects
  * with {@link TimeoutError} or {@link IndeterminateError} after `timeout`. All of them can be repeated safely.
  *
+ * @experimental
+ *
  * @example
  * await registry.persistent.add({ service: "db", address: "10.0.0.5:5432", checks: [{ tcp: "10.0.0.5:5432" }] });
- *
- * @experimental
  */
 export class PersistentInstances {
   readonly #client: Client;
