@@ -7,6 +7,6 @@ export function examplesIn(source: string): string[] {
       .join("\n")
       .split(/^@example\b.*\n/m)
       .slice(1)
-      .map((rest) => rest.split(/^@(?:param|returns|throws)/m)[0] ?? "");
+      .map((rest) => rest.split(/^@(?:param|returns|throws|experimental)/m)[0] ?? "");
   });
 }
