@@ -1,6 +1,8 @@
 // The entry point of the configuration recipe.
+
 import { InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { Config } from "./config.ts";
 import type { ConfigOptions } from "./config-options.ts";
 import type { ClusterLocation, ConfigSource, ReservedPrefix, SourceImplementation } from "./config-sources.ts";
@@ -40,6 +42,9 @@ export async function loadConfig<S extends StandardSchema>(
   );
   checkSchema(options?.schema);
   const sources = implementationsOf(options.sources);
+  for (const source of sources) {
+    if (source.kind === "live") checkSameVersion((source.location ?? source.reserved)?.client, "source's client");
+  }
   checkOverlap(sources);
   const config = new Config<SchemaOutput<S>>(options, sources);
   try {

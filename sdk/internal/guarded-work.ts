@@ -141,7 +141,9 @@ export class GuardedWork {
     try {
       await raceAbort(Promise.race([closing, sleep(this.#clock, timeoutMs, finished.signal)]), signal);
     } catch (error) {
-      throw signal?.aborted ? new AbortError("aborted by the caller", { cause: signal.reason }) : error;
+      throw signal?.aborted
+        ? new AbortError("aborted by the caller", { cause: signal.reason, outcome: "unknown" })
+        : error;
     } finally {
       finished.abort();
     }
@@ -150,6 +152,7 @@ export class GuardedWork {
     throw new TimeoutError(
       `failed to close ${subject} within ${timeoutMs} ms: the callback of ${labels.join(", ")} is still running. ` +
         "It keeps its lock, and closing continues when it returns; make it stop when its signal aborts",
+      { outcome: "unknown" },
     );
   }
 }

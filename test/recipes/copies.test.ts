@@ -39,6 +39,7 @@ const minify = (source: string): string =>
 const first = load(bundle);
 const second = load(minify(bundle));
 
+const schema = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } } as const;
 const credentials = { username: "root", password: "secret" };
 
 async function startServer(): Promise<TestServer> {
@@ -151,7 +152,6 @@ test("a configuration loads from the sources of another copy, and copies its rel
   const staging = new first.ConfigReleases(client, "staging");
   await staging.publish({ port: 80 });
   await new second.ConfigReleases(client, "production").copy(staging);
-  const schema = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } } as const;
   await using config = await second.loadConfig({ schema, sources: [first.releaseSource(client, "production")] });
   assert.deepEqual(config.current, { port: 80 });
 });
@@ -198,6 +198,7 @@ test("the objects of another version are rejected with both versions", async (t)
     acquireLocks: () => other.acquireLocks([new other.Mutex(own, "x"), new first.Mutex(client, "y")]),
     clusterSource: () => other.clusterSource(client, { key: "x" }),
     listConfigs: () => other.listConfigs(client),
+    loadConfig: () => other.loadConfig({ schema, sources: [first.clusterSource(client, { key: "x" })] }),
     openSession: () => other.openSession(client),
     registerGrpcResolver: () => other.registerGrpcResolver(grpc, new first.Registry(client)),
     releaseSource: () => other.releaseSource(client, "x"),

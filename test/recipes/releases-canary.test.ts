@@ -25,10 +25,10 @@ eachTarget((world) => {
     const fleet = await Promise.all([..."abcdefghij"].map((id) => startInstance(client, name, id)));
     t.after(() => Promise.all(fleet.map((config) => config.close())));
     const count = () => fleet.filter(({ current }) => current.n === 2).length;
-    await assertFails(shop.widen({ percent: 50 }), "CONFLICT", /no canary is in progress/);
+    await assertFails(shop.widen({ percent: 50 }), "FAILED_PRECONDITION", /no canary is in progress/);
     await shop.publish({ n: 2 }, { canary: { instances: ["a"] }, bakeTime: 0 });
-    await assertFails(shop.widen({ percent: 50 }, { version: 1 }), "CONFLICT", /no canary of version 1/);
-    await assertFails(shop.widen({ instances: ["z"] }, { wait: true }), "CONFLICT", /not running: z/);
+    await assertFails(shop.widen({ percent: 50 }, { version: 1 }), "FAILED_PRECONDITION", /no canary of version 1/);
+    await assertFails(shop.widen({ instances: ["z"] }, { wait: true }), "FAILED_PRECONDITION", /not running: z/);
     for (const [percent, expected] of [
       [10, 1],
       [50, 5],
@@ -37,7 +37,7 @@ eachTarget((world) => {
       const { outcome } = await shop.widen({ percent }, { wait: true, autoPromote: false });
       assert.deepEqual([outcome, count(), fleet[0]?.current.n], ["canary", expected, 2]);
     }
-    await assertFails(shop.widen({ percent: 20 }), "CONFLICT", /already covers 50%/);
+    await assertFails(shop.widen({ percent: 20 }), "FAILED_PRECONDITION", /already covers 50%/);
     assert.equal((await shop.widen({ percent: 80 }, { wait: true })).outcome, "released");
     assert.equal(count(), 10);
   });
@@ -64,7 +64,7 @@ eachTarget((world) => {
     faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await new ConfigReleases(faulty.client, name).widen({ instances: ["b"] })).outcome, "canary");
     await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "failed");
-    await assertFails(shop.widen({ percent: 100 }), "CONFLICT", /failed to widen .*b rejected it/);
+    await assertFails(shop.widen({ percent: 100 }), "FAILED_PRECONDITION", /failed to widen .*b rejected it/);
     const { outcome, reason } = await shop.widen({ percent: 100 }, { wait: true });
     assert.deepEqual([outcome, reason?.startsWith("b rejected it"), b.current.n], ["rolledBack", true, 1]);
   });
@@ -75,7 +75,7 @@ eachTarget((world) => {
     await shop.publish({ n: 2 }, { canary: { labels }, bakeTime: 0, wait: true, autoPromote: false });
     await first.close();
     assert.match((await shop.status()).summary, /in progress: waiting for an instance with the canary's labels/);
-    await assertFails(shop.promote(), "CONFLICT", /no instance runs the canary/);
+    await assertFails(shop.promote(), "FAILED_PRECONDITION", /no instance runs the canary/);
     await using faulty = await connectWithFaults(world);
     faulty.faults.holdResponse("KV/Txn").drop();
     const second = await startInstance(faulty.client, name, "pod-2", { labels: { ...labels, zone: "a" } });
@@ -146,7 +146,7 @@ eachTarget((world) => {
       );
       const publisher = new ConfigReleases(slow, name);
       const call = verb === "promote" ? publisher.promote() : publisher.widen({ percent: 100 });
-      await assertFails(call, "CONFLICT", /has not been applied by late/).finally(resumed.resolve);
+      await assertFails(call, "FAILED_PRECONDITION", /has not been applied by late/).finally(resumed.resolve);
       await using _late = await starting;
       assert.deepEqual([(await shop.finish()).reason, rest.current.n], ["late rejected it: broken here", 1]);
     });

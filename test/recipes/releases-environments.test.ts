@@ -20,7 +20,7 @@ eachTarget((world) => {
 
   test("set and unset change only their paths, and reject a path that cannot take effect", async () => {
     const { shop } = await environment();
-    await assertFails(shop.set({ n: 1 }, { create: false }), "CONFLICT", /it has no release/);
+    await assertFails(shop.set({ n: 1 }, { create: false }), "NOT_FOUND", /it has no release/);
     await shop.set({ n: 1, hosts: ["a", "b"], log: { "file.name": "x" }, "db.old": true });
     await shop.set({ "hosts.1": "c", "log.file.name": "y", "db.pool.size": 5 });
     await shop.unset(["db.old"]);

@@ -137,7 +137,7 @@ eachTarget((world) => {
   test("rollbacks go back step by step, and retention keeps what a rollback needs", async () => {
     const { client, name, shop } = await setUp();
     await using config = await startInstance(client, name, "a");
-    await assertFails(shop.rollback(), "CONFLICT", /no earlier release/);
+    await assertFails(shop.rollback(), "NOT_FOUND", /no earlier release/);
     for (const n of [1, 2, 3]) await shop.publish({ n });
     const reason = "too slow";
     const result = await shop.rollback({ message: reason, wait: true });
@@ -145,7 +145,7 @@ eachTarget((world) => {
     await assertFails(shop.rollback({ version: 3 }), "CONFLICT", /no longer the newest/);
     await shop.rollback({ wait: true });
     assert.deepEqual([config.current.n, (await shop.get())?.restores], [1, 1]);
-    await assertFails(shop.rollback({ to: 3 }), "CONFLICT", /itself rolled back \(too slow\)/);
+    await assertFails(shop.rollback({ to: 3 }), "FAILED_PRECONDITION", /itself rolled back \(too slow\)/);
     await shop.publish({ n: 6 }, { maxHistory: 2 });
     for (const n of [7, 8, 9]) {
       await shop.publish({ n }, { canary: { percent: 1 } });
@@ -179,12 +179,24 @@ eachTarget((world) => {
 
   test("a canary reaches only the selected instances until it is promoted", async () => {
     const { client, name, shop } = await setUp();
-    await assertFails(shop.publish({ n: 1 }, { canary: { percent: 50 } }), "CONFLICT", /none of the 0 running/);
+    await assertFails(
+      shop.publish({ n: 1 }, { canary: { percent: 50 } }),
+      "FAILED_PRECONDITION",
+      /none of the 0 running/,
+    );
     await using a = await startInstance(client, name, "a", { labels: { zone: "x" } });
     await using b = await startInstance(client, name, "b");
     await using _c = await startInstance(client, name, "c");
-    await assertFails(shop.publish({ n: 1 }, { canary: { labels: { zone: "y" } } }), "CONFLICT", /none of the 3/);
-    await assertFails(shop.publish({ n: 1 }, { canary: { instances: ["a", "z"] } }), "CONFLICT", /not running: z/);
+    await assertFails(
+      shop.publish({ n: 1 }, { canary: { labels: { zone: "y" } } }),
+      "FAILED_PRECONDITION",
+      /none of the 3/,
+    );
+    await assertFails(
+      shop.publish({ n: 1 }, { canary: { instances: ["a", "z"] } }),
+      "FAILED_PRECONDITION",
+      /not running: z/,
+    );
     await shop.publish({ n: 1 }, { canary: { percent: 34 } });
     assert.equal((await shop.status()).instances.filter(({ isCanary }) => isCanary).length, 2);
     await shop.rollback({ wait: true });
@@ -197,7 +209,7 @@ eachTarget((world) => {
     const { summary } = await waitForStatus(shop, ({ instances }) => instances[0]?.state === "baking");
     assert.equal(summary, "the canary of version 2 is in progress: waiting for a");
     assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 0, 0]);
-    await assertFails(shop.promote({ version: 1 }), "CONFLICT", /no canary of version 1/);
+    await assertFails(shop.promote({ version: 1 }), "FAILED_PRECONDITION", /no canary of version 1/);
     assert.equal((await shop.promote({ wait: true })).outcome, "released");
     assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 2, 2]);
   });
@@ -217,7 +229,7 @@ eachTarget((world) => {
     assert.deepEqual([restarted.current.n, restarted.rejection?.error.issues[0]?.path], [1, "breaks"]);
     await restarted.close();
     assert.match((await shop.status()).summary, /has failed and must be rolled back: a rejected it: breaks: does not/);
-    await assertFails(shop.promote(), "CONFLICT", /a rejected it/);
+    await assertFails(shop.promote(), "FAILED_PRECONDITION", /a rejected it/);
     const { outcome, version, stableVersion } = await new ConfigReleases(client, name).finish();
     assert.deepEqual([outcome, version, stableVersion], ["rolledBack", 2, 1]);
     assert.equal((await shop.finish()).outcome, "unchanged");
@@ -307,6 +319,15 @@ eachTarget((world) => {
     assert.deepEqual((await shop.get())?.values, { n: 1 });
   });
 
+  test("a publisher that stops waiting for the rollout learns that its release was published", async () => {
+    const { client, name, shop } = await setUp();
+    await using _instance = await startInstance(client, name, "a");
+    const stop = new AbortController();
+    const options = { wait: true, bakeTime: "1h", signal: stop.signal, onProgress: () => stop.abort() } as const;
+    await assert.rejects(shop.publish({ n: 1 }, options), { code: "ABORTED", outcome: "applied" });
+    assert.deepEqual((await shop.get())?.values, { n: 1 });
+  });
+
   test("after the keys are deleted, an instance's old release does not pass for a new one", async () => {
     const { client, name, shop } = await setUp();
     await shop.publish({ n: 1 });
@@ -325,7 +346,7 @@ eachTarget((world) => {
     proxied.proxy.blackhole();
     await shop.publish({ n: 1 }, { canary: { percent: 100 }, bakeTime: 0 });
     await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
-    await assertFails(shop.promote(), "CONFLICT", /has not been applied by b/);
+    await assertFails(shop.promote(), "FAILED_PRECONDITION", /has not been applied by b/);
     const { outcome, reason } = await shop.finish({ timeout: 100 });
     assert.deepEqual([outcome, reason?.startsWith("timed out")], ["rolledBack", true]);
     proxied.proxy.heal();

@@ -5,6 +5,7 @@ import { type CallOptions, type Client, InvalidArgumentError } from "../../../sd
 import { brand } from "../../../sdk/internal/copies.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
+import { withOutcome } from "../../errors.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import type { ConfigTree } from "../config-tree.ts";
 import { CallTimeout, Publisher } from "./publisher.ts";
@@ -166,8 +167,9 @@ export class ConfigReleases {
    *
    * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the values, a secret cannot be
    *   encrypted or would be stored in plain text, or the values exceed 256 KiB.
-   * @throws {QuorateError} `CONFLICT` if another release was published first, a canary is in progress, `canary`
-   *   selects no instance, or `create` is `false` and the configuration does not exist.
+   * @throws {QuorateError} `CONFLICT` if another release was published first, or a canary is in progress.
+   *   `FAILED_PRECONDITION` if `canary` selects no instance. `NOT_FOUND` if `create` is `false` and the configuration
+   *   does not exist.
    */
   async publish(values: ConfigTree, options: PublishOptions = {}): Promise<PublishResult> {
     checkPublishOptions(options, "publish");
@@ -251,8 +253,8 @@ export class ConfigReleases {
    * Releases the canary to the instances that `selector` selects too. A `percent` includes the present canaries, and
    * no instance loses the canary. Every present canary must have applied the release.
    *
-   * @throws {QuorateError} `CONFLICT` if there is no canary, `selector` selects no instance or has a lower `percent`
-   *   than before, or, without `wait`, the canary has failed or has not been applied yet.
+   * @throws {QuorateError} `FAILED_PRECONDITION` if there is no canary, `selector` selects no instance or has a lower
+   *   `percent` than before, or, without `wait`, the canary has failed or has not been applied yet.
    * @throws {ConfigError} `CONFIG_INVALID`, without `wait`, if an application that has started since would reject it.
    *
    * @example
@@ -263,7 +265,7 @@ export class ConfigReleases {
   async widen(
     selector: CanarySelector,
     options: RolloutOptions & {
-      /** The canary's version. The call fails with `CONFLICT` if another one is in progress. Default: any. */
+      /** The canary's version. The call fails if another one is in progress. Default: any. */
       readonly version?: number | undefined;
       /**
        * Waits until the present canaries have run the release for its bake time, widens it, and then waits like
@@ -279,18 +281,18 @@ export class ConfigReleases {
     checkWait(options);
     checkInteger(options.version, "version", 1);
     if (!options.wait) return widenCanary(this.#publisher, selector, options);
-    return widenAndFollow(this.#publisher, selector, goalOf(options), options);
+    return widenAndFollow(this.#publisher, selector, goalOf(options), options).catch(withOutcome("unknown"));
   }
 
   /**
    * Releases the canary to all instances. Every canary must have applied it, but its bake time need not have elapsed.
    *
-   * @throws {QuorateError} `CONFLICT` if there is no canary, or it has failed or has not been applied yet.
+   * @throws {QuorateError} `FAILED_PRECONDITION` if there is no canary, or it has failed or has not been applied yet.
    * @throws {ConfigError} `CONFIG_INVALID` if an application that has started since would reject it.
    */
   async promote(
     options: RolloutOptions & {
-      /** The canary's version. The call fails with `CONFLICT` if another one is in progress. Default: any. */
+      /** The canary's version. The call fails if another one is in progress. Default: any. */
       readonly version?: number | undefined;
       /** Promotes even if canaries have failed or not reported, or validation fails. Default: `false`. */
       readonly force?: boolean | undefined;
@@ -304,15 +306,17 @@ export class ConfigReleases {
     const timeout = new CallTimeout(this.#publisher, options);
     const result = await promoteCanary(this.#publisher, options);
     if (!options.wait) return result;
-    return followRollout(this.#publisher, result.version, { kind: "promote" }, timeout.remaining());
+    return followRollout(this.#publisher, result.version, { kind: "promote" }, timeout.remaining()).catch(
+      withOutcome("applied"),
+    );
   }
 
   /**
    * Withdraws the canary. Without one, publishes the values of an earlier release as a new release; repeated calls go
    * further back.
    *
-   * @throws {QuorateError} `CONFLICT` if there is no earlier release, or `to` was itself rolled back. `NOT_FOUND` if
-   *   `to` is not in the history.
+   * @throws {QuorateError} `NOT_FOUND` if there is no earlier release, or `to` is not in the history.
+   *   `FAILED_PRECONDITION` if `to` was itself rolled back.
    * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the earlier values, or if they have a
    *   secret in plain text and there are no `encryptionKeys` to encrypt it.
    */
@@ -325,7 +329,8 @@ export class ConfigReleases {
     checkInteger(options.to, "to", 1);
     const timeout = new CallTimeout(this.#publisher, options);
     const result = await rollBack(this.#publisher, options);
-    return options.wait ? waitForReports(this.#publisher, timeout.remaining(), result) : result;
+    if (!options.wait) return result;
+    return waitForReports(this.#publisher, timeout.remaining(), result).catch(withOutcome("applied"));
   }
 
   /**
@@ -342,7 +347,7 @@ export class ConfigReleases {
    */
   async finish(options: RolloutOptions = {}): Promise<PublishResult> {
     checkOptions(options, rolloutOptionNames, "finish");
-    return followRollout(this.#publisher, undefined, { kind: "promote" }, options);
+    return followRollout(this.#publisher, undefined, { kind: "promote" }, options).catch(withOutcome("unknown"));
   }
 }
 

@@ -28,12 +28,12 @@ export async function listConfigs(
     readonly canary: ReleaseInfo | undefined;
   }[]
 > {
+  checkClient(client);
   checkOptions(options, ["prefix", "timeout", "signal"], "listConfigs");
   const { prefix = "", ...callOptions } = options;
   return waitForCluster(client, "the list of configurations", callOptions, async (deadline) => {
     const configs = [];
     for await (const key of keysUnder(client, prefix, deadline)) {
-      checkClient(client);
       if (!key.endsWith(currentSuffix)) continue;
       const stored = await retryRead(deadline, (signal) => client.kv.get(key, { codec: codecs.current, signal }));
       // Any application may have a key with this suffix.

@@ -84,7 +84,7 @@ export class Publisher {
     if (canary === undefined) return;
     const { version, author } = canary.release;
     const cause = `the canary of version ${version} by ${author} is in progress`;
-    throw this.conflict(verb, `${cause}; finish it or roll it back`);
+    throw this.error("CONFLICT", verb, `${cause}; finish it or roll it back`);
   }
 
   throwIfIssues(verb: Verb, issues: readonly ConfigIssue[]): void {
@@ -100,15 +100,15 @@ export class Publisher {
       const { stable } = snapshot.current;
       const found = stable ? `${stable.author} published version ${stable.version}` : "there is no release";
       const cause = `expected version ${base.stableVersion}, but ${found}`;
-      throw this.conflict(verb, `${cause}; review the difference and retry`);
+      throw this.error("CONFLICT", verb, `${cause}; review the difference and retry`);
     }
     if (base.latest !== snapshot.latest) {
-      throw this.conflict(verb, `version ${snapshot.latest} was published concurrently`);
+      throw this.error("CONFLICT", verb, `version ${snapshot.latest} was published concurrently`);
     }
   }
 
-  conflict(verb: Verb, cause: string): QuorateError {
-    return new QuorateError("CONFLICT", `failed to ${verb} ${this.name}: ${cause}`);
+  error(code: "CONFLICT" | "FAILED_PRECONDITION" | "NOT_FOUND", verb: Verb, cause: string): QuorateError {
+    return new QuorateError(code, `failed to ${verb} ${this.name}: ${cause}`);
   }
 }
 

@@ -19,7 +19,7 @@ export function audienceOf(
   if (before && "percent" in before.selector && "percent" in selector && selector.percent < before.selector.percent) {
     const cause = `the canary already covers ${before.selector.percent}% and cannot be narrowed`;
     throw new QuorateError(
-      "CONFLICT",
+      "FAILED_PRECONDITION",
       `failed to select canaries: ${cause}; give a higher percentage, or roll it back`,
     );
   }
@@ -45,7 +45,7 @@ function selectCanaries(
     ids = [...new Set(selector.instances)];
     const absent = ids.filter((id) => !running.includes(id));
     if (absent.length > 0)
-      throw new QuorateError("CONFLICT", `failed to select canaries: not running: ${listIds(absent)}`);
+      throw new QuorateError("FAILED_PRECONDITION", `failed to select canaries: not running: ${listIds(absent)}`);
   } else if ("labels" in selector) {
     ids = idsOf(reports.filter(({ labels }) => hasLabels(labels, selector.labels)));
   } else {
@@ -54,7 +54,7 @@ function selectCanaries(
   }
   if (ids.length > 0) return ids;
   const text = `${JSON.stringify(selector)} matches none of the ${running.length} running instances`;
-  throw new QuorateError("CONFLICT", `failed to select canaries: ${text}`);
+  throw new QuorateError("FAILED_PRECONDITION", `failed to select canaries: ${text}`);
 }
 
 /**

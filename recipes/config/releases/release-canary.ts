@@ -74,7 +74,7 @@ export function requireCanary(
 
 function noCanaryError(publisher: Publisher, verb: Verb, version: number | undefined): Error {
   const subject = version === undefined ? "no canary" : `no canary of version ${version}`;
-  return publisher.conflict(verb, `${subject} is in progress`);
+  return publisher.error("FAILED_PRECONDITION", verb, `${subject} is in progress`);
 }
 
 /**
@@ -95,10 +95,13 @@ async function throwIfUnproven(
   snapshot: DraftSnapshot,
 ): Promise<void> {
   const status = statusOf(publisher.name, snapshot);
-  if (status.rollout?.verdict === "failed") throw publisher.conflict(verb, `${status.rollout.reason}; roll it back`);
+  if (status.rollout?.verdict === "failed")
+    throw publisher.error("FAILED_PRECONDITION", verb, `${status.rollout.reason}; roll it back`);
   const pending = pendingCanaries(status);
-  if (pending.length > 0) throw publisher.conflict(verb, `the canary has not been applied by ${listIds(pending)}`);
-  if (!status.instances.some(({ isCanary }) => isCanary)) throw publisher.conflict(verb, "no instance runs the canary");
+  if (pending.length > 0)
+    throw publisher.error("FAILED_PRECONDITION", verb, `the canary has not been applied by ${listIds(pending)}`);
+  if (!status.instances.some(({ isCanary }) => isCanary))
+    throw publisher.error("FAILED_PRECONDITION", verb, "no instance runs the canary");
   publisher.throwIfIssues(verb, await objectionsToCanary(publisher, store, snapshot));
 }
 

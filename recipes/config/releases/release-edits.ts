@@ -40,7 +40,8 @@ export async function draftEdits(
   const { rollout } = context.snapshot.current;
   // The new release would inherit values that may still fail, and would prevent their rollback.
   if (rollout !== undefined && !isUnchanged(context.snapshot, draft)) {
-    throw publisher.conflict(
+    throw publisher.error(
+      "CONFLICT",
       "publish",
       `the rollout of version ${rollout.version} is in progress; finish it and retry`,
     );

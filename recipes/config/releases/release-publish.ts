@@ -1,6 +1,8 @@
 // Publishes a release: reads a snapshot, drafts and validates the values against it, and writes them in a transaction that
 // compares the snapshot. The caller may then wait for the rollout.
+
 import { toMs } from "../../../sdk/internal.ts";
+import { withOutcome } from "../../errors.ts";
 import type { ConfigIssue } from "../config-error.ts";
 import { type Base, CallTimeout, canaryResult, type Publisher, releasedResult, unchangedResult } from "./publisher.ts";
 import { audienceOf } from "./release-audience.ts";
@@ -49,9 +51,10 @@ export async function publishRelease(
   let { result } = publication;
   if (request.isAwaited) {
     // A settled release is never rolled back, but the caller still learns which instances reject it.
-    result = publication.isSettled
-      ? await waitForReports(publisher, timeout.remaining(), result)
-      : await followRollout(publisher, result.version, goalOf(options), timeout.remaining());
+    const waiting = publication.isSettled
+      ? waitForReports(publisher, timeout.remaining(), result)
+      : followRollout(publisher, result.version, goalOf(options), timeout.remaining());
+    result = await waiting.catch(withOutcome("applied"));
   }
   const { warnings } = publication;
   return warnings.length > 0 ? { ...result, warnings } : result;
@@ -121,7 +124,11 @@ async function attemptWrite(
 function throwIfMissing(publisher: Publisher, { latest, schemas }: DraftSnapshot): void {
   if (latest > 0 || schemas.size > 0) return;
   const remedy = "check the name, or create it with `create` (--create)";
-  throw publisher.conflict("publish", `it has no release, and no application has registered for it; ${remedy}`);
+  throw publisher.error(
+    "NOT_FOUND",
+    "publish",
+    `it has no release, and no application has registered for it; ${remedy}`,
+  );
 }
 
 /** Returns the record `current` with `release` as its canary or as its stable release. */

@@ -41,7 +41,7 @@ export function rollBack(publisher: Publisher, options: RollbackOptions): Promis
 function throwIfNotNewest(publisher: Publisher, { current }: Snapshot, expected: number | undefined): void {
   const newest = current.canary?.release ?? current.stable;
   if (expected === undefined || expected === newest?.version) return;
-  throw publisher.conflict("roll back", `version ${expected} is no longer the newest release in effect`);
+  throw publisher.error("CONFLICT", "roll back", `version ${expected} is no longer the newest release in effect`);
 }
 
 function withdrawOnRequest(
@@ -51,7 +51,8 @@ function withdrawOnRequest(
   { plainText = [] }: RollbackOptions,
   reason: string,
 ): Promise<PublishResult | undefined> {
-  if (plainText.length > 0) throw publisher.conflict("roll back", "withdrawing a canary takes no `plainText`");
+  if (plainText.length > 0)
+    throw publisher.error("FAILED_PRECONDITION", "roll back", "withdrawing a canary takes no `plainText`");
   return withdrawCanary(store, snapshot, reason);
 }
 
@@ -66,13 +67,13 @@ async function restoreOnRequest(
   publisher.throwIfCanary("roll back", snapshot);
   const { stable } = snapshot.current;
   const { to = stable?.previous ?? 0, force: isForced = false } = options;
-  if (to === 0) throw publisher.conflict("roll back", "there is no earlier release");
+  if (to === 0) throw publisher.error("NOT_FOUND", "roll back", "there is no earlier release");
   if (to === stable?.version) return unchangedResult(snapshot);
 
   const { release, info } = await store.requireRelease(to);
   if (info.state === "rolledBack" && !isForced) {
     const cause = `version ${to} was itself rolled back (${info.reason})`;
-    throw publisher.conflict("roll back", `${cause}; use force to restore it`);
+    throw publisher.error("FAILED_PRECONDITION", "roll back", `${cause}; use force to restore it`);
   }
   const context = publisher.draftContext(store, snapshot);
   const draft = await draftStored(context, release.values, options);

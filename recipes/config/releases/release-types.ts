@@ -149,7 +149,7 @@ export interface PublishOptions extends RolloutOptions {
    */
   readonly plainText?: readonly string[] | undefined;
   /**
-   * If `false`, the call fails with `CONFLICT` unless the configuration has a release or an application has registered
+   * If `false`, the call fails with `NOT_FOUND` unless the configuration has a release or an application has registered
    * for it. Use it for names that a person types. Default: `true`.
    */
   readonly create?: boolean | undefined;

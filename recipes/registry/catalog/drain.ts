@@ -5,6 +5,7 @@
 
 import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
+import { withOutcome } from "../../errors.ts";
 import { cleanupTimeoutMs, retry, waitForCluster } from "../../internal/waiting.ts";
 import {
   checkedService,
@@ -66,6 +67,8 @@ export async function sendRequest(
       return await retry(deadline, () => exchange.run(), { limit: deadline.signal });
     } catch (error) {
       if (exchange.isWaiting && deadline.signal.aborted && !deadline.isCanceled) return "unconfirmed";
+      // The process may still act on a request that is stored.
+      if (exchange.isWaiting) return withOutcome("unknown")(error);
       throw error;
     } finally {
       timer?.cancel();

@@ -80,6 +80,6 @@ export function toCommandError(error: unknown): unknown {
 
 function statusOf(error: QuorateError): number {
   if (error instanceof ConfigError) return error.code === "CONFIG_INVALID" ? exitStatus.invalidInput : exitStatus.error;
-  if (error.code === "CONFLICT") return exitStatus.conflict;
+  if (error.code === "CONFLICT" || error.code === "FAILED_PRECONDITION") return exitStatus.conflict;
   return error.code === "TIMEOUT" || error.code === "INDETERMINATE" ? exitStatus.unfinished : exitStatus.error;
 }

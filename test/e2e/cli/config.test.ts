@@ -82,7 +82,7 @@ for (const target of targets()) {
           3,
           /pwd: .*quote it.*; version: .*; commit: \D*as 007 becomes 7\D*$/,
         ],
-        [["--create=false"], "a: 1", 7, /it has no release.*--create/],
+        [["--create=false"], "a: 1", 1, /it has no release.*--create/],
         [[], "[1]", 3, /failed to parse stdin/],
         [["--canary-instances="], "a: 1", 128, /--canary-instances: the value is empty/],
         [["--canary-percent=0"], "a: 1", 128, /above 0 and at most 100/],

@@ -34,9 +34,10 @@ function schemaFor(host: string): StandardSchema<ConfigTree> {
   return { "~standard": { version: 1, vendor: "test", validate } };
 }
 
-/** Hosts publish concurrently, and a canary may not be running. */
+/** Hosts publish concurrently, a canary may not be running, and there may be no release to roll back to. */
 function ignoreConflict(error: unknown): undefined {
-  if (!(error instanceof QuorateError && error.code === "CONFLICT")) throw error;
+  if (!(error instanceof QuorateError && ["CONFLICT", "FAILED_PRECONDITION", "NOT_FOUND"].includes(error.code)))
+    throw error;
 }
 
 export const config: Workload = (cluster) => {

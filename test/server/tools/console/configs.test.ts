@@ -86,7 +86,7 @@ for (const target of targets()) {
       assert.doesNotMatch(JSON.stringify((await asRoot("/preview", { ...next, text })).body), /hunter2|415/);
     }
     const mistyped = { name: "config/shpo", text: "limit: 1", baseVersion: 0, message: "" };
-    assert.equal((await asRoot("/publish", mistyped)).status, 409);
+    assert.equal((await asRoot("/publish", mistyped)).status, 404);
     assert.equal((await asRoot("/publish", { ...mistyped, create: true })).status, 200);
     const rejected = await asRoot("/publish", { ...next, text: "limit: 13" });
     assert.match(JSON.stringify(rejected.body), /version 4 was rolled back: .*unlucky/);
