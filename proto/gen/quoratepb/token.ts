@@ -48,7 +48,7 @@ export interface TokenInfo {
   useCount: number;
   /** The most recent uses. */
   uses: TokenUse[];
-  /** False if the token may have had uses that are not counted, as under release 0.3. */
+  /** False if the token may have had uses that are not counted. */
   isUseCountExact: boolean;
 }
 

@@ -31,7 +31,7 @@ const maxDescriptionLength = 256;
 const maxTokens = 1000;
 
 function describe(id: string, record: TokenRecord): TokenInfo {
-  const { createdMs, expiresMs = 0, description, useCount = 0, uses = [], historyId } = record;
+  const { createdMs, expiresMs = 0, description, useCount = 0, uses = [] } = record;
   return {
     id,
     createdMs: BigInt(Math.floor(createdMs)),
@@ -45,7 +45,7 @@ function describe(id: string, record: TokenRecord): TokenInfo {
       memberId: BigInt(`0x${memberId}`),
       hasCaKeys,
     })),
-    isUseCountExact: historyId !== undefined,
+    isUseCountExact: true,
   };
 }
 
