@@ -90,7 +90,7 @@ export async function resolveConfig(
   const discovery = resolveDiscovery(merged.table, problems);
   const member = resolveMember(merged.table, environment, problems, warnings);
   const log = resolveLog(merged.table, problems);
-  problems.push(...(await checkSidecars(merged.table)));
+  problems.push(...(await checkSidecars(merged.table, environment)));
   if (problems.length > 0) return { kind: "problems", problems };
   const sidecarUser = sidecarUserOf(merged.table, environment);
   return {

@@ -41,13 +41,14 @@ const namespace = {
   expected: "a key prefix that ends with a slash",
   isValid: (text: string) => text === "" || text.endsWith("/"),
 };
+const expectedServicePrefix = "a key prefix that ends with a slash, or none";
 const checks = [
   { name: "console-namespace", ...namespace },
   { name: "registry-namespace", ...namespace },
   {
     name: "service-prefix",
     example: "services/",
-    expected: "a key prefix that ends with a slash, or none",
+    expected: expectedServicePrefix,
     isValid: isServicePrefix,
   },
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
@@ -78,7 +79,7 @@ const allowList = {
  * Validates the sidecar flags up front. Otherwise the sidecar would crash-loop with an error about a flag the user
  * never set.
  */
-export async function checkSidecars(table: SettingsTable): Promise<readonly Problem[]> {
+export async function checkSidecars(table: SettingsTable, environment: Environment): Promise<readonly Problem[]> {
   const isAllowListValid = await isAllowList(table.string(allowList.name));
   const all = [...checks, { ...allowList, isValid: () => isAllowListValid }];
   const invalid = all.flatMap(({ name, example, expected, isValid }) => {
@@ -112,7 +113,22 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
       suggestion,
     });
   }
-  return [...invalid, ...missing, ...checkRegistryTls(table), ...checkConsoleTls(table)];
+  return [
+    ...invalid,
+    ...missing,
+    ...checkInheritedPrefix(table, environment),
+    ...checkRegistryTls(table),
+    ...checkConsoleTls(table),
+  ];
+}
+
+/** Without --service-prefix, the sidecars read the clients' variable. */
+function checkInheritedPrefix(table: SettingsTable, environment: Environment): Problem[] {
+  const label = "QUORATECTL_SERVICE_PREFIX";
+  const text = environment[label];
+  const isInherited = table.setting("service-prefix") === undefined && (hasRegistry(table) || hasConsole(table));
+  if (!isInherited || !text || isServicePrefix(text)) return [];
+  return [{ label, found: `"${text}"`, expected: expectedServicePrefix, suggestion: `${label}=${text}/` }];
 }
 
 function checkRegistryTls(table: SettingsTable): Problem[] {

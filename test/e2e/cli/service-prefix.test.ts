@@ -228,6 +228,8 @@ test("a prefix without a final slash is rejected, and so is an empty one", async
   const stored = await runInProcess(["context", "set", path, "--endpoints=a:1", "--service-prefix=fleet"]);
   assert.match(stored.stderr, invalid);
   assert.equal((await resolveConfig(["--console", "--service-prefix=fleet"], {})).kind, "problems");
+  const inherited = await resolveConfig(["--registry-dns-addr=127.0.0.1:0"], { QUORATECTL_SERVICE_PREFIX: "fleet" });
+  assert.equal(inherited.kind, "problems");
 });
 
 test("a member passes its prefix to both sidecars", async () => {
