@@ -1,9 +1,8 @@
 // Builds the application of docs/guide/nextjs.md with Next.js, and runs its standalone output through restarts of the
 // store and a deploy. Next.js bundles one copy of the client package for `instrumentation.ts` and another for the route.
 import assert from "node:assert/strict";
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
-import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
@@ -11,30 +10,16 @@ import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { isRefused } from "../../recipes/support.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode, mustRun } from "../../support/process.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 
-const nextVersion = "16.5.3";
 const packages = [
-  ...[`next@${nextVersion}`, "react@19.3.1", "react-dom@19.3.1"],
+  ...["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"],
   ...["typescript@5.9.3", "@types/react@19.2.0", "@types/node@20.19.0"],
 ];
-
-/** Installs the packages once, and returns the directory that contains their `node_modules`. */
-async function installNext(): Promise<string> {
-  const { QUORATE_PROGRAM_CACHE: cache, XDG_CACHE_HOME: home = join(homedir(), ".cache") } = process.env;
-  const dir = join(cache ?? join(home, "quorate"), `next-${nextVersion}`);
-  if (existsSync(dir)) return dir;
-  mkdirSync(dirname(dir), { recursive: true });
-  const staging = mkdtempSync(`${dir}-install-`);
-  writeFileSync(join(staging, "package.json"), "{}");
-  await mustRun("npm", ["install", "--no-audit", "--no-fund", "--ignore-scripts", ...packages], { cwd: staging });
-  // Renaming is atomic, so an interrupted run cannot leave a partial installation.
-  renameSync(staging, dir);
-  return dir;
-}
 
 /** Copies a package into the project, with the installed versions of its dependencies. */
 function copyPackage(from: string, name: string, project: string): void {
@@ -50,7 +35,7 @@ function copyPackage(from: string, name: string, project: string): void {
 
 /** Builds the page's files, and returns the path of the standalone server. */
 async function build(t: TestContext): Promise<string> {
-  const root = await installNext();
+  const root = await installPackages(packages);
   // The bundler follows no link out of the root, so the project is inside the installation.
   const project = mkdtempSync(join(root, "project-"));
   t.after(() => rmSync(project, { recursive: true, force: true }));

@@ -1,0 +1,233 @@
+// Tests that closing a session, a client or a service never releases a lock while its callback runs, and that a client
+// has one default session.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import {
+  connectService,
+  Election,
+  Mutex,
+  openSession,
+  Queue,
+  ReadWriteLock,
+  Registry,
+  runOnce,
+  Semaphore,
+  type ServiceOptions,
+  sharedSession,
+  startSchedule,
+  startSingleton,
+} from "../../recipes/index.ts";
+import type { Client } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget, isSettled } from "./support.ts";
+
+type Body = (context: { readonly signal: AbortSignal }) => Promise<void>;
+
+/** Each way to run a callback under a key below `name`. */
+const guards: { readonly [kind: string]: (client: Client, name: string, body: Body) => unknown } = {
+  mutex: (client, name, body) => new Mutex(client, name).runExclusive(body),
+  "read lock": (client, name, body) => new ReadWriteLock(client, name).read.runExclusive(body),
+  "write lock": (client, name, body) => new ReadWriteLock(client, name).write.runExclusive(body),
+  semaphore: (client, name, body) => new Semaphore(client, name, { permits: 1 }).runExclusive(body),
+  lead: (client, name, body) => new Election(client, name).lead("me", body),
+  runOnce: (client, name, body) => runOnce(client, name, body),
+  singleton: (client, name, body) => void startSingleton(client, name, body),
+  schedule: (client, name, body) => void startSchedule(client, name, "* * * * * *", body),
+};
+
+const untilAborted = async (signal: AbortSignal): Promise<unknown> => signal.aborted || once(signal, "abort");
+
+/** A callback that runs until the test lets it finish. */
+function heldCallback() {
+  const [started, finish] = [createDeferred<AbortSignal>(), createDeferred<void>()];
+  const body: Body = ({ signal }) => {
+    started.resolve(signal);
+    return finish.promise;
+  };
+  return { body, started: started.promise, finish: finish.resolve };
+}
+
+eachTarget((world) => {
+  const service = (options: ServiceOptions = {}) =>
+    connectService({ connection: { endpoints: world.server.endpoint, lazy: true }, signals: [], ...options });
+  const leasedKeys = async (client: Client, prefix: string): Promise<number> =>
+    (await client.kv.list({ prefix })).items.filter(({ leaseId }) => leaseId !== 0n).length;
+
+  for (const closed of ["session", "client", "service"] as const) {
+    test(`closing the ${closed} keeps every kind of lock until its callback has returned`, async () => {
+      const [observer, prefix] = [await world.connect(), world.prefix()];
+      const quorate = await service({ gracePeriod: "10m" });
+      const { client } = quorate;
+      const callbacks = Object.entries(guards).map(([kind, guard]) => {
+        const callback = heldCallback();
+        return { kind, ...callback, result: Promise.allSettled([guard(client, prefix + kind, callback.body)]) };
+      });
+      try {
+        const signals = await Promise.all(callbacks.map(({ started }) => started));
+        const held = await leasedKeys(observer, prefix);
+        const closing = { session: await sharedSession(client), client, service: quorate }[closed].close();
+        await (closed === "service" ? untilAborted(quorate.signal) : Promise.all(signals.map(untilAborted)));
+        await client.kv.put(`${prefix}data`, "the client still works");
+        assert.equal(await leasedKeys(observer, prefix), held);
+        assert.equal(await isSettled(closing), false);
+        const interrupted = callbacks.filter((_, index) => signals[index]!.aborted).map(({ kind }) => kind);
+        assert.deepEqual(interrupted, closed === "service" ? ["singleton"] : Object.keys(guards));
+        for (const { finish } of callbacks) finish();
+        await closing;
+        // A task that was told to stop may have returned early, so it must not count as completed.
+        const failed = [];
+        for (const { kind, result } of callbacks) if ((await result)[0].status === "rejected") failed.push(kind);
+        assert.deepEqual(failed, closed === "service" ? [] : ["runOnce"]);
+        assert.equal(await observer.kv.count(`${prefix}runOnce`), closed === "service" ? 1 : 0);
+        // The jobs outlive a session, and continue under the next one.
+        if (closed !== "session") assert.equal(await leasedKeys(observer, prefix), 0);
+      } finally {
+        for (const { finish } of callbacks) finish();
+        await quorate.close();
+      }
+    });
+
+    test(`a callback that closes its own ${closed} does not deadlock, and keeps its lock`, async () => {
+      const [observer, name] = [await world.connect(), `${world.prefix()}lock`];
+      await using quorate = await service({ gracePeriod: "10m" });
+      const { client } = quorate;
+      const session = await sharedSession(client);
+      await new Mutex(client, name).runExclusive(async (lock) => {
+        await { session, client, service: quorate }[closed].close();
+        assert.equal(await new Mutex(observer, name).tryAcquire(), undefined);
+        await new Mutex(client, `${name}-nested`).runExclusive(() => lock.commit(client.txn().then()));
+      });
+      await waitFor("the lease is revoked", async () => (await observer.lease.timeToLive(session.id)) === undefined);
+    });
+
+    test(`closing the ${closed} does not start the callback of a waiter`, async () => {
+      const name = `${world.prefix()}lock`;
+      await using quorate = await service();
+      const { client } = quorate;
+      const holder = heldCallback();
+      const holding = new Mutex(client, name).runExclusive(holder.body);
+      await holder.started;
+      let hasRun = false;
+      const waiting = rejection(new Mutex(client, name).runExclusive(() => (hasRun = true)));
+      const closing = { session: await sharedSession(client), client, service: quorate }[closed].close();
+      if (closed === "service") await untilAborted(quorate.signal);
+      holder.finish();
+      await Promise.all([holding, closing, waiting]);
+      assert.equal(hasRun, false);
+    });
+  }
+
+  test("a callback that ignores its signal keeps its lock beyond the timeout and the grace period", async () => {
+    const [observer, name] = [await world.connect(), `${world.prefix()}lock`];
+    const quorate = await service({ gracePeriod: 50 });
+    const { client } = quorate;
+    const callback = heldCallback();
+    const running = new Mutex(client, name).runExclusive(callback.body);
+    const signal = await callback.started;
+    let isResourceClosed = false;
+    quorate.addResource(() => (isResourceClosed = true));
+    try {
+      await assert.rejects(quorate.close(), { code: "SHUTDOWN_INCOMPLETE", message: new RegExp(`lock ${name}`) });
+      assert.deepEqual([signal.aborted, isResourceClosed], [true, true]);
+      await assert.rejects(client.close({ timeout: 1 }), { code: "TIMEOUT", message: /is still running/ });
+      await assert.rejects((await sharedSession(client)).close({ timeout: 1 }), { code: "TIMEOUT" });
+      assert.equal(await new Mutex(observer, name).tryAcquire(), undefined);
+    } finally {
+      callback.finish();
+    }
+    await running;
+    await client.close();
+    assert.equal(await observer.kv.count({ prefix: name }), 0);
+  });
+
+  test("a shutdown waits for a consumer that was not added, and for a request that takes its lock late", async () => {
+    const prefix = world.prefix();
+    const quorate = await service({ name: `${prefix}web`, drainDelay: 0, gracePeriod: "10m" });
+    const [arrived, proceed, handler] = [createDeferred<void>(), createDeferred<void>(), heldCallback()];
+    const server = createServer(async (_, response) => {
+      arrived.resolve();
+      await proceed.promise;
+      response.end(await new Mutex(quorate.client, `${prefix}lock`).runExclusive(() => "locked").catch(String));
+    });
+    await quorate.serve(server.listen(0, "127.0.0.1"));
+    const queue = new Queue(await world.connect(), `${prefix}mails`);
+    await queue.add("mail");
+    new Queue(quorate.client, queue.name).consume(handler.body);
+    const response = fetch(`http://${quorate.registration!.address}/`);
+    await Promise.all([arrived.promise, handler.started]);
+    const closing = quorate.close();
+    await untilAborted(quorate.signal);
+    proceed.resolve();
+    assert.equal(await (await response).text(), "locked");
+    await waitFor(
+      "the server has closed",
+      () => new Promise((resolve) => server.getConnections((_, n) => resolve(n === 0))),
+    );
+    await queue.inspect();
+    handler.finish();
+    await closing;
+    assert.deepEqual(Object.values(await queue.inspect()), [0, 0, 0, 0]);
+  });
+
+  test("the service's signal aborts after the deregistration and the listener's close, and ends streams", async () => {
+    const quorate = await service({ name: `${world.prefix()}web`, drainDelay: 0 });
+    const server = createServer((_, response) => {
+      response.write("data: first\n\n");
+      quorate.signal.addEventListener("abort", () => response.end());
+    });
+    await quorate.serve(server.listen(0, "127.0.0.1"));
+    const stream = await fetch(`http://${quorate.registration!.address}/`);
+    let seen: unknown;
+    quorate.signal.addEventListener("abort", () => (seen = [quorate.registration!.state, server.listening]));
+    await quorate.close();
+    assert.deepEqual([seen, await stream.text()], [["closed", false], "data: first\n\n"]);
+  });
+
+  test("server.close() deregisters at once, although a request is still open", async () => {
+    const name = `${world.prefix()}web`;
+    await using quorate = await service({ name, drainDelay: 0 });
+    const finish = createDeferred<void>();
+    const server = createServer((_, response) => {
+      response.setHeader("connection", "close").write("open");
+      void finish.promise.then(() => response.end());
+    });
+    await quorate.serve(server.listen(0, "127.0.0.1"));
+    const response = await fetch(`http://${quorate.registration!.address}/`);
+    const closed = new Promise((resolve) => server.close(resolve));
+    try {
+      await waitFor("the instance is deregistered", async () => (await quorate.registry.inspect(name)).length === 0);
+    } finally {
+      finish.resolve();
+    }
+    assert.deepEqual([await response.text(), await closed], ["open", undefined]);
+  });
+
+  test("every recipe uses the service's session, and overrides only the fields that it names", async () => {
+    const prefix = world.prefix();
+    await using quorate = await service({ session: { ttl: "40s", revokeOnDisconnect: { grace: "20s" } } });
+    const { client } = quorate;
+    await using registration = await quorate.registry.register({ service: `${prefix}s`, address: "a:1" });
+    await using lock = await new Mutex(client, `${prefix}lock`).acquire();
+    assert.deepEqual([lock.session.ttlMs, lock.session.id], [40_000, registration.session?.id]);
+    assert.equal(await sharedSession(client), lock.session);
+    assert.equal((await openSession(client)).ttlMs, 40_000);
+    // The inherited grace period does not fit into this TTL.
+    assert.throws(() => new Mutex(client, "other", { session: { ttl: "10s" } }), /grace/);
+    await assert.rejects(service({ connection: { session: {} } as never }), /invalid connection.session/);
+  });
+
+  test("closing a client deregisters its instances, so that resolvers do not take it for a crash", async () => {
+    const [client, observer] = [await world.connect(), await world.connect()];
+    const { key } = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
+    const { revision } = await observer.kv.list({ prefix: key });
+    await client.close();
+    await using watch = observer.watch(key, { startRevision: revision + 1n });
+    // A resolver tells a deregistration from an expiry by the record that precedes the delete.
+    for await (const { events } of watch)
+      return assert.match(JSON.stringify(events[0], ["type", "kv", "value"]), /leaving/);
+  });
+});
