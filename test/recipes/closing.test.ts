@@ -173,6 +173,15 @@ eachTarget((world) => {
     assert.deepEqual(Object.values(await queue.inspect()), [0, 0, 0, 0]);
   });
 
+  test("a shutdown closes a health checker instead of waiting for its leadership", async () => {
+    const namePrefix = world.prefix();
+    const quorate = await service();
+    await quorate.registry.persistent.add({ service: `${namePrefix}db`, address: "127.0.0.1:1" });
+    const checker = await quorate.registry.startHealthChecker({ namePrefix, allow: [] });
+    await waitFor("the checker is elected", () => checker.services.length > 0);
+    await assert.doesNotReject(quorate.close());
+  });
+
   test("the service's signal aborts after the deregistration and the listener's close, and ends streams", async () => {
     const quorate = await service({ name: `${world.prefix()}web`, drainDelay: 0 });
     const server = createServer((_, response) => {

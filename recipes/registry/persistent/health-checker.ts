@@ -6,6 +6,7 @@ import { hostname } from "node:os";
 import { type CallOptions, type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
+import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { reasonOf } from "../../errors.ts";
@@ -94,6 +95,8 @@ export class HealthChecker
   readonly #campaigns = new Map<string, Campaign>();
   /** Includes the campaigns that are resigning. */
   readonly #running = new Set<Promise<void>>();
+  /** The checker leads its elections until it is closed, so a shutdown must close it instead of waiting. */
+  readonly #job: Job = { label: "the health checker", stop: () => this.close().then(() => true) };
   #isClosed = false;
 
   /** @internal Use {@link Registry.startHealthChecker}. */
@@ -122,6 +125,7 @@ export class HealthChecker
     this.#catalog.on("change", ({ services }) => {
       for (const service of services) this.#onChange(service);
     });
+    client.work.jobs.add(this.#job);
     this.#catalog.on("close", () => void this.close());
     void keepAliveDuring(new Promise<void>((resolve) => this.#catalog.once("close", resolve)));
   }
@@ -139,6 +143,7 @@ export class HealthChecker
     this.#campaigns.clear();
     this.#hostProbes.close();
     await Promise.all([this.#catalog.close(), ...this.#running]);
+    this.#context.client.work.jobs.delete(this.#job);
     if (isFirst) safeEmit(() => this.emit("close"));
   }
 

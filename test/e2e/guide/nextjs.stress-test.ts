@@ -114,7 +114,7 @@ test("a Next.js application survives restarts of the store and a deploy with a l
   old.app.signal("SIGTERM");
   await waitFor("the old instance stops listening", () => isRefused(old.port), 60_000);
   await makesProgress();
-  assert.equal(await lock.tryAcquire(), undefined);
+  assert.notEqual((await lock.inspect()).holder, undefined);
   long.end("last");
   assert.deepEqual(await response, { version: 1, length: 10 });
   assert.deepEqual(await old.app.closed, [143, null], old.app.output);
