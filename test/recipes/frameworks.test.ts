@@ -34,7 +34,9 @@ testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
     await auth.users.add(name, "secret");
     await auth.users.grantRole(name, name);
   }
-  for (const index of kinds.keys()) await auth.roles.grantPermission("app", "readwrite", { prefix: `app${index}/` });
+  for (const prefix of [...kinds.keys()].flatMap((index) => [`app${index}/`, `services/app${index}/`])) {
+    await auth.roles.grantPermission("app", "readwrite", { prefix });
+  }
   await auth.enable();
   await using client = await connect({ endpoints: endpoint, credentials: { username: "root", password: "secret" } });
   const env = { ...process.env, QUORATECTL_ENDPOINTS: endpoint, QUORATECTL_USER: "app", QUORATECTL_PASSWORD: "secret" };
