@@ -260,8 +260,9 @@ test("no child process inherits credentials unless --pass-env names them", async
   ];
   const seenBy = async (args: readonly string[]): Promise<string> => {
     const child = quorate(args, env);
-    await child.waitForOutput(/saw .*\.|^env\/127/m);
-    const output = args[1] === "register" ? readFileSync(`/proc/${child.pid}/cwd/seen`, "utf8") : child.output;
+    await child.waitForOutput(/saw .*\.|^services\/env\/127/m);
+    const isCheck = args.some((arg) => arg.startsWith("--check-command"));
+    const output = isCheck ? readFileSync(`/proc/${child.pid}/cwd/seen`, "utf8") : child.output;
     await child.kill("SIGTERM");
     return /saw (.*) \./.exec(output)![1]!;
   };
