@@ -4,9 +4,9 @@
 //   re-export it, so each class exists once. dist/node_modules links to it, so that the examples import it by name.
 // - dist/commonjs is the test server, for environments that cannot require an ES module.
 import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
+import { build, buildSync } from "esbuild";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
@@ -43,11 +43,11 @@ const typeStubs = {
     "interface BinaryReader {\n    readonly pos: number;\n    readonly len: number;\n}\ninterface BinaryWriter {\n    finish(): Uint8Array;\n}",
 };
 
-const testing = "server/testing/index";
+const testingEntry = "server/testing/index";
+export const testServerBundle = join(testingDir, "testing.js");
 
 /** @param options Additional esbuild options. */
 async function bundle(module, file, options) {
-  const { build } = await import("esbuild");
   await build({
     entryPoints: [join(dist, `${module}.js`)],
     outfile: file,
@@ -67,9 +67,8 @@ async function bundle(module, file, options) {
 const testServerPlugin = {
   name: "testServerPlugin",
   setup(build) {
-    const dir = dirname(join(testingDir, testing));
     build.onLoad({ filter: /\.js$/ }, ({ path }) => {
-      const home = `require("node:path").join(__dirname, ${JSON.stringify(relative(dir, path))})`;
+      const home = `require("node:path").join(__dirname, ${JSON.stringify(relative(testingDir, path))})`;
       const url = `require("node:url").pathToFileURL(${home}).href`;
       return { contents: readFileSync(path, "utf8").replaceAll("import.meta.url", url) };
     });
@@ -117,9 +116,22 @@ function writeManifest(entryNames) {
   writeFileSync(join(clientDir, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
 }
 
-function writeModuleWrapper(entryName) {
-  const bundled = createRequire(import.meta.url)(join(clientDir, `${entryName}.js`));
-  const names = Object.keys(bundled).sort();
+/** Returns the names of the values that a compiled module exports, without running it. */
+export function exportedValues(module) {
+  const { metafile } = buildSync({
+    entryPoints: [join(dist, `${module}.js`)],
+    bundle: true,
+    packages: "external",
+    platform: "node",
+    format: "esm",
+    write: false,
+    metafile: true,
+  });
+  return Object.values(metafile.outputs).flatMap((output) => output.exports);
+}
+
+function writeModuleWrapper(entryName, module) {
+  const names = exportedValues(module);
   const lines = [
     `import all from "./${entryName}.js";`,
     "",
@@ -139,21 +151,6 @@ function stubForeignTypes() {
     for (const [line, stub] of Object.entries(typeStubs)) text = text.replace(line, stub);
     writeFileSync(join(dir, name), text);
   }
-}
-
-/** Copies a declaration file and its imports. Rewrites `.ts` specifiers to `.js`, which older compilers require. */
-function copyTypes(file, target, done) {
-  if (done.has(file)) return;
-  done.add(file);
-  const copy = readFileSync(join(dist, file), "utf8").replace(
-    /(from |import\(|import )"(\.{1,2}\/[^"]+)\.[tj]s"/g,
-    (_, before, path) => {
-      copyTypes(join(dirname(file), `${path}.d.ts`), target, done);
-      return `${before}"${path}.js"`;
-    },
-  );
-  mkdirSync(dirname(join(target, file)), { recursive: true });
-  writeFileSync(join(target, file), copy);
 }
 
 const protobufDir = join(root, "node_modules", "@bufbuild", "protobuf");
@@ -194,20 +191,14 @@ async function buildClient() {
   const entries = { index: mainEntry, ...frameworkEntries };
   writeManifest(Object.keys(entries));
   writeNotice();
-  const done = new Set();
-  for (const [name, module] of Object.entries(entries)) {
-    writeModuleWrapper(name);
-    copyTypes(`${module}.d.ts`, clientDir, done);
-    writeFileSync(join(clientDir, `${name}.d.ts`), `export * from "./${module}.js";\n`);
-  }
+  for (const [name, module] of Object.entries(entries)) writeModuleWrapper(name, module);
   mkdirSync(join(dist, "node_modules"));
   symlinkSync(join("..", "quorate-client"), join(dist, "node_modules", "quorate-client"), "junction");
 }
 
 async function buildTestServer() {
-  await bundle(testing, join(testingDir, `${testing}.js`), { packages: "external", plugins: [testServerPlugin] });
+  await bundle(testingEntry, testServerBundle, { packages: "external", plugins: [testServerPlugin] });
   writeFileSync(join(testingDir, "package.json"), '{ "type": "commonjs" }\n');
-  copyTypes(`${testing}.d.ts`, testingDir, new Set());
 }
 
 export async function buildCommonjs() {

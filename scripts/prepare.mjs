@@ -51,7 +51,7 @@ async function build(force) {
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
     ...files,
-    ...["prepare", "build-commonjs", "build-console", "build-envoy-types", "build-program"].map((name) =>
+    ...["prepare", "build-commonjs", "build-console", "build-envoy-types", "build-program", "build-types"].map((name) =>
       join(root, "scripts", `${name}.mjs`),
     ),
     join(root, "tsconfig.json"),
@@ -71,6 +71,8 @@ async function build(force) {
   // Imported lazily: the bundler may have only just been installed.
   const { buildCommonjs } = await import("./build-commonjs.mjs");
   await buildCommonjs();
+  const { buildTypes } = await import("./build-types.mjs");
+  buildTypes();
   const { buildConsole } = await import("./build-console.mjs");
   await buildConsole();
   const { buildEnvoyTypes } = await import("./build-envoy-types.mjs");
