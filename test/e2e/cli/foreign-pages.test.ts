@@ -140,8 +140,8 @@ test("commands reject an origin or a host name that no request can match", async
   const cors = ["--cors=localhost:5173", /invalid --cors .* such as http:\/\/localhost:5173/] as const;
   const hosts = ["--allowed-hosts=http://a.example", /invalid --allowed-hosts .* such as a\.example/] as const;
   for (const [command, [flag, message]] of [
-    ["registry serve", cors],
-    ["registry serve", hosts],
+    ["registry serve --http-addr=127.0.0.1:0", cors],
+    ["registry serve --http-addr=127.0.0.1:0", hosts],
     ["grpc-proxy start", cors],
     ["gateway start", hosts],
     ["console", hosts],
