@@ -1,9 +1,9 @@
 // Rejects a `keyLayout` that differs from the queue's. Such a process would share the ready items with the others, but
 // would not see their delayed items, claims, dead letters and IDs.
 
-import { type Client, compare, op, QuorateError } from "../../sdk/index.ts";
+import { type CallOptions, type Client, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
+import { isRetryable, retry, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
 const maxCachedMarkers = 1000;
@@ -22,11 +22,13 @@ async function readMarker(client: Client, { marker }: QueueLayout, deadline: Wai
 }
 
 /** Returns the layout of an existing queue, for tools that know only its name. */
-export async function detectLayout(client: Client, name: string, deadline: WaitDeadline): Promise<QueueLayout> {
-  const prefix = new QueueLayout(name, "prefix", client.clock);
-  if ((await readMarker(client, prefix, deadline)) === "present") return prefix;
-  const go = new QueueLayout(name, "go", client.clock);
-  return (await readMarker(client, go, deadline)) === "present" ? go : prefix;
+export function detectLayout(client: Client, name: string, options: CallOptions): Promise<QueueLayout> {
+  return waitForCluster(client, `queue ${name}`, options, async (deadline) => {
+    const prefix = new QueueLayout(name, "prefix", client.clock);
+    if ((await readMarker(client, prefix, deadline)) === "present") return prefix;
+    const go = new QueueLayout(name, "go", client.clock);
+    return (await readMarker(client, go, deadline)) === "present" ? go : prefix;
+  });
 }
 
 /** The key that records the layout of a queue. The first producer or consumer writes it. */

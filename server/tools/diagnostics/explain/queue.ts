@@ -22,9 +22,7 @@ const waitMs = 10_000;
 export async function explainQueue(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, signal, nowMs } = context;
   const call = { signal, timeout: waitMs };
-  const layout = await waitForCluster(client, `queue ${name}`, call, (deadline) =>
-    detectLayout(client, name, deadline),
-  );
+  const layout = await detectLayout(client, name, call);
   const items = await new Queue(client, name, { keyLayout: layout.kind }).inspect(call);
   const { ready, claimed, delayed, deadLetters } = items;
   if (ready + claimed + delayed + deadLetters === 0) return undefined;
