@@ -1,15 +1,20 @@
 // The members of the error family (sdk/errors.ts) that only recipes throw.
 
 import { inspect } from "node:util";
-import { AbortError, type LeaseLostError, type Outcome, QuorateError, TimeoutError } from "../sdk/index.ts";
+import { AbortError, type ErrorDetails, type Outcome, QuorateError, TimeoutError } from "../sdk/index.ts";
 import { brand } from "../sdk/internal/copies.ts";
-import type { ErrorDetails, LeaseLostReason } from "../sdk/internal.ts";
+import type { LeaseLostReason } from "../sdk/internal.ts";
 
 /** Returns the message of any thrown value, including values that are not errors. */
 export function reasonOf(error: unknown): string {
   // Node.js reports a failure to connect to a host with several addresses in this form.
   if (error instanceof AggregateError && error.message === "") return error.errors.map(reasonOf).join("; ");
   return error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
+}
+
+/** Returns `error` if it is a `QuorateError`, and otherwise an `INTERNAL` one with the same message that it caused. */
+export function toQuorateError(error: unknown): QuorateError {
+  return error instanceof QuorateError ? error : new QuorateError("INTERNAL", reasonOf(error), { cause: error });
 }
 
 /**
@@ -24,9 +29,8 @@ export class SessionLostError extends QuorateError {
   /** ID of the lease. */
   readonly leaseId: bigint;
   /** Why the lease was lost. */
-  readonly reason: LeaseLostError["reason"];
+  readonly reason: LeaseLostReason;
 
-  /** @internal */
   constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: ErrorDetails = {}) {
     super("SESSION_LOST", message, details);
     this.leaseId = leaseId;
@@ -65,12 +69,11 @@ export class OwnershipLostError extends QuorateError {
    */
   readonly reason: "session" | "deleted" | "released";
 
-  /** @internal */
   constructor(
-    kind: OwnershipKind,
+    kind: OwnershipLostError["kind"],
     subject: string,
     token: bigint,
-    reason: OwnershipLostReason,
+    reason: OwnershipLostError["reason"],
     details: ErrorDetails = {},
   ) {
     const { cause } = details;

@@ -87,7 +87,7 @@ export type { Resolver, ResolverChange } from "./registry/resolver/resolver.ts";
 export { connectService, QuorateService, type ServiceOptions, type ServiceState } from "./service/service.ts";
 export type { Stoppable } from "./service/stoppable.ts";
 export { openSession, type Session, type SessionState } from "./session/session.ts";
-export { type SessionInit, sharedSession } from "./session/session-source.ts";
+export { defaultSession, type SessionInit } from "./session/session-source.ts";
 export { collectMetrics } from "./telemetry/metrics.ts";
 export { traceSpans } from "./telemetry/tracing.ts";
 export { Topic, type TopicOptions } from "./topic/topic.ts";

@@ -31,6 +31,7 @@ import { callOptionNames, checkChoice, checkOptions } from "./internal/options.t
 import { type Random, systemRandom } from "./internal/random.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { ttlToMs } from "./internal/ttl.ts";
+import type { WithCodec } from "./keys/codec.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
@@ -52,19 +53,22 @@ import type { WatchOptions } from "./watch/watch-options.ts";
  * - `connected`: calls can be made.
  * - `suspended`: the client is reconnecting, and calls wait.
  * - `rejected`: the members belong to another cluster or have older data; see {@link Client.storeMismatch}. This lasts
- *   until the original store or a restore of it appears; see {@link ClientOptions.onStoreReplaced}.
+ *   until the original store or a restore of it appears; see {@link ClientOptions.storeReplacedPolicy}.
  * - `closed`: `close()` was called. Final.
  */
 export type ClientState = "connecting" | "connected" | "suspended" | "rejected" | "closed";
 
 /** Options of {@link Client.close}. */
 export interface CloseOptions {
-  /** Time limit for running callbacks to return (default: 30 s), and then for revoking the leases (default: 2 s). */
-  readonly timeout?: Duration;
+  /**
+   * Time limit of each step, not of the whole call: for running callbacks to return (default: 30 s), and then for
+   * revoking the leases (default: 2 s).
+   */
+  readonly stepTimeout?: Duration | undefined;
   /**
    * Whether to revoke the leases that the client keeps alive, newest first. With `false` they expire. Default `true`.
    */
-  readonly release?: boolean;
+  readonly revokeLeases?: boolean | undefined;
 }
 
 const empty = new Uint8Array(0);
@@ -81,7 +85,7 @@ export class Client
     close: [];
     /** The state has changed. */
     state: [state: ClientState, previous: ClientState];
-    /** The client switched to a restored or replaced store. See {@link ClientOptions.onStoreReplaced}. */
+    /** The client switched to a restored or replaced store. See {@link ClientOptions.storeReplacedPolicy}. */
     storeReplaced: [reason: StoreMismatchError];
   }>
   implements AsyncDisposable
@@ -130,7 +134,10 @@ export class Client
   #closing: Promise<void> | undefined;
   #isClosing = false;
 
-  /** @internal Creates a client that connects on first use. Applications use {@link connect}. */
+  /** The class is exported for `instanceof` and dependency injection. To get an instance, use {@link connect}. */
+  constructor(...useConnect: [never, ...never[]]);
+  /** @internal */
+  constructor(options: ClientOptions);
   constructor(options: ClientOptions) {
     super();
     this.#options = options;
@@ -258,7 +265,9 @@ export class Client
   }
 
   /** Watches a key or a range. See {@link Watch}. */
-  watch<T = string>(keys: KeyOrRange, options: WatchOptions<T> = {}): Watch<T> {
+  watch<T>(keys: KeyOrRange, options: WatchOptions<T> & WithCodec<T>): Watch<T>;
+  watch(keys: KeyOrRange, options?: WatchOptions<string>): Watch<string>;
+  watch<T>(keys: KeyOrRange, options: WatchOptions<T> = {}): Watch<T> {
     return this.#root.watch(keys, options);
   }
 
@@ -267,7 +276,9 @@ export class Client
    *
    * @experimental
    */
-  watchCollection<T = string>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
+  watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> & WithCodec<T>): Collection<T>;
+  watchCollection(keys: KeyRange, options?: Pick<WatchOptions<string>, "codec" | "signal">): Collection<string>;
+  watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
     return this.#root.watchCollection(keys, options);
   }
 
@@ -384,11 +395,11 @@ export class Client
    * from such a callback, it resolves at once. Jobs and consumers are closed, and instances are deregistered. To let work
    * finish undisturbed, use `connectService`.
    *
-   * @throws {TimeoutError} A callback is still running after `timeout`. It keeps its lock, and closing continues.
+   * @throws {TimeoutError} A callback is still running after `stepTimeout`. It keeps its lock, and closing continues.
    */
   close(options: CloseOptions = {}): Promise<void> {
-    checkOptions(options, ["timeout", "release"]);
-    const timeoutMs = toMs(options.timeout ?? callbackTimeoutMs, "timeout");
+    checkOptions(options, ["stepTimeout", "revokeLeases"]);
+    const timeoutMs = toMs(options.stepTimeout ?? callbackTimeoutMs, "stepTimeout");
     if (this.#closing === undefined) {
       // Closing aborts signals, whose listeners may call this method again.
       const closed = createDeferred<void>();
@@ -404,20 +415,20 @@ export class Client
   }
 
   async #close(options: CloseOptions): Promise<void> {
-    const timeoutMs = toMs(options.timeout ?? 2000, "timeout");
-    const { release = true } = options;
+    const timeoutMs = toMs(options.stepTimeout ?? 2000, "stepTimeout");
+    const { revokeLeases = true } = options;
     const { work } = this;
     work.seal();
     const stopping: Promise<unknown>[] = [...work.jobs].map((job) => job.stop(AbortSignal.abort()));
     // Callers stop using the instance while its callbacks finish.
-    if (release) stopping.push(...[...work.registrations].map((one) => this.#deregister(one, timeoutMs)));
+    if (revokeLeases) stopping.push(...[...work.registrations].map((one) => this.#deregister(one, timeoutMs)));
     if (work.callbacks().length > 0) await work.interrupt(new ClosedError("the client is closing"));
     const limit = timeoutSignal(this.clock, timeoutMs);
     // What is still unconfirmed at the limit expires with its lease.
-    if (release && stopping.length > 0) await raceAbort(Promise.all(stopping), limit).catch(() => undefined);
+    if (revokeLeases && stopping.length > 0) await raceAbort(Promise.all(stopping), limit).catch(() => undefined);
     this.#isClosing = true;
     for (const watch of [...this.#watches]) watch.endWith(undefined);
-    if (release) await this.#releaseLeases(limit);
+    if (revokeLeases) await this.#revokeLeases(limit);
     if (this.#renewer !== undefined) await this.#renewer.close(timeoutMs);
     this.lease.close();
     this.#mux.close();
@@ -436,7 +447,7 @@ export class Client
   }
 
   /** Revokes the newest lease first, because later leases may depend on earlier ones. */
-  async #releaseLeases(signal: AbortSignal): Promise<void> {
+  async #revokeLeases(signal: AbortSignal): Promise<void> {
     for (const lease of [...this.lease.handles].reverse()) {
       try {
         await lease.close({ signal });
@@ -451,7 +462,7 @@ export class Client
   #warnOfReplacement({ code, message }: StoreMismatchError): void {
     const text =
       `failed to reconnect to the cluster: its store was replaced (${message}). Requests, watches and leases have stopped. ` +
-      'Check the endpoints, then restart the process, or connect with onStoreReplaced: "follow" to accept a replaced store';
+      'Check the endpoints, then restart the process, or connect with storeReplacedPolicy: "follow" to accept a replaced store';
     if (this.#options.logger === undefined) process.emitWarning(text, "QuorateClusterWarning", code);
     else this.#logger.warn({ code }, text);
   }
@@ -463,7 +474,7 @@ export class Client
   }
 
   #shouldFollow(mismatch: StoreMismatchError, isMajority: boolean): boolean {
-    const policy = this.#options.onStoreReplaced;
+    const policy = this.#options.storeReplacedPolicy;
     // A restore may begin with one member, so it needs no majority of the endpoints.
     return policy !== "reject" && (this.#guard.isRestore(mismatch) || (policy === "follow" && isMajority));
   }
@@ -536,7 +547,7 @@ export async function connect(options: string | readonly string[] | ClientOption
 
 const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
-  ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
+  ...{ requestTimeout: true, connectTimeout: true, storeReplacedPolicy: true, lazy: true, liveness: true, retry: true },
   ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
   ...{ pipeline: true, logger: true, clock: true, random: true, dial: true, followMembership: true },
   ...{ servicePrefix: true, session: true },
@@ -568,7 +579,7 @@ function checkNames(options: ClientOptions): void {
     if (name in channelOptions) throw new InvalidArgumentError(`unsupported channel option "${name}": use ${instead}`);
   }
   checkChoice(options.loadBalancingPolicy, ["sticky", "pickFirst", "roundRobin"], "loadBalancingPolicy");
-  checkChoice(options.onStoreReplaced, ["followRestore", "reject", "follow"], "onStoreReplaced");
+  checkChoice(options.storeReplacedPolicy, ["followRestore", "reject", "follow"], "storeReplacedPolicy");
 }
 
 /** Validates at run time, because endpoints often come from JavaScript or from an unset environment variable. */

@@ -53,7 +53,7 @@ export type ErrorCode =
   | "HOST_NOT_ALLOWED"
   /** A write was sent but got no definite response, so it may have been applied. */
   | "INDETERMINATE"
-  /** An unexpected server or protocol error. */
+  /** An unexpected error, as of the server, the protocol or the file system. */
   | "INTERNAL"
   /** The request or an option is invalid. */
   | "INVALID_ARGUMENT"
@@ -123,10 +123,13 @@ const transientCodes: ReadonlySet<ErrorCode> = new Set([
   "UNAVAILABLE",
 ]);
 
-/** @internal The optional properties of a {@link QuorateError}. */
+/** The optional properties of a {@link QuorateError}, which its constructor takes. */
 export interface ErrorDetails {
-  readonly outcome?: Outcome;
+  /** Default: `notApplied`. */
+  readonly outcome?: Outcome | undefined;
+  /** The default depends on the code. Only an error with the outcome `notApplied` can be retryable. */
   readonly retryable?: boolean | undefined;
+  /** The error that caused this one. */
   readonly cause?: unknown;
   /** URL of the endpoint that the call was sent to. */
   readonly endpoint?: string | undefined;
@@ -163,7 +166,6 @@ export class QuorateError extends Error {
   /** The gRPC status code, if there is one. */
   readonly grpcStatus: number | undefined;
 
-  /** @internal */
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
@@ -188,7 +190,6 @@ export class IndeterminateError extends QuorateError {
 
   override readonly name = "IndeterminateError";
 
-  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("INDETERMINATE", message, { ...details, outcome: "unknown" });
   }
@@ -205,7 +206,6 @@ export class TimeoutError extends QuorateError {
 
   override readonly name = "TimeoutError";
 
-  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("TIMEOUT", message, details);
   }
@@ -222,7 +222,6 @@ export class AbortError extends QuorateError {
 
   override readonly name = "AbortError";
 
-  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("ABORTED", message, details);
   }
@@ -236,7 +235,6 @@ export class ClosedError extends QuorateError {
 
   override readonly name = "ClosedError";
 
-  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("CLOSED", message, details);
   }
@@ -250,7 +248,6 @@ export class InvalidArgumentError extends QuorateError {
 
   override readonly name = "InvalidArgumentError";
 
-  /** @internal */
   constructor(message: string, details: ErrorDetails = {}) {
     super("INVALID_ARGUMENT", message, details);
   }
@@ -266,7 +263,6 @@ export class CompactedError extends QuorateError {
   /** The oldest available revision, if the server reported it. */
   readonly compactRevision: bigint | undefined;
 
-  /** @internal */
   constructor(message: string, compactRevision: bigint | undefined, details: ErrorDetails = {}) {
     super("COMPACTED", message, details);
     this.compactRevision = compactRevision;
@@ -286,7 +282,6 @@ export class AuthError extends QuorateError {
   /** What a denied key-value request or watch needs, such as `write permission on key "a"`. For display only. */
   readonly requiredPermissions: string | undefined;
 
-  /** @internal */
   constructor(
     code: ErrorCode,
     message: string,
@@ -310,7 +305,6 @@ export class RateLimitError extends QuorateError {
   /** Milliseconds until the member can accept another request from this user. */
   readonly retryAfterMs: number;
 
-  /** @internal */
   constructor(message: string, retryAfterMs: number, details: ErrorDetails = {}) {
     super("RATE_LIMITED", message, details);
     this.retryAfterMs = retryAfterMs;
@@ -339,11 +333,10 @@ export class StoreMismatchError extends QuorateError {
     readonly lineageId?: number;
   };
 
-  /** @internal */
   constructor(
     code: "CLUSTER_MISMATCH" | "REVISION_REGRESSED",
     message: string,
-    found: StoreIdentity,
+    found: StoreMismatchError["found"],
     details: ErrorDetails = {},
   ) {
     super(code, message, details);
@@ -366,7 +359,6 @@ export class CodecError extends QuorateError {
   /** What the schema reported, if it rejected the value. `path` leads from the root of the value to the problem. */
   readonly issues: readonly { readonly path: readonly string[]; readonly message: string }[] | undefined;
 
-  /** @internal */
   constructor(message: string, details: ErrorDetails & Partial<Pick<CodecError, "key" | "issues">> = {}) {
     super("CODEC", message, details);
     this.key = details.key;
@@ -374,8 +366,14 @@ export class CodecError extends QuorateError {
   }
 }
 
-/** @internal */
-export type LeaseLostReason = LeaseLostError["reason"];
+/**
+ * Why a lease was lost. A loss is permanent.
+ * - `deadline`: no keepalive was acknowledged before the client-side deadline.
+ * - `notFound`: the server reports that the lease has expired or was revoked.
+ * - `storeMismatch`: the cluster's store was replaced. See {@link StoreMismatchError}.
+ * - `released`: the holder ended the lease.
+ */
+export type LeaseLostReason = "deadline" | "notFound" | "storeMismatch" | "released";
 
 /** The lease has expired, or must be assumed to have. This is the abort reason of `lease.signal`. */
 export class LeaseLostError extends QuorateError {
@@ -385,18 +383,10 @@ export class LeaseLostError extends QuorateError {
 
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
-  /**
-   * Why the lease was lost. A loss is permanent.
-   * - `deadline`: no keepalive was acknowledged before the client-side deadline.
-   * - `notFound`: the server reports that the lease has expired or was revoked.
-   * - `storeMismatch`: the cluster's store was replaced. See {@link StoreMismatchError}.
-   * - `released`: the holder revoked or detached the lease.
-   */
-  readonly reason: "deadline" | "notFound" | "storeMismatch" | "released";
+  readonly reason: LeaseLostReason;
   /** For how many milliseconds, at least, the event loop was stalled, if that contributed to the loss; otherwise 0. */
   readonly stalledMs: number;
 
-  /** @internal */
   constructor(
     leaseId: bigint,
     reason: LeaseLostReason,

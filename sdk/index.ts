@@ -18,9 +18,9 @@ export {
   CodecError,
   CompactedError,
   type ErrorCode,
+  type ErrorDetails,
   IndeterminateError,
   InvalidArgumentError,
-  LeaseLostError,
   type Outcome,
   QuorateError,
   RateLimitError,
@@ -52,10 +52,9 @@ export {
   type PutOptions,
   type PutResult,
 } from "./keys/op.ts";
-export type { Txn, TxnResult } from "./keys/txn.ts";
+export type { OpResults, Txn, TxnResult } from "./keys/txn.ts";
 export type { Keyspace } from "./keyspace.ts";
-export type { GrantOptions, Leases, OpenLeaseOptions } from "./lease/lease.ts";
-export type { LeaseHandle, LeaseState } from "./lease/lease-handle.ts";
+export type { GrantOptions, Leases } from "./lease/lease.ts";
 export type { Logger } from "./logger.ts";
 export type { CallOptions, ClientOptions, RetryOptions, SessionOptions, TlsOptions } from "./options.ts";
 export type { Collection } from "./watch/collection.ts";

@@ -1,6 +1,7 @@
 // Key operations within a namespace.
 
 import { checkOptions } from "./internal/options.ts";
+import type { WithCodec } from "./keys/codec.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, withPrefix } from "./keys/keys.ts";
 import { Kv } from "./keys/kv.ts";
 import { Txn } from "./keys/txn.ts";
@@ -43,7 +44,11 @@ export class Keyspace {
   }
 
   /** Watches a key or a range from now on, from an older revision, or beginning with a snapshot. See {@link Watch}. */
-  watch<T = string>(keys: KeyOrRange, options: WatchOptions<T> = {}): Watch<T> {
+  watch<T>(keys: KeyOrRange, options: WatchOptions<T> & WithCodec<T>): Watch<T>;
+  watch(keys: KeyOrRange, options?: WatchOptions<string>): Watch<string>;
+  /** @internal For callers that pass on an optional codec. */
+  watch<T>(keys: KeyOrRange, options: WatchOptions<T>): Watch<T>;
+  watch<T>(keys: KeyOrRange, options: WatchOptions<T> = {}): Watch<T> {
     const { invoker, mux, logger, onWatch, onWatchEnd } = this.#host;
     const watch = new Watch<T>(
       { invoker, mux, logger, context: { namespace: this.#prefix }, onEnd: onWatchEnd },
@@ -59,7 +64,11 @@ export class Keyspace {
    *
    * @experimental
    */
-  watchCollection<T = string>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
+  watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> & WithCodec<T>): Collection<T>;
+  watchCollection(keys: KeyRange, options?: Pick<WatchOptions<string>, "codec" | "signal">): Collection<string>;
+  /** @internal For callers that pass on an optional codec. */
+  watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal">): Collection<T>;
+  watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
     checkOptions(options, ["codec", "signal"], "watchCollection");
     return new Collection(this.watch<T>(keys, { ...options, snapshot: true, ref: false }));
   }

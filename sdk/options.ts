@@ -16,21 +16,21 @@ import type { Logger } from "./logger.ts";
  */
 export interface TlsOptions {
   /** CA certificates to trust instead of the default ones. An intermediate CA works without its root. */
-  readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[];
+  readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
   /** The client certificate, for mutual TLS. Requires `key`. */
-  readonly cert?: string | Uint8Array;
+  readonly cert?: string | Uint8Array | undefined;
   /** The private key of `cert`. */
-  readonly key?: string | Uint8Array;
+  readonly key?: string | Uint8Array | undefined;
   /** Files to read `ca`, `cert` and `key` from. */
-  readonly caFile?: string;
-  readonly certFile?: string;
-  readonly keyFile?: string;
+  readonly caFile?: string | undefined;
+  readonly certFile?: string | undefined;
+  readonly keyFile?: string | undefined;
   /** The passphrase of an encrypted `key`. */
-  readonly passphrase?: string;
+  readonly passphrase?: string | undefined;
   /** The name to verify in the server certificate. Default: the endpoint's host. */
-  readonly serverName?: string;
+  readonly serverName?: string | undefined;
   /** `false` accepts any certificate: for tests only. Default `true`. */
-  readonly rejectUnauthorized?: boolean;
+  readonly rejectUnauthorized?: boolean | undefined;
 }
 
 /** Options of a session: the lease that locks, leaderships, registrations and claimed queue items are attached to. */
@@ -66,39 +66,41 @@ export interface ClientOptions {
    * of the `endpoints` works. A fallback must belong to the same cluster, must use TLS unless all `endpoints` are
    * `http:`, and always has its certificate verified. Set `false` to address only the given members. Default `true`.
    */
-  readonly followMembership?: boolean;
+  readonly followMembership?: boolean | undefined;
   /**
    * TLS options for `https:` and `unixs:` endpoints, or a function that returns them for each new connection. Default:
    * Node's trusted CAs and no client certificate.
    */
-  readonly tls?: TlsOptions | (() => TlsOptions | Promise<TlsOptions>);
+  readonly tls?: TlsOptions | (() => TlsOptions | Promise<TlsOptions>) | undefined;
   /** Username and password. The client logs in again when the server rejects its token. */
-  readonly credentials?: {
-    readonly username: string;
-    readonly password: string;
-  };
+  readonly credentials?:
+    | {
+        readonly username: string;
+        readonly password: string;
+      }
+    | undefined;
   /** An auth token obtained elsewhere, such as a JWT. It is never renewed. Cannot be combined with `credentials`. */
-  readonly token?: string;
+  readonly token?: string | undefined;
   /**
    * A prefix for all keys, such as `"staging/"`. No separator is added, so end it with a slash: `"prod"` would contain the
    * keys of `"production"`. Leases, users and permissions belong to the whole cluster. See {@link Client.namespace}.
    */
-  readonly namespace?: string | Uint8Array;
+  readonly namespace?: string | Uint8Array | undefined;
   /**
    * The key prefix of the service registry, within the namespace. It must end with a slash. `"none"` stores the instances
    * of `billing` directly under `billing/`, as existing Go and go-zero services may. Default: `"services/"`.
    */
-  readonly servicePrefix?: string;
+  readonly servicePrefix?: string | undefined;
   /**
    * How calls are distributed. `sticky` (default) uses one random member until it fails, which spreads clients evenly
    * over few connections. `pickFirst` uses the first reachable endpoint in the list. `roundRobin` sends each call to the
    * next member.
    */
-  readonly loadBalancingPolicy?: "sticky" | "pickFirst" | "roundRobin";
+  readonly loadBalancingPolicy?: "sticky" | "pickFirst" | "roundRobin" | undefined;
   /** The default `timeout` of unary calls, including retries. Default 10 s. */
-  readonly requestTimeout?: Duration;
+  readonly requestTimeout?: Duration | undefined;
   /** Time limit for connecting to one member, and for a call to wait for any connection. Default 5 s. */
-  readonly connectTimeout?: Duration;
+  readonly connectTimeout?: Duration | undefined;
   /**
    * What to do if the cluster was wiped, restored from a backup or replaced by another.
    *
@@ -114,64 +116,70 @@ export interface ClientOptions {
    * A client that rejects has the state `rejected`, and its calls, watches and leases fail with `StoreMismatchError`. It logs a
    * warning, or emits the process warning `QuorateClusterWarning` if it has no logger.
    */
-  readonly onStoreReplaced?: "followRestore" | "reject" | "follow";
+  readonly storeReplacedPolicy?: "followRestore" | "reject" | "follow" | undefined;
   /**
    * The default session, which every recipe of this client uses. The `session` option of a recipe, and the options of
    * `openSession`, override single fields.
    */
   readonly session?: SessionOptions | undefined;
   /** With `true`, `connect()` returns without waiting for a connection. Default `false`. */
-  readonly lazy?: boolean;
+  readonly lazy?: boolean | undefined;
   /**
    * Detection of half-open connections. If calls or streams are open and no data has arrived for `probeAfter` (default
    * 1.25 s), the client sends a health check. After `deadAfter` (default 2.5 s) without data it closes the connection
    * and fails over. A write on a connection that was idle for `probeAfter` first waits for a health check, so that it
    * is not lost.
    */
-  readonly liveness?: { readonly probeAfter?: Duration; readonly deadAfter?: Duration };
+  readonly liveness?:
+    | { readonly probeAfter?: Duration | undefined; readonly deadAfter?: Duration | undefined }
+    | undefined;
   /**
    * Retries of reads and of unprocessed writes. Defaults: 4 attempts, a `backoff` of 50 ms that grows to at most 1 s, and
    * a `budget` of 0.1.
    */
-  readonly retry?: RetryOptions;
-  /** The cluster's `--election-timeout`. `lease.open` rejects a TTL below four times this value. Default 1 s. */
-  readonly electionTimeout?: Duration;
+  readonly retry?: RetryOptions | undefined;
+  /** The cluster's `--election-timeout`. The TTL of a session must be at least four times this value. Default 1 s. */
+  readonly electionTimeout?: Duration | undefined;
   /** Maximum size of a response in bytes. Default 256 MiB. */
-  readonly maxReceiveBytes?: number;
+  readonly maxReceiveBytes?: number | undefined;
   /**
    * Whether key-value and lease calls share one gRPC stream if the member offers that, which takes a fraction of the CPU
    * time. Each call keeps its own timeout, error and outcome. With `false`, on etcd and through a gRPC proxy, each call
    * has its own stream. Default: `true`, unless `@opentelemetry/instrumentation-grpc` is active, because that creates
    * spans for streams.
    */
-  readonly pipeline?: boolean;
+  readonly pipeline?: boolean | undefined;
   /**
    * nice-grpc client middleware, outermost first. Every unary and streaming call passes through it, once per attempt,
    * including the SDK's own handshakes and health checks. It must pass its options on to `call.next`.
+   *
+   * @experimental
    */
-  readonly middleware?: readonly ClientMiddleware[];
+  readonly middleware?: readonly ClientMiddleware[] | undefined;
   /**
    * Options for the grpc-js channel of each connection, such as `{ "grpc.keepalive_time_ms": 30_000 }`. Options that
    * conflict with the SDK's own are rejected.
+   *
+   * @experimental
    */
-  readonly channelOptions?: { readonly [name: string]: string | number | undefined };
+  readonly channelOptions?: { readonly [name: string]: string | number | undefined } | undefined;
   /**
    * An HTTP CONNECT proxy for all TCP endpoints: `http://[user:password@]host:port`. Default: none. The environment
    * variables `http_proxy`, `https_proxy` and `grpc_proxy` are ignored.
    */
   readonly proxy?: string | undefined;
   /** Any logger with pino's methods. Default: silent. */
-  readonly logger?: Logger;
+  readonly logger?: Logger | undefined;
   /**
    * For tests: the source of time for the client and every recipe that uses it, such as timeouts, keepalives, backoffs
    * and schedules. `quorate/testing` has one that a test can advance. Default: the system clock. A lock is safe only if
    * this clock runs as fast as the cluster's.
    */
-  readonly clock?: Clock;
+  readonly clock?: Clock | undefined;
   /** @internal The source of jitter and IDs, which the simulator seeds. */
-  readonly random?: Random;
+  readonly random?: Random | undefined;
   /** @internal Replaces grpc-js and the socket, in tests. */
-  readonly dial?: Dial;
+  readonly dial?: Dial | undefined;
 }
 
 /** How a failed operation is retried. Each `retry` option states its defaults. */

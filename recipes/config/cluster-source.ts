@@ -7,6 +7,7 @@ import { checkClient } from "../internal/check-client.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
 import {
+  asConfigSource,
   type ClusterLocation,
   type ConfigSource,
   type ConfigSourceState,
@@ -58,7 +59,7 @@ export function clusterSource(
     location,
     namespace: namespaceOf(client),
   };
-  return source;
+  return asConfigSource(source);
 }
 
 interface GroupListener extends Omit<FollowOptions, "onState"> {

@@ -1,8 +1,7 @@
 // Configuration errors. They never contain secret values, so they are safe to log.
 
-import { QuorateError } from "../../sdk/index.ts";
+import { type ErrorDetails, QuorateError } from "../../sdk/index.ts";
 import { brand } from "../../sdk/internal/copies.ts";
-import type { ErrorDetails } from "../../sdk/internal.ts";
 
 /** One validation problem in a configuration. */
 export interface ConfigIssue {
@@ -23,7 +22,6 @@ export class ConfigError extends QuorateError {
   /** The individual problems; empty if the error is not about specific values. */
   readonly issues: readonly ConfigIssue[];
 
-  /** @internal */
   constructor(
     code: "CONFIG_INVALID" | "CONFIG_UNAVAILABLE",
     message: string,

@@ -13,16 +13,16 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
   /**
    * Path of a file that caches the last valid values from the cluster, used to start during an outage. Default: none.
    */
-  readonly lastGood?: string;
+  readonly lastGood?: string | undefined;
   /**
    * Paths whose values are masked in logs, events and JSON, such as `db.password` or `services.*.token`.
    * Encrypted values of a release are always masked.
    */
-  readonly secrets?: readonly string[];
+  readonly secrets?: readonly string[] | undefined;
   /**
    * Paths that take effect only after a restart. {@link Config.pendingRestart} lists those that have changed.
    */
-  readonly restartRequired?: readonly string[];
+  readonly restartRequired?: readonly string[] | undefined;
   /**
    * Puts valid values into effect before they become `current`, at startup and after each change. If it throws or
    * rejects, the values are rejected with its message, and it must leave the previous ones in effect. Calls do not
@@ -36,7 +36,7 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
    */
   readonly timeout?: Duration | undefined;
   /** Receives change and warning messages. Default: warnings go to `process.emitWarning`. */
-  readonly logger?: Logger;
+  readonly logger?: Logger | undefined;
 }
 
 /** One changed value. */

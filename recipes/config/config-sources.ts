@@ -17,6 +17,8 @@ export interface ConfigSource {
   readonly kind: "static" | "live";
   /** Identifies the source in events and errors. */
   readonly name: string;
+  /** Exists only in the type, to exclude other implementations. A symbol would differ between copies of the package. */
+  readonly "~brand": "ConfigSource";
 }
 
 /** A structural error in a source's data, independent of the schema. */
@@ -48,14 +50,14 @@ export interface ConfigSourceState {
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
-export interface StaticConfigSource extends ConfigSource {
+export interface StaticConfigSource extends Omit<ConfigSource, "~brand"> {
   readonly kind: "static";
   /** Reads the source. A thrown error becomes `CONFIG_UNAVAILABLE`. */
   readonly read: () => ConfigSourceState | Promise<ConfigSourceState>;
 }
 
 /** A source that pushes every change. */
-export interface LiveConfigSource extends ConfigSource {
+export interface LiveConfigSource extends Omit<ConfigSource, "~brand"> {
   readonly kind: "live";
   /** Returns the ID of the source's cluster; `undefined` until a member has responded. */
   readonly clusterId: () => bigint | undefined;
@@ -88,6 +90,10 @@ export interface ClusterLocation {
 
 /** What is behind a {@link ConfigSource}. */
 export type SourceImplementation = StaticConfigSource | LiveConfigSource;
+
+/** Gives an implementation its public type. */
+export const asConfigSource = (source: SourceImplementation): ConfigSource =>
+  source as SourceImplementation & ConfigSource;
 
 export interface FollowOptions {
   /** Called with each state. The next state is not read until the returned promise resolves. */
@@ -127,11 +133,8 @@ export interface SourceOutcome {
 
 const noRevision = 0n;
 
-const staticSource = (name: string, read: StaticConfigSource["read"]): StaticConfigSource => ({
-  kind: "static",
-  name,
-  read,
-});
+const staticSource = (name: string, read: StaticConfigSource["read"]): ConfigSource =>
+  asConfigSource({ kind: "static", name, read });
 
 /** A source of default values. List it first, so that all other sources override it. */
 export function defaultsSource(values: ConfigTree): ConfigSource {
@@ -143,9 +146,9 @@ export function fileSource(
   path: string,
   options: {
     /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
-    readonly optional?: boolean;
+    readonly optional?: boolean | undefined;
     /** Parses the file's content into an object, for example a TOML parser. Default: JSON or YAML. */
-    readonly parse?: (text: string) => unknown;
+    readonly parse?: ((text: string) => unknown) | undefined;
   } = {},
 ): ConfigSource {
   checkOptions(options, ["optional", "parse"], "fileSource");

@@ -16,7 +16,7 @@ import {
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
-import { reasonOf } from "../errors.ts";
+import { reasonOf, toQuorateError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { isRetryable, systemTiming, WaitDeadline } from "../internal/waiting.ts";
 import { groupSources } from "./cluster-source.ts";
@@ -76,7 +76,7 @@ export class Config<T>
      * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being
      * retried.
      */
-    warning: [error: unknown];
+    warning: [error: QuorateError];
     /** The state has changed. */
     state: [state: Config<T>["state"], previous: Config<T>["state"]];
     /** Updates have ended: after `close()`, or with an error if the clients of all live sources were closed. Emitted once. */
@@ -107,7 +107,10 @@ export class Config<T>
   /** One promise per source. Each resolves once its source has reported the latest outcome to the cluster. */
   #reports: readonly (Promise<void> | undefined)[] = [];
 
-  /** @internal Use {@link loadConfig}. */
+  /** The class is exported for `instanceof` and dependency injection. To get an instance, use {@link loadConfig}. */
+  constructor(...useLoadConfig: [never, ...never[]]);
+  /** @internal */
+  constructor(options: ConfigOptions<StandardSchema>, sources: readonly SourceImplementation[]);
   constructor(options: ConfigOptions<StandardSchema>, sources: readonly SourceImplementation[]) {
     super();
     this.#options = options;
@@ -424,7 +427,7 @@ export class Config<T>
           if (cause instanceof StoreMismatchError) resolve();
           else if (isPermanent(cause)) reject(new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause }));
           this.#updateState();
-          safeEmit(() => this.emit("warning", cause));
+          safeEmit(() => this.emit("warning", toQuorateError(cause)));
         };
         const onEnd = (): void => {
           for (const slot of slots) slot.lastError = clientClosedError();
@@ -456,7 +459,7 @@ export class Config<T>
     // Sources that are read together all get a new state, so the update is attributed to the first that has changed.
     const cause = slots.length === 1 ? slots[0]! : (slots.find(isChanged) ?? slots[0]!);
     for (const [slot, state] of updates) {
-      // A running source's revision only decreases when its client has accepted another store (`onStoreReplaced:
+      // A running source's revision only decreases when its client has accepted another store (`storeReplacedPolicy:
       // "follow"`).
       if (state.revision < (slot.state?.revision ?? 0n)) slot.applied = undefined;
       slot.state = state;
@@ -595,7 +598,7 @@ export class Config<T>
       await saveLastGood(this.#options.lastGood, sources);
     } catch (error) {
       this.#warn(`failed to save the last good configuration: ${String(error)}`);
-      safeEmit(() => this.emit("warning", error));
+      safeEmit(() => this.emit("warning", toQuorateError(error)));
     }
   }
 

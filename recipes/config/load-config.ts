@@ -71,7 +71,7 @@ function implementationsOf(sources: readonly ConfigSource[] | undefined): readon
 }
 
 /** Checks the shape and not a class, because the source may come from another copy of this package. */
-const isImplementation = (source: ConfigSource | undefined): source is SourceImplementation =>
+const isImplementation = (source: ConfigSource | undefined): source is ConfigSource & SourceImplementation =>
   (source?.kind === "static" && "read" in source) || (source?.kind === "live" && "watch" in source);
 
 /** A prefix source that covers the keys of releases would read them, and every instance's report, as settings. */

@@ -27,7 +27,7 @@ interface BootLoader {
 }
 
 async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConfig>): Promise<void> {
-  const service = await connectService({ logger: app.log, ...options });
+  const service = await connectService({ ...options, logger: options.logger ?? app.log });
   // Close hooks run in reverse order, so those of later plugins can still use the client.
   app.addHook("onClose", () => service.close());
   app.decorate("quorate", service);

@@ -23,9 +23,9 @@ import { runOwning } from "../ownership/run-owning.ts";
  *
  * @experimental
  * @example
- * await runOnce(client, "migrations/2026-12-orders", async ({ finish }) => {
+ * await runOnce(client, "migrations/2026-12-orders", async ({ done }) => {
  *   const { items } = await client.kv.list({ prefix: "order/" });
- *   await finish(client.txn().then(...items.map(({ key, value }) => op.put(`orders/${key.slice(6)}`, value))));
+ *   await done(client.txn().then(...items.map(({ key, value }) => op.put(`orders/${key.slice(6)}`, value))));
  * });
  */
 export async function runOnce(
@@ -42,7 +42,7 @@ export async function runOnce(
      *
      * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed; nothing was written.
      */
-    readonly finish: (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>) => Promise<void>;
+    readonly done: (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>) => Promise<void>;
   }) => unknown,
   options: LockOptions & CallOptions = {},
 ): Promise<boolean> {
@@ -55,7 +55,7 @@ export async function runOnce(
     const { signal } = lock;
     if (await isDone(client, name, { signal })) return false;
     let isFinished = false;
-    const finish = async (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<void> => {
+    const done = async (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<void> => {
       if (isFinished)
         throw new QuorateError(
           "FAILED_PRECONDITION",
@@ -64,8 +64,8 @@ export async function runOnce(
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };
-    await body({ signal, lock, finish });
-    if (!isFinished) await finish(client.txn());
+    await body({ signal, lock, done });
+    if (!isFinished) await done(client.txn());
     return true;
   });
 }

@@ -25,6 +25,18 @@ type DecoratorOf<Method> = (
   descriptor: Pick<TypedPropertyDescriptor<Method>, "value">,
 ) => void;
 
+type AsyncMethod = (...args: never[]) => Promise<unknown>;
+
+/** A decorator for async methods whose arguments a function with the parameters `Args` accepts. */
+type LockDecorator<Args extends unknown[]> = <Method extends AsyncMethod>(
+  prototype: object,
+  key: string | symbol,
+  descriptor: Pick<TypedPropertyDescriptor<Method>, "value"> &
+    (((...args: Args) => string) extends (...args: Parameters<Method>) => string
+      ? unknown
+      : "the parameters of the lock's name must match those of the method"),
+) => void;
+
 /** Returns the decorated method. NestJS manages only instances, and finds only methods with a string name. */
 function instanceMethod<Method>(
   decorator: string,
@@ -61,6 +73,7 @@ export const cronJobsOf = (method: object): readonly CronJob[] => Reflect.getMet
  * @param name The job's name, under which its keys are stored. For a method that several providers inherit, a function
  *   that derives the name from the provider.
  * @param pattern Five cron fields, or six with leading seconds.
+ * @experimental
  */
 export function ClusterCron<Provider>(
   name: string | ((provider: Provider) => string),
@@ -86,8 +99,8 @@ const heldLocks = new AsyncLocalStorage<HeldLock>();
 export function WithLock<Args extends unknown[]>(
   name: string | ((...args: Args) => string),
   options: Pick<CallOptions, "timeout"> = {},
-): DecoratorOf<(...args: never[]) => Promise<unknown>> {
-  return (prototype, key, descriptor) => {
+): LockDecorator<Args> {
+  return (prototype: object, key: string | symbol, descriptor: { value?: AsyncMethod }) => {
     const method = instanceMethod("@WithLock", prototype, key, descriptor);
     // Property injection gives each instance the service of its own application, in any scope.
     Inject(QuorateService)(prototype, serviceKey);

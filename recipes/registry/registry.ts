@@ -1,7 +1,7 @@
 // Service registration and discovery. The layout matches Go's naming/endpoints, so both sides see each other's
 // instances.
 
-import { AuthError, type CallOptions, type Client } from "../../sdk/index.ts";
+import { AuthError, type CallOptions, type Client, type StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { createBalancedChannel, type GrpcChannelOptions, type GrpcModule } from "./calls/grpc-channel.ts";
@@ -19,7 +19,7 @@ import { Resolver } from "./resolver/resolver.ts";
 
 /** Options of {@link Registry}. */
 export interface RegistryOptions {
-  /** The session that registrations are attached to. Default: the client's shared session. */
+  /** The session that registrations are attached to. Default: the client's default session. */
   readonly session?: SessionInit | undefined;
   /**
    * Directory that caches the last list of each resolved service, for starting while the cluster is unavailable.
@@ -105,7 +105,12 @@ export class Registry {
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
-  async resolve<M = unknown>(service: string, options: ResolveOptions<M> = {}): Promise<Resolver<M>> {
+  resolve<M>(
+    service: string,
+    options: ResolveOptions<M> & { readonly metadataSchema: StandardSchema<unknown, M> },
+  ): Promise<Resolver<M>>;
+  resolve(service: string, options?: ResolveOptions): Promise<Resolver<unknown>>;
+  async resolve<M>(service: string, options: ResolveOptions<M> = {}): Promise<Resolver<M>> {
     checkOptions(options, [...loadBalancingOptionNames, "metadataSchema", "isFailure", "signal", "timeout"], "resolve");
     return started(this.createResolver(service, options), options);
   }
@@ -201,7 +206,7 @@ export class Registry {
 
   /**
    * Starts a checker for the probes of persistent instances, and returns it once it has loaded them. Run several for
-   * availability. Requires read and write permission on `services/<namePrefix>`.
+   * availability. Requires read and write permission on `services/<startsWith>`.
    *
    * @throws {InvalidArgumentError} An option, such as a rule of `allow`, is invalid.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
@@ -211,19 +216,19 @@ export class Registry {
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
    */
   async startHealthChecker(options: HealthCheckerOptions): Promise<HealthChecker> {
-    const names = ["allow", "hostAddress", "namePrefix", "maxConcurrency", "minInterval", "signal", "timeout"];
+    const names = ["allow", "hostAddress", "startsWith", "maxConcurrency", "minInterval", "signal", "timeout"];
     checkOptions(options, names, "startHealthChecker");
     return started(new HealthChecker(this.client, this.#session, options ?? {}), options);
   }
 
   /**
    * Returns a live view of the instances of all services once it has loaded. Uses one watch regardless of the number of
-   * services. Requires read permission on `services/<namePrefix>`.
+   * services. Requires read permission on `services/<startsWith>`.
    *
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async openCatalog(options: CatalogOptions = {}): Promise<Catalog> {
-    checkOptions(options, ["namePrefix", "includeParent", "signal", "timeout"], "openCatalog");
+    checkOptions(options, ["startsWith", "includeParent", "signal", "timeout"], "openCatalog");
     return started(new Catalog(this.client, options), options);
   }
 }

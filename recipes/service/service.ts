@@ -51,32 +51,32 @@ export interface ServiceOptions<T = unknown>
    */
   readonly address?: string | undefined;
   /** Client options, which take precedence over the environment; see {@link clientOptionsFromEnv}. */
-  readonly connection?: Partial<Omit<ClientOptions, "session">>;
+  readonly connection?: Partial<Omit<ClientOptions, "session" | "logger">> | undefined;
   /** The client's default session, which the registration and all recipes use; see {@link ClientOptions.session}. */
   readonly session?: SessionOptions | undefined;
   /** Loads {@link QuorateService.config} at startup, usually with {@link loadConfig}. Default: no configuration. */
-  readonly config?: (client: Client) => Promise<Config<T>>;
+  readonly config?: ((client: Client) => Promise<Config<T>>) | undefined;
   /** Options of {@link QuorateService.fetch}. */
-  readonly fetch?: FetchOptions;
+  readonly fetch?: FetchOptions | undefined;
   /**
    * How long a deregistered instance keeps serving, so that its callers can notice. Default: `"2s"`; under PM2, at most a
    * quarter of its `kill_timeout`. Without a registration, there is no delay unless this is set.
    */
-  readonly drainDelay?: Duration;
+  readonly drainDelay?: Duration | undefined;
   /**
    * Time limit of the whole shutdown. When a fifth of it is left, or 5 s if that is less, the remaining connections are
    * closed and the signals of running callbacks abort; the exit code is then 1. Default: `"25s"`, below the 30 s after
    * which Kubernetes sends SIGKILL.
    */
-  readonly gracePeriod?: Duration;
+  readonly gracePeriod?: Duration | undefined;
   /**
    * Signals that shut the service down and exit the process. A second signal exits at once, unless it follows within
    * 500 ms. With `[]`, the application handles them and closes the service or its framework. Default: `SIGTERM` and
    * `SIGINT`.
    */
-  readonly signals?: readonly NodeJS.Signals[];
+  readonly signals?: readonly NodeJS.Signals[] | undefined;
   /** Receives the messages of the registration and the client. Default: the framework's logger, or process warnings. */
-  readonly logger?: Logger;
+  readonly logger?: Logger | undefined;
 }
 
 /**
@@ -137,7 +137,10 @@ export class QuorateService<T = unknown>
   #registering: Promise<unknown> | undefined;
   #registration: Registration | undefined;
 
-  /** @internal Use {@link connectService}. */
+  /** The class is exported for `instanceof` and dependency injection. To get an instance, use {@link connectService}. */
+  constructor(...useConnectService: [never, ...never[]]);
+  /** @internal */
+  constructor(client: Client, config: Config<T> | undefined, options: ServiceOptions<T>);
   constructor(client: Client, config: Config<T> | undefined, options: ServiceOptions<T>) {
     super();
     const { cacheDir, name, drainDelay, gracePeriod = "25s", signals = ["SIGTERM", "SIGINT"] } = options;
@@ -466,12 +469,11 @@ export async function connectService<T = unknown>(options: ServiceOptions<T> = {
   }
   toMs(options.gracePeriod ?? 0, "gracePeriod");
   const { logger, session, connection } = options;
-  if ((connection as Partial<ClientOptions> | undefined)?.session !== undefined) {
-    throw new InvalidArgumentError("invalid connection.session: set the option session of the service instead");
+  for (const name of ["session", "logger"] as const) {
+    if ((connection as Partial<ClientOptions> | undefined)?.[name] === undefined) continue;
+    throw new InvalidArgumentError(`invalid connection.${name}: set the option ${name} of the service instead`);
   }
-  const client = await connect(
-    clientOptionsFromEnv({ ...(logger === undefined ? {} : { logger }), ...connection, session }),
-  );
+  const client = await connect(clientOptionsFromEnv({ ...connection, logger, session }));
   let config: Config<T> | undefined;
   try {
     config = await options.config?.(client);

@@ -112,12 +112,12 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
  * use after a loss, and closed with the client.
  *
  * @example
- * const session = await sharedSession(client);
+ * const session = await defaultSession(client);
  * session.once("close", (error) => console.log("all locks of this process have ended:", error?.message));
  */
-export async function sharedSession(client: Client, options: CallOptions = {}): Promise<Session> {
+export async function defaultSession(client: Client, options: CallOptions = {}): Promise<Session> {
   checkClient(client);
-  return waitForCluster(client, "the shared session", options, ({ signal, onError }) =>
+  return waitForCluster(client, "the default session", options, ({ signal, onError }) =>
     sharedSource(client).get(signal, onError),
   );
 }

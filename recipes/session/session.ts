@@ -7,15 +7,19 @@ import {
   type Client,
   ClosedError,
   type DurationString,
-  type LeaseHandle,
-  type LeaseState,
   type SessionOptions,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
-import { createDeadlineSignal, formatLeaseId, type LeaseLostReason, toMs } from "../../sdk/internal.ts";
+import {
+  createDeadlineSignal,
+  formatLeaseId,
+  type LeaseHandle,
+  type LeaseLostReason,
+  toMs,
+} from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -28,7 +32,7 @@ import { backoff, isRetryable } from "../internal/waiting.ts";
  * - `lost`: the lease has expired, may have expired, or was revoked by another client. Final.
  * - `closed`: the session or its client was closed before that. Final.
  */
-export type SessionState = LeaseState;
+export type SessionState = "held" | "suspended" | "lost" | "closed";
 
 export const ttlDefault: DurationString = "15s";
 const maxRevokePauseMs = 5000;
@@ -48,7 +52,7 @@ function warnOfStall(clock: Clock, { message }: SessionLostError): void {
  *
  * The client treats the session as lost at the send time of the last acknowledged keepalive plus the TTL minus the
  * margin, measured on the monotonic clock. This is before the server can expire the lease. It is a failure detector,
- * not a guarantee: guard critical writes on the server with {@link HeldLock.guard}.
+ * not a guarantee: guard critical writes on the server with {@link HeldLock.commit}.
  *
  * @example
  * await using session = await openSession(client, { ttl: "10s" });

@@ -4,9 +4,17 @@
 // stored ID shows whether the transaction was applied. If it was not, the key is overwritten, so that a delayed request
 // fails its compare.
 
-import { type Client, type Compare, compare, IndeterminateError, type Op, op, QuorateError } from "../../sdk/index.ts";
+import {
+  type Client,
+  type Compare,
+  compare,
+  IndeterminateError,
+  type Op,
+  type OpResults,
+  op,
+  QuorateError,
+} from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
-import type { OpResults } from "../../sdk/internal.ts";
 import { SessionLostError } from "../errors.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";

@@ -55,7 +55,7 @@ export class Cluster {
    * Lists the members (`MemberList`). Linearizable by default; with `serializable` the member returns its local view,
    * which needs no quorum.
    */
-  async list(options: { readonly serializable?: boolean } & CallOptions = {}): Promise<MemberList> {
+  async list(options: { readonly serializable?: boolean | undefined } & CallOptions = {}): Promise<MemberList> {
     const request = { linearizable: !(options.serializable ?? false) };
     return toMemberList(
       await this.#invoker.unary(clusterMethods.memberList, request, checkCallOptions(options, ["serializable"])),
@@ -71,7 +71,7 @@ export class Cluster {
    */
   async add(
     peerUrls: readonly string[],
-    options: { readonly isLearner?: boolean } & CallOptions = {},
+    options: { readonly isLearner?: boolean | undefined } & CallOptions = {},
   ): Promise<MemberList & { readonly member: Member }> {
     const request = { peerURLs: [...peerUrls], isLearner: options.isLearner ?? false };
     const response = await this.#invoker.unary(

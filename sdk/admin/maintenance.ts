@@ -148,7 +148,7 @@ export class Maintenance {
   /**
    * Returns a hash of all keys up to `revision` (default: the current one). Consistent members return the same hash.
    */
-  async hashKv(options: { readonly revision?: bigint } & CallOptions = {}): Promise<{
+  async hashKv(options: { readonly revision?: bigint | undefined } & CallOptions = {}): Promise<{
     readonly header: Header;
     /** A 32-bit hash. */
     readonly hash: number;

@@ -147,3 +147,9 @@ const describeCodecError = (codec: { readonly name: string }, cause: unknown): s
     : `${codec.name}: ${messageOf(cause)}`;
 
 const messageOf = (cause: unknown): string => (cause instanceof Error ? cause.message : String(cause));
+
+/** Options that have a codec. Without one, values are strings, so a read accepts a type argument only with this. */
+export interface WithCodec<T> {
+  /** Decodes the values. */
+  readonly codec: Codec<T, never>;
+}

@@ -9,7 +9,7 @@ import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { CallOptions, RetryOptions } from "../options.ts";
-import { type Codec, encodeValue, stringCodec } from "./codec.ts";
+import { type Codec, encodeValue, stringCodec, type WithCodec } from "./codec.ts";
 import { compare } from "./compare.ts";
 import { type Header, type KeyInfo, type KeyValue, toHeader, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName } from "./keys.ts";
@@ -41,20 +41,31 @@ export interface ConsistencyOptions {
    * data. A result older than a revision this client has seen is discarded, and the read is repeated as linearizable.
    * Default `false` (linearizable).
    */
-  readonly serializable?: boolean;
+  readonly serializable?: boolean | undefined;
 }
 
 /** The result of {@link Kv.create}. If the key already exists, `existing` is its current version. */
 export type CreateResult<T> =
-  | { readonly created: true; readonly header: Header; readonly revision: bigint }
-  | { readonly created: false; readonly header: Header; readonly revision: bigint; readonly existing: KeyValue<T> };
+  | {
+      readonly created: true;
+      /** @internal */
+      readonly header: Header;
+      readonly revision: bigint;
+    }
+  | {
+      readonly created: false;
+      /** @internal */
+      readonly header: Header;
+      readonly revision: bigint;
+      readonly existing: KeyValue<T>;
+    };
 
 /** Options of {@link Kv.update}. `timeout` limits all attempts together. */
 export interface UpdateOptions extends CallOptions {
   /** `maxAttempts` is the number of conflicts after which the call fails with `CONTENTION`. Default 16. */
-  readonly retry?: Pick<RetryOptions, "maxAttempts">;
+  readonly retry?: Pick<RetryOptions, "maxAttempts"> | undefined;
   /** The lease to attach. Default: keep the current lease. */
-  readonly leaseId?: bigint;
+  readonly leaseId?: bigint | undefined;
 }
 
 /** The result of {@link Kv.update}. */
@@ -97,7 +108,14 @@ export class Kv {
   }
 
   /** Reads one key. Returns `undefined` if it does not exist. */
-  async get<T = string>(
+  get<T>(
+    key: Key,
+    options: GetOptions<T> & ConsistencyOptions & CallOptions & WithCodec<T>,
+  ): Promise<KeyValue<T> | undefined>;
+  get(key: Key, options?: GetOptions<string> & ConsistencyOptions & CallOptions): Promise<KeyValue<string> | undefined>;
+  /** @internal For callers that pass on an optional codec. */
+  get<T>(key: Key, options: GetOptions<T> & ConsistencyOptions & CallOptions): Promise<KeyValue<T> | undefined>;
+  async get<T>(
     key: Key,
     options: GetOptions<T> & ConsistencyOptions & CallOptions = {},
   ): Promise<KeyValue<T> | undefined> {
@@ -107,7 +125,12 @@ export class Kv {
   }
 
   /** Reads a range of keys in one response. For large ranges use {@link scan}. */
-  async list<T = string>(
+  list<T>(
+    keys: KeyOrRange,
+    options: ListOptions<T> & ConsistencyOptions & CallOptions & WithCodec<T>,
+  ): Promise<ListResult<T>>;
+  list(keys: KeyOrRange, options?: ListOptions<string> & ConsistencyOptions & CallOptions): Promise<ListResult<string>>;
+  async list<T>(
     keys: KeyOrRange,
     options: ListOptions<T> & ConsistencyOptions & CallOptions = {},
   ): Promise<ListResult<T>> {
@@ -144,7 +167,12 @@ export class Kv {
    * @example
    * for await (const { key, value } of client.kv.scan({ prefix: "users/" })) console.log(key, value);
    */
-  async *scan<T = string>(
+  scan<T>(
+    keys: KeyRange,
+    options: GetOptions<T> & CallOptions & WithCodec<T>,
+  ): AsyncGenerator<KeyValue<T>, void, undefined>;
+  scan(keys: KeyRange, options?: GetOptions<string> & CallOptions): AsyncGenerator<KeyValue<string>, void, undefined>;
+  async *scan<T>(
     keys: KeyRange,
     options: GetOptions<T> & CallOptions = {},
   ): AsyncGenerator<KeyValue<T>, void, undefined> {
@@ -191,7 +219,9 @@ export class Kv {
   }
 
   /** Deletes a key or a range atomically. */
-  async delete<T = string>(keys: KeyOrRange, options: DeleteOptions<T> & CallOptions = {}): Promise<DeleteResult<T>> {
+  delete<T>(keys: KeyOrRange, options: DeleteOptions<T> & CallOptions & WithCodec<T>): Promise<DeleteResult<T>>;
+  delete(keys: KeyOrRange, options?: DeleteOptions<string> & CallOptions): Promise<DeleteResult<string>>;
+  async delete<T>(keys: KeyOrRange, options: DeleteOptions<T> & CallOptions = {}): Promise<DeleteResult<T>> {
     const request = deleteRequest(keys, options, this.#context);
     const response = await this.#invoker.unary(
       kvMethods.deleteRange,
@@ -211,16 +241,20 @@ export class Kv {
    * const result = await client.kv.create("owner", "me");
    * if (!result.created) console.log("taken by", result.existing.value);
    */
-  create(key: Key, value: string, options?: { readonly leaseId?: bigint } & CallOptions): Promise<CreateResult<string>>;
+  create(
+    key: Key,
+    value: string,
+    options?: { readonly leaseId?: bigint | undefined } & CallOptions,
+  ): Promise<CreateResult<string>>;
   create<Out, In>(
     key: Key,
     value: NoInfer<In>,
-    options: { readonly leaseId?: bigint; readonly codec: Codec<Out, In> } & CallOptions,
+    options: { readonly leaseId?: bigint | undefined; readonly codec: Codec<Out, In> } & CallOptions,
   ): Promise<CreateResult<Out>>;
   async create<Out, In>(
     key: Key,
     value: In,
-    options: { readonly leaseId?: bigint; readonly codec?: Codec<Out, In> } & CallOptions = {},
+    options: { readonly leaseId?: bigint | undefined; readonly codec?: Codec<Out, In> } & CallOptions = {},
   ): Promise<CreateResult<Out>> {
     const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
     const call = checkCallOptions(options, ["codec", "leaseId"]);
@@ -302,7 +336,15 @@ export class Kv {
   }
 
   /** Yields the versions of a key, newest first, back to its creation or to the last compaction. */
-  async *history<T = string>(
+  history<T>(
+    key: Key,
+    options: Pick<GetOptions<T>, "codec"> & CallOptions & WithCodec<T>,
+  ): AsyncGenerator<KeyValue<T>, void, undefined>;
+  history(
+    key: Key,
+    options?: Pick<GetOptions<string>, "codec"> & CallOptions,
+  ): AsyncGenerator<KeyValue<string>, void, undefined>;
+  async *history<T>(
     key: Key,
     options: Pick<GetOptions<T>, "codec"> & CallOptions = {},
   ): AsyncGenerator<KeyValue<T>, void, undefined> {
@@ -335,7 +377,7 @@ export class Kv {
    */
   async compact(
     revision: bigint,
-    options: { readonly physical?: boolean } & CallOptions = {},
+    options: { readonly physical?: boolean | undefined } & CallOptions = {},
   ): Promise<{ readonly header: Header }> {
     const request = { revision, physical: options.physical ?? false };
     const response = await this.#invoker.unary(kvMethods.compact, request, checkCallOptions(options, ["physical"]));

@@ -13,35 +13,38 @@ import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { InvalidArgumentError, QuorateError } from "../errors.ts";
 import { brand } from "../internal/copies.ts";
 import { checkOptions } from "../internal/options.ts";
-import { type Codec, encodeValue, stringCodec } from "./codec.ts";
+import { type Codec, encodeValue, stringCodec, type WithCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName, toWireRange } from "./keys.ts";
 
 /** Options for reading one key. */
 export interface GetOptions<T> {
   /** Decodes the values. Default: UTF-8 strings. */
-  readonly codec?: Codec<T, never>;
+  readonly codec?: Codec<T, never> | undefined;
   /** The revision to read at. Default: the current one. */
-  readonly revision?: bigint;
+  readonly revision?: bigint | undefined;
 }
 
 /** Options for reading a range. */
 export interface ListOptions<T> extends GetOptions<T> {
   /** Maximum number of keys. Default: no limit. For large ranges use `kv.scan`. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
   /** Default: by key, ascending. */
-  readonly sort?: {
-    readonly by: "key" | "version" | "createRevision" | "modRevision" | "value";
-    readonly order?: "ascending" | "descending";
-  };
+  readonly sort?:
+    | {
+        readonly by: "key" | "version" | "createRevision" | "modRevision" | "value";
+        readonly order?: "ascending" | "descending" | undefined;
+      }
+    | undefined;
   /** Returns only keys whose mod revision is within these inclusive bounds. */
-  readonly modRevision?: { readonly min?: bigint; readonly max?: bigint };
+  readonly modRevision?: { readonly min?: bigint | undefined; readonly max?: bigint | undefined } | undefined;
   /** Returns only keys whose create revision is within these inclusive bounds. */
-  readonly createRevision?: { readonly min?: bigint; readonly max?: bigint };
+  readonly createRevision?: { readonly min?: bigint | undefined; readonly max?: bigint | undefined } | undefined;
 }
 
 /** The result of reading a range. */
 export interface ListResult<T> {
+  /** @internal */
   readonly header: Header;
   /** The revision of the result. A watch from `revision + 1n` misses no change. */
   readonly revision: bigint;
@@ -55,15 +58,16 @@ export interface ListResult<T> {
 /** Options of a put. A value that is not a string also needs a `codec`. */
 export interface PutOptions {
   /** The lease to attach. Default: none, which detaches the key from its current lease. */
-  readonly leaseId?: bigint;
+  readonly leaseId?: bigint | undefined;
   /** Keeps the current lease (etcd's `ignore_lease`). The key must exist. */
-  readonly keepLease?: boolean;
+  readonly keepLease?: boolean | undefined;
   /** Returns the previous version (etcd's `prev_kv`). */
-  readonly previous?: boolean;
+  readonly previous?: boolean | undefined;
 }
 
 /** The result of a put. */
 export interface PutResult<T> {
+  /** @internal */
   readonly header: Header;
   /** The revision of the put. */
   readonly revision: bigint;
@@ -74,13 +78,14 @@ export interface PutResult<T> {
 /** Options of a delete. */
 export interface DeleteOptions<T> {
   /** Decodes the values. Default: UTF-8 strings. */
-  readonly codec?: Codec<T, never>;
+  readonly codec?: Codec<T, never> | undefined;
   /** Returns the deleted versions (etcd's `prev_kv`). */
-  readonly previous?: boolean;
+  readonly previous?: boolean | undefined;
 }
 
 /** The result of a delete. */
 export interface DeleteResult<T> {
+  /** @internal */
   readonly header: Header;
   readonly revision: bigint;
   /** Number of keys deleted. */
@@ -241,25 +246,54 @@ function putOp<Out, In>(
   );
 }
 
+function getOp<T>(key: Key, options: GetOptions<T> & WithCodec<T>): Op<KeyValue<T> | undefined>;
+function getOp(key: Key, options?: GetOptions<string>): Op<KeyValue<string> | undefined>;
+function getOp<T>(key: Key, options: GetOptions<T> = {}): Op<KeyValue<T> | undefined> {
+  checkOptions(options, opOptionNames.get);
+  return rangeOp(key, options, {}, ({ kvs: [first] }, _header, context) =>
+    first === undefined ? undefined : toKeyValue(first, readContext(options.codec, context)),
+  );
+}
+
+function listOp<T>(keys: KeyOrRange, options: ListOptions<T> & WithCodec<T>): Op<ListResult<T>>;
+function listOp(keys: KeyOrRange, options?: ListOptions<string>): Op<ListResult<string>>;
+function listOp<T>(keys: KeyOrRange, options: ListOptions<T> = {}): Op<ListResult<T>> {
+  checkOptions(options, opOptionNames.list);
+  return rangeOp(keys, options, {}, ({ kvs, count, more }, header, context) => {
+    const items = toKeyValues(kvs, readContext(options.codec, context));
+    const revision = options.revision ?? header.revision;
+    return mapMaybe(items, (list) => ({ header, revision, items: list, count: Number(count), more }));
+  });
+}
+
+function deleteOp<T>(keys: KeyOrRange, options: DeleteOptions<T> & WithCodec<T>): Op<DeleteResult<T>>;
+function deleteOp(keys: KeyOrRange, options?: DeleteOptions<string>): Op<DeleteResult<string>>;
+function deleteOp<T>(keys: KeyOrRange, options: DeleteOptions<T> = {}): Op<DeleteResult<T>> {
+  checkOptions(options, opOptionNames.delete);
+  const own = copyOfKeys(keys);
+  return new Op(
+    false,
+    (context) => ({ request: { $case: "requestDeleteRange", value: deleteRequest(own, options, context) } }),
+    (response, header, context) => {
+      const { deleted, prevKvs } = unwrapResponse(response, "responseDeleteRange");
+      const previous = toKeyValues(prevKvs, readContext(options.codec, context));
+      return mapMaybe(previous, (list) => ({
+        header,
+        revision: header.revision,
+        deleted: Number(deleted),
+        previous: list,
+      }));
+    },
+  );
+}
+
 /** Builds txn operations. Names and options match the methods of `kv`. */
 export const op = {
   /** Reads one key. The result is `undefined` if it does not exist. */
-  get<T = string>(key: Key, options: GetOptions<T> = {}): Op<KeyValue<T> | undefined> {
-    checkOptions(options, opOptionNames.get);
-    return rangeOp(key, options, {}, ({ kvs: [first] }, _header, context) =>
-      first === undefined ? undefined : toKeyValue(first, readContext(options.codec, context)),
-    );
-  },
+  get: getOp,
 
   /** Reads a range of keys. */
-  list<T = string>(keys: KeyOrRange, options: ListOptions<T> = {}): Op<ListResult<T>> {
-    checkOptions(options, opOptionNames.list);
-    return rangeOp(keys, options, {}, ({ kvs, count, more }, header, context) => {
-      const items = toKeyValues(kvs, readContext(options.codec, context));
-      const revision = options.revision ?? header.revision;
-      return mapMaybe(items, (list) => ({ header, revision, items: list, count: Number(count), more }));
-    });
-  },
+  list: listOp,
 
   /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
   keys(keys: KeyOrRange, options: Omit<ListOptions<never>, "codec"> = {}): Op<readonly KeyInfo[]> {
@@ -278,24 +312,7 @@ export const op = {
   put: putOp,
 
   /** Deletes one key or a range of them. */
-  delete<T = string>(keys: KeyOrRange, options: DeleteOptions<T> = {}): Op<DeleteResult<T>> {
-    checkOptions(options, opOptionNames.delete);
-    const own = copyOfKeys(keys);
-    return new Op(
-      false,
-      (context) => ({ request: { $case: "requestDeleteRange", value: deleteRequest(own, options, context) } }),
-      (response, header, context) => {
-        const { deleted, prevKvs } = unwrapResponse(response, "responseDeleteRange");
-        const previous = toKeyValues(prevKvs, readContext(options.codec, context));
-        return mapMaybe(previous, (list) => ({
-          header,
-          revision: header.revision,
-          deleted: Number(deleted),
-          previous: list,
-        }));
-      },
-    );
-  },
+  delete: deleteOp,
 } as const;
 
 /** Builds the result of a put, decoding the previous value with the same codec. */

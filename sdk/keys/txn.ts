@@ -25,12 +25,14 @@ export type OpResults<List extends readonly Op<unknown>[]> = {
 export type TxnResult<Then extends readonly Op<unknown>[], Else extends readonly Op<unknown>[]> =
   | {
       readonly succeeded: true;
+      /** @internal */
       readonly header: Header;
       readonly revision: bigint;
       readonly responses: OpResults<Then>;
     }
   | {
       readonly succeeded: false;
+      /** @internal */
       readonly header: Header;
       readonly revision: bigint;
       readonly responses: OpResults<Else>;

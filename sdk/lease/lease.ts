@@ -31,7 +31,7 @@ export interface GrantOptions extends CallOptions {
   /** Requested TTL, such as `"15s"`, rounded up to whole seconds. A unit is required. The server may grant more. */
   readonly ttl: DurationString;
   /** The lease ID. Default: random. */
-  readonly id?: bigint;
+  readonly id?: bigint | undefined;
 }
 
 /** Options of {@link Leases.open}. */
@@ -55,8 +55,8 @@ export interface OpenLeaseOptions extends GrantOptions {
 const freshShare = 0.1;
 
 /**
- * Lease operations, available as `client.lease`. Most programs use `open`, which keeps the lease alive and reports its
- * loss. The other methods map to etcd's RPCs.
+ * Lease operations, available as `client.lease`. The methods map to etcd's RPCs. To keep a lease alive and learn of its
+ * loss, use {@link openSession}.
  */
 export class Leases {
   readonly #invoker: UnaryInvoker;
@@ -107,7 +107,7 @@ export class Leases {
   }
 
   /**
-   * Grants a lease and keeps it alive until it is closed, detached or lost.
+   * @internal Grants a lease and keeps it alive until it is closed, detached or lost.
    *
    * @throws {InvalidArgumentError} If the TTL is below four election timeouts, because the lease could then expire
    *   during a normal election.
@@ -147,7 +147,7 @@ export class Leases {
   }
 
   /**
-   * Keeps an existing lease alive, which may have been granted by another client.
+   * @internal Keeps an existing lease alive, which may have been granted by another client.
    *
    * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease does not exist.
    * @throws {ClosedError} If the client has begun to close.
@@ -263,7 +263,7 @@ export class Leases {
   /** Returns the remaining and granted TTL of a lease, or `undefined` if it does not exist. */
   async timeToLive(
     id: bigint,
-    options: { readonly keys?: boolean } & CallOptions = {},
+    options: { readonly keys?: boolean | undefined } & CallOptions = {},
   ): Promise<
     | {
         readonly header: Header;

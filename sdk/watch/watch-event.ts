@@ -21,7 +21,7 @@ export interface WatchBatch<T> {
   readonly kind: "snapshot" | "delta" | "resync" | "progress";
   /**
    * All events up to and including this revision are in this or an earlier batch. It decreases only after a store
-   * replacement that the client follows (`onStoreReplaced`), which starts with a full resync.
+   * replacement that the client follows (`storeReplacedPolicy`), which starts with a full resync.
    */
   readonly revision: bigint;
   readonly events: readonly WatchEvent<T>[];
@@ -30,7 +30,7 @@ export interface WatchBatch<T> {
    * snapshot. True for a resync only if the start revision of the watch was compacted or the store was replaced.
    */
   readonly isFullState: boolean;
-  /** Header of the response with the newest event; `undefined` for a snapshot or resync. */
+  /** @internal Header of the response with the newest event; `undefined` for a snapshot or resync. */
   readonly header: Header | undefined;
 }
 

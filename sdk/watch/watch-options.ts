@@ -7,39 +7,39 @@ import type { Codec } from "../keys/codec.ts";
 /** Options of a {@link Watch}. */
 export interface WatchOptions<T> {
   /** Decodes the values. Default: UTF-8 strings. */
-  readonly codec?: Codec<T, never>;
+  readonly codec?: Codec<T, never> | undefined;
   /** Starts with a `snapshot` batch of all keys in the range. Default `false`. */
-  readonly snapshot?: boolean;
+  readonly snapshot?: boolean | undefined;
   /** The first revision to report. Default: the next one. Cannot be combined with `snapshot`. */
-  readonly startRevision?: bigint;
+  readonly startRevision?: bigint | undefined;
   /** Only puts, or only deletes. Default: both. */
-  readonly only?: "put" | "delete";
+  readonly only?: "put" | "delete" | undefined;
   /** Includes the previous version in each event, if the server still has it. Default `false`. */
-  readonly previous?: boolean;
+  readonly previous?: boolean | undefined;
   /** Also yields `progress` batches, which report the current revision when nothing has changed. Default `false`. */
-  readonly progress?: boolean;
+  readonly progress?: boolean | undefined;
   /**
    * What to do if events that the watch missed have been compacted. `diff` (default) lists the range again and yields
    * the difference as a `resync` batch; for this the watch keeps one small entry per key in memory. `error` fails with
    * `CompactedError` and tracks no keys.
    */
-  readonly resync?: "diff" | "error";
+  readonly resync?: "diff" | "error" | undefined;
   /**
    * What to do when the buffer is full. `block` (default) pauses the watch and resumes it without losing events.
    * `latest` first drops all but the newest event of each key. `error` fails with `WATCH_OVERFLOW`.
    */
-  readonly overflow?: "block" | "latest" | "error";
+  readonly overflow?: "block" | "latest" | "error" | undefined;
   /** Capacity of the buffer in events. Default 4096. A batch is always accepted whole, even if it exceeds this. */
-  readonly maxBufferedEvents?: number;
+  readonly maxBufferedEvents?: number | undefined;
   /**
    * @internal Tracks and reports only keys whose value matches. Requires `snapshot`. A key is reported one last time
    *   when its value stops matching.
    */
-  readonly select?: (value: Uint8Array) => boolean;
+  readonly select?: ((value: Uint8Array) => boolean) | undefined;
   /** Aborts the watch. Reading then rejects with `AbortError`. */
   readonly signal?: AbortSignal | undefined;
   /** @internal Whether waiting for the next batch keeps the process alive. Default `true`. */
-  readonly ref?: boolean;
+  readonly ref?: boolean | undefined;
 }
 
 const optionNames = Object.keys({

@@ -41,7 +41,7 @@ eachTarget((world) => {
     ]) {
       await client.kv.put(`services/${prefix}${key}`, value!);
     }
-    await using list = await registry.openCatalog({ namePrefix: prefix });
+    await using list = await registry.openCatalog({ startsWith: prefix });
     await waitFor(
       "both workers have their keys again",
       async () => (await client.kv.count({ prefix: `services/${prefix}user/` })) === 4,
@@ -58,7 +58,7 @@ eachTarget((world) => {
       [1, 1, 1],
       "one entry per process",
     );
-    await using users = await registry.openCatalog({ namePrefix: `${prefix}user/` });
+    await using users = await registry.openCatalog({ startsWith: `${prefix}user/` });
     assert.equal(shown(users, `${prefix}user/`), "admin:1");
     await first!.close();
     assert.equal(shown(list, prefix), "go:1 go/deep:1 user:2 user/admin:1", "the other worker is still there");
@@ -68,7 +68,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
-    await using list = await registry.openCatalog({ namePrefix: prefix });
+    await using list = await registry.openCatalog({ startsWith: prefix });
     assert.equal(list.services.length, 0);
     const seen: string[] = [];
     list.on("change", ({ services }) =>
@@ -95,12 +95,12 @@ eachTarget((world) => {
 
   test("catalogs, resolvers and health checkers emit close once, also when their client closes", async () => {
     const client = await world.connect();
-    const namePrefix = world.prefix();
+    const prefix = world.prefix();
     const registry = new Registry(client);
     const open = async () => [
-      await registry.openCatalog({ namePrefix }),
-      await registry.resolve(`${namePrefix}s`),
-      await registry.startHealthChecker({ namePrefix, allow: [] }),
+      await registry.openCatalog({ startsWith: prefix }),
+      await registry.resolve(`${prefix}s`),
+      await registry.startHealthChecker({ startsWith: prefix, allow: [] }),
     ];
     const [closed, orphaned] = [await open(), await open()];
     const ended: object[] = [];
@@ -120,14 +120,14 @@ eachTarget((world) => {
     const [one, two] = await Promise.all(
       ["a", "b"].map((name) => direct.register({ service: prefix + name, address: "a:1" })),
     );
-    await using list = await new Registry(cut.client).openCatalog({ namePrefix: prefix });
+    await using list = await new Registry(cut.client).openCatalog({ startsWith: prefix });
     assert.equal(shown(list, prefix), "a:1 b:1");
     await cut.proxy.refuse();
     await waitFor("its age is told", () => list.staleForMs() > 0);
     await one!.close();
     const three = await direct.register({ service: `${prefix}c`, address: "a:1" });
     assert.equal(shown(list, prefix), "a:1 b:1");
-    const error = await rejection(new Registry(cut.client).openCatalog({ namePrefix: prefix, timeout: 100 }));
+    const error = await rejection(new Registry(cut.client).openCatalog({ startsWith: prefix, timeout: 100 }));
     assert(error instanceof TimeoutError, String(error));
     await cut.proxy.accept();
     await waitFor("it has caught up", () => shown(list, prefix) === "b:1 c:1");
@@ -140,8 +140,8 @@ eachTarget((world) => {
     const registry = new Registry(client);
     for (const name of ["user", "user/admin", "users"])
       await client.kv.put(`services/${prefix}${name}/x`, goValue("a:1"));
-    await using below = await registry.openCatalog({ namePrefix: `${prefix}user/` });
-    await using both = await registry.openCatalog({ namePrefix: `${prefix}user/`, includeParent: true });
+    await using below = await registry.openCatalog({ startsWith: `${prefix}user/` });
+    await using both = await registry.openCatalog({ startsWith: `${prefix}user/`, includeParent: true });
     assert.deepEqual(
       [below.services, both.services],
       [[`${prefix}user/admin`], [`${prefix}user`, `${prefix}user/admin`]],

@@ -6,6 +6,7 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import {
   connectService,
+  defaultSession,
   Election,
   Mutex,
   openSession,
@@ -15,7 +16,6 @@ import {
   runOnce,
   Semaphore,
   type ServiceOptions,
-  sharedSession,
   startSchedule,
   startSingleton,
 } from "../../recipes/index.ts";
@@ -69,7 +69,7 @@ eachTarget((world) => {
       try {
         const signals = await Promise.all(callbacks.map(({ started }) => started));
         const held = await leasedKeys(observer, prefix);
-        const closing = { session: await sharedSession(client), client, service: quorate }[closed].close();
+        const closing = { session: await defaultSession(client), client, service: quorate }[closed].close();
         await (closed === "service" ? untilAborted(quorate.signal) : Promise.all(signals.map(untilAborted)));
         await client.kv.put(`${prefix}data`, "the client still works");
         assert.equal(await leasedKeys(observer, prefix), held);
@@ -95,7 +95,7 @@ eachTarget((world) => {
       const [observer, name] = [await world.connect(), `${world.prefix()}lock`];
       await using quorate = await service({ gracePeriod: "10m" });
       const { client } = quorate;
-      const session = await sharedSession(client);
+      const session = await defaultSession(client);
       await new Mutex(client, name).runExclusive(async (lock) => {
         await { session, client, service: quorate }[closed].close();
         assert.equal(await new Mutex(observer, name).tryAcquire(), undefined);
@@ -113,7 +113,7 @@ eachTarget((world) => {
       await holder.started;
       let hasRun = false;
       const waiting = rejection(new Mutex(client, name).runExclusive(() => (hasRun = true)));
-      const closing = { session: await sharedSession(client), client, service: quorate }[closed].close();
+      const closing = { session: await defaultSession(client), client, service: quorate }[closed].close();
       if (closed === "service") await untilAborted(quorate.signal);
       holder.finish();
       await Promise.all([holding, closing, waiting]);
@@ -133,8 +133,8 @@ eachTarget((world) => {
     try {
       await assert.rejects(quorate.close(), { code: "SHUTDOWN_INCOMPLETE", message: new RegExp(`lock ${name}`) });
       assert.deepEqual([signal.aborted, isResourceClosed], [true, true]);
-      await assert.rejects(client.close({ timeout: 1 }), { code: "TIMEOUT", message: /is still running/ });
-      await assert.rejects((await sharedSession(client)).close({ timeout: 1 }), { code: "TIMEOUT" });
+      await assert.rejects(client.close({ stepTimeout: 1 }), { code: "TIMEOUT", message: /is still running/ });
+      await assert.rejects((await defaultSession(client)).close({ timeout: 1 }), { code: "TIMEOUT" });
       assert.equal(await new Mutex(observer, name).tryAcquire(), undefined);
     } finally {
       callback.finish();
@@ -174,10 +174,10 @@ eachTarget((world) => {
   });
 
   test("a shutdown closes a health checker instead of waiting for its leadership", async () => {
-    const namePrefix = world.prefix();
+    const prefix = world.prefix();
     const quorate = await service();
-    await quorate.registry.persistent.add({ service: `${namePrefix}db`, address: "127.0.0.1:1" });
-    const checker = await quorate.registry.startHealthChecker({ namePrefix, allow: [] });
+    await quorate.registry.persistent.add({ service: `${prefix}db`, address: "127.0.0.1:1" });
+    const checker = await quorate.registry.startHealthChecker({ startsWith: prefix, allow: [] });
     await waitFor("the checker is elected", () => checker.services.length > 0);
     await assert.doesNotReject(quorate.close());
   });
@@ -222,11 +222,12 @@ eachTarget((world) => {
     await using registration = await quorate.registry.register({ service: `${prefix}s`, address: "a:1" });
     await using lock = await new Mutex(client, `${prefix}lock`).acquire();
     assert.deepEqual([lock.session.ttlMs, lock.session.id], [40_000, registration.session?.id]);
-    assert.equal(await sharedSession(client), lock.session);
+    assert.equal(await defaultSession(client), lock.session);
     assert.equal((await openSession(client)).ttlMs, 40_000);
     // The inherited grace period does not fit into this TTL.
     assert.throws(() => new Mutex(client, "other", { session: { ttl: "10s" } }), /grace/);
     await assert.rejects(service({ connection: { session: {} } as never }), /invalid connection.session/);
+    await assert.rejects(service({ connection: { logger: console } as never }), /invalid connection.logger/);
   });
 
   test("closing a client deregisters its instances, so that resolvers do not take it for a crash", async () => {

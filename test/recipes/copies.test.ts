@@ -203,7 +203,7 @@ test("the objects of another version are rejected with both versions", async (t)
     registerGrpcResolver: () => other.registerGrpcResolver(grpc, new first.Registry(client)),
     releaseSource: () => other.releaseSource(client, "x"),
     runOnce: () => other.runOnce(client, "x", body),
-    sharedSession: () => other.sharedSession(client),
+    defaultSession: () => other.defaultSession(client),
     startSchedule: () => other.startSchedule(client, "x", "0 3 * * *", body),
     startSingleton: () => other.startSingleton(client, "x", body),
     "a condition": () => own.txn().if(first.compare("x").missing()),

@@ -476,7 +476,7 @@ eachTarget((world) => {
     // During shutdown, known services stay callable after the client is closed.
     await using late = registry.createFetch({ namePrefix: prefix });
     await bodyOf(late("http://billing/"));
-    await registry.client.close({ release: false });
+    await registry.client.close({ revokeLeases: false });
     assert.equal((await late("http://billing/")).status, 200);
     assert.equal(await failureOf(late("http://unknown/")), "RESOLVE_FAILED notApplied");
   });

@@ -94,7 +94,7 @@ export async function checkOtherResolver(
 
   await using target = await startHttpTarget();
   await using _ = await registry.startHealthChecker({
-    namePrefix: `${service}/`,
+    startsWith: `${service}/`,
     allow: [target.address],
     minInterval: 10,
   });

@@ -47,7 +47,7 @@ eachTarget((world) => {
       state.failure = "down";
       await untilInstance(registry, options.service, { state: "unhealthy" });
       await using _new = await new Registry(await world.connect()).register({ ...options, weight: 5 });
-      await using catalog = await registry.openCatalog({ namePrefix: prefix });
+      await using catalog = await registry.openCatalog({ startsWith: prefix });
       const instances = catalog.mergedInstances(options.service).map(({ state, weight }) => [state, weight]);
       assert.deepEqual(instances, [["listed", 5]]);
     }
@@ -58,7 +58,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const service = `${prefix}user.rpc`;
     const registry = new Registry(client);
-    await using catalog = await registry.openCatalog({ namePrefix: prefix });
+    await using catalog = await registry.openCatalog({ startsWith: prefix });
     const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
     await using _lock = await new Mutex(client, `${prefix}lock`).acquire();
     await using _leader = await new Election(client, `${prefix}leader`).campaign("10.0.0.1:80");
@@ -115,7 +115,7 @@ test("a role on <service>/ suffices to register, drain, add and check instances"
   await using target = await startHttpTarget();
   const checks = [{ tcp: target.address }, { ttl: "1h" }] as const;
   const ref = await registry.persistent.add({ service: "db", address: target.address, checks });
-  await using _ = await registry.startHealthChecker({ namePrefix: "db/", allow: [target.address] });
+  await using _ = await registry.startHealthChecker({ startsWith: "db/", allow: [target.address] });
   assert.equal(await registry.persistent.heartbeat(ref), true);
   assert.equal(await registry.setWeight(await untilInstance(registry, "db", { state: "listed" }), 2), "done");
   assert.equal(await registry.persistent.remove(ref), true);
@@ -132,7 +132,7 @@ simulate(
     const { state, check } = switchableCheck();
     const registration = await registry.register({ service, address: "a:1", zone: "eu-1", weight: 2, check });
     await using resolver = await registry.resolve(service, { nested: true });
-    await using catalog = await registry.openCatalog({ namePrefix: prefix });
+    await using catalog = await registry.openCatalog({ startsWith: prefix });
     const problems: string[] = [];
     resolver.on("invalid", (key) => problems.push(`invalid ${key}`));
     catalog.on("change", () => {

@@ -58,7 +58,7 @@ eachTarget((world) => {
     assert.equal(times, 1);
   });
 
-  test("once: a failed task is retried, and finish() commits atomically with the marker", async (t) => {
+  test("once: a failed task is retried, and done() commits atomically with the marker", async (t) => {
     await using faulty = await connectWithFaults(world);
     const { client } = faulty;
     const prefix = world.prefix();
@@ -69,19 +69,19 @@ eachTarget((world) => {
     );
     const counter = `${prefix}written`;
     await client.kv.put(counter, "0");
-    const wasHere = await runOnce(client, name, async ({ finish }) => {
+    const wasHere = await runOnce(client, name, async ({ done }) => {
       // Drop the response: the transaction must not be applied twice.
       faulty.faults.holdResponse("KV/Txn").drop();
-      await finish(client.txn().then(op.put(counter, "1")));
+      await done(client.txn().then(op.put(counter, "1")));
     });
     assert.equal(wasHere, true);
     assert.equal((await client.kv.get(counter))?.version, 2n);
     // Hide the deletion from the lock's watch, so that only the server can reject the transaction.
     const watch = client.watch.bind(client);
     t.mock.method(client, "watch", (_: unknown, options: never) => watch(`${prefix}unrelated`, options));
-    const lost = runOnce(client, `${name}2`, async ({ lock, finish }) => {
+    const lost = runOnce(client, `${name}2`, async ({ lock, done }) => {
       await client.kv.delete(lock.key);
-      await finish(client.txn().then(op.put(counter, "2")));
+      await done(client.txn().then(op.put(counter, "2")));
     });
     assert((await rejection(lost)) instanceof OwnershipLostError);
     assert.equal((await client.kv.get(counter))?.value, "1");
@@ -230,13 +230,13 @@ eachTarget((world) => {
     assert.throws(() => startSchedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), QuorateError);
   });
 
-  test("once: a second finish() is rejected", async () => {
+  test("once: a second done() is rejected", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}migration`;
     const put = (value: string) => client.txn().then(op.put(`${name}-data`, value));
-    await runOnce(client, name, async ({ finish }) => {
-      await finish(put("1"));
-      const error = await rejection(finish(put("2")));
+    await runOnce(client, name, async ({ done }) => {
+      await done(put("1"));
+      const error = await rejection(done(put("2")));
       assert(error instanceof QuorateError && error.code === "FAILED_PRECONDITION", String(error));
     });
     assert.equal((await client.kv.get(`${name}-data`))?.value, "1");

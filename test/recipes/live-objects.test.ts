@@ -11,7 +11,8 @@ import {
   startSingleton,
   Topic,
 } from "../../recipes/index.ts";
-import { type Client, ClosedError, connect, LeaseLostError } from "../../sdk/index.ts";
+import { type Client, ClosedError, connect } from "../../sdk/index.ts";
+import { LeaseLostError } from "../../sdk/internal.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { waitFor } from "../support/wait.ts";
 

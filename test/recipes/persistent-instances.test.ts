@@ -153,7 +153,7 @@ eachTarget((world) => {
     await add("3h");
     assert.equal((await inspectLeasedInstances(registry.client, service))[0]?.ttlMs, 7_200_000);
     // A new leader renews all leases, after which another may expire first.
-    await using _ = await registry.startHealthChecker({ namePrefix: service, allow: [] });
+    await using _ = await registry.startHealthChecker({ startsWith: service, allow: [] });
     await expire(client, service);
     await untilInstance(registry, service, { state: "unhealthy" });
     assert.deepEqual(await goAddresses(client, service), []);
@@ -171,7 +171,7 @@ eachTarget((world) => {
     await using resolver = await registry.resolve(service);
 
     await using first = await new Registry(await world.connect()).startHealthChecker({
-      namePrefix: prefix,
+      startsWith: prefix,
       ...loopback,
     });
     const changes: string[] = [];
@@ -182,7 +182,7 @@ eachTarget((world) => {
     });
     await untilInstance(registry, service, { state: "listed", isCheckerMissing: false });
     await using second = await new Registry(await world.connect()).startHealthChecker({
-      namePrefix: `${service}/`,
+      startsWith: `${service}/`,
       ...loopback,
     });
     // A watch that lags can deliver both results in one batch, which is no change.
@@ -218,7 +218,7 @@ eachTarget((world) => {
         address: "a:1",
         checks: [{ ...fast, runOn: "203.0.113.1", ...check }],
       });
-    await using elected = await registry.startHealthChecker({ namePrefix: prefix, ...loopback });
+    await using elected = await registry.startHealthChecker({ startsWith: prefix, ...loopback });
     await add("own", { http: target.url });
     await add("interface", { tcp: target.address, runOn: "127.0.0.1", interval: "1h" });
     await untilInstance(registry, `${prefix}interface`, { state: "listed" });
@@ -228,7 +228,7 @@ eachTarget((world) => {
 
     await using host = await registry.startHealthChecker({
       ...loopback,
-      namePrefix: prefix,
+      startsWith: prefix,
       hostAddress: "203.0.113.1",
     });
     await untilInstance(registry, `${prefix}own`, { state: "listed" });
@@ -261,7 +261,7 @@ eachTarget((world) => {
       id: "other",
       checks: [{ ttl: "1h", deregisterAfter: 50 }],
     });
-    await using _ = await registry.startHealthChecker({ namePrefix: service, allow: [] });
+    await using _ = await registry.startHealthChecker({ startsWith: service, allow: [] });
     await waitFor("the checker is at work", async () => (await registry.inspect(service)).length === 1);
     await registry.client.kv.delete(`services/${service}/main`);
     assert.equal((await untilInstance(registry, service, { state: "listed" })).address, "a:1");
@@ -292,7 +292,7 @@ eachTarget((world) => {
     await using failing = await startHttpTarget();
     failing.status = 500;
     await using _ = await registry.startHealthChecker({
-      namePrefix: prefix,
+      startsWith: prefix,
       allow: [failing.address],
       minInterval: 10,
     });
@@ -309,7 +309,7 @@ eachTarget((world) => {
     await add("gone/probe", { http: failing.url, ...fast });
     await add("gone/ttl", { ttl: "1h" });
     await waitFor("both are removed", async () => (await keysBelow(client, `services/${prefix}gone/`)).length === 0);
-    await using catalog = await registry.openCatalog({ namePrefix: prefix });
+    await using catalog = await registry.openCatalog({ startsWith: prefix });
     assert.deepEqual([catalog.services, denied.connections], [[`${prefix}denied`, `${prefix}passing`], 0]);
   });
 
@@ -338,7 +338,7 @@ eachTarget((world) => {
     await client.kv.put(`services/${service}/.registry/instances/z`, JSON.stringify([marker, tooMany]));
     await client.kv.put(`services/${service}/.registry/instances/y`, '["quorate.registry/1",null]');
     await using _ = await registry.startHealthChecker({
-      namePrefix: prefix,
+      startsWith: prefix,
       allow: [target.address],
       maxConcurrency: 1,
       minInterval: "1h",

@@ -325,7 +325,8 @@ eachTarget((world) => {
       middleware: [
         async function* (call, options) {
           const { success = [] } = call.request as { success?: { request?: { $case: string } }[] };
-          if (success.some(({ request }) => request?.$case === "requestPut")) void client.close({ release: false });
+          if (success.some(({ request }) => request?.$case === "requestPut"))
+            void client.close({ revokeLeases: false });
           return yield* call.next(call.request, options);
         },
       ],

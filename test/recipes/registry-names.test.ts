@@ -30,7 +30,7 @@ eachTarget((world) => {
     await queue.take();
     await using _leader = await new Election(client, `${prefix}election`).campaign(goValue("db:1"));
 
-    await using catalog = await registry.openCatalog({ namePrefix: prefix });
+    await using catalog = await registry.openCatalog({ startsWith: prefix });
     assert.deepEqual(
       catalog.services.map((name) => name.slice(prefix.length)),
       ["by-hand", "go", "go-leased", "ours"],

@@ -71,7 +71,7 @@ eachTarget((world) => {
     await using resolver = await new Registry(client).resolve(service);
     await waitFor("both are counted", () => shown(resolver) === "10.0.0.7:80 x2");
     // Close without revoking, so the lease outlives the client.
-    await crashing.client.close({ release: false });
+    await crashing.client.close({ revokeLeases: false });
     const next = await start(service, "new");
     await waitFor("the dead one is not counted", async () => {
       const keys = await keysBelow(client, `services/${service}/`);

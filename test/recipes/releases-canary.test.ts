@@ -34,11 +34,11 @@ eachTarget((world) => {
       [50, 5],
       [50, 5],
     ] as const) {
-      const { outcome } = await shop.widen({ percent }, { wait: true, autoPromote: false });
-      assert.deepEqual([outcome, count(), fleet[0]?.current.n], ["canary", expected, 2]);
+      const { state } = await shop.widen({ percent }, { wait: true, autoPromote: false });
+      assert.deepEqual([state, count(), fleet[0]?.current.n], ["canary", expected, 2]);
     }
     await assertFails(shop.widen({ percent: 20 }), "FAILED_PRECONDITION", /already covers 50%/);
-    assert.equal((await shop.widen({ percent: 80 }, { wait: true })).outcome, "released");
+    assert.equal((await shop.widen({ percent: 80 }, { wait: true })).state, "released");
     assert.equal(count(), 10);
   });
 
@@ -54,7 +54,7 @@ eachTarget((world) => {
     await waiting.promise;
     assert.equal((await shop.status()).rollout?.reason, "waiting for a");
     await shop.rollback();
-    assert.equal((await widening).outcome, "rolledBack");
+    assert.equal((await widening).state, "rolledBack");
 
     await shop.publish(
       { n: 3, breaks: "b" },
@@ -62,11 +62,11 @@ eachTarget((world) => {
     );
     await using faulty = await connectWithFaults(world);
     faulty.faults.holdResponse("KV/Txn").drop();
-    assert.equal((await new ConfigReleases(faulty.client, name).widen({ instances: ["b"] })).outcome, "canary");
+    assert.equal((await new ConfigReleases(faulty.client, name).widen({ instances: ["b"] })).state, "canary");
     await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "failed");
     await assertFails(shop.widen({ percent: 100 }), "FAILED_PRECONDITION", /failed to widen .*b rejected it/);
-    const { outcome, reason } = await shop.widen({ percent: 100 }, { wait: true });
-    assert.deepEqual([outcome, reason?.startsWith("b rejected it"), b.current.n], ["rolledBack", true, 1]);
+    const { state, reason } = await shop.widen({ percent: 100 }, { wait: true });
+    assert.deepEqual([state, reason?.startsWith("b rejected it"), b.current.n], ["rolledBack", true, 1]);
   });
 
   test("a recreated instance with the canary's labels starts with the canary", async () => {
@@ -90,7 +90,7 @@ eachTarget((world) => {
     await shop.widen({ instances: ["other"] }, { wait: true, autoPromote: false });
     await using fourth = await startInstance(client, name, "pod-4", { labels });
     assert.equal(fourth.current.n, 2);
-    assert.equal((await shop.finish()).outcome, "released");
+    assert.equal((await shop.finish()).state, "released");
   });
 
   test("a joined instance that rejects the canary or crashes fails it", async () => {

@@ -27,7 +27,7 @@ eachTarget((world) => {
     const values = { n: 1, hosts: ["a", "c"], log: { "file.name": "y" }, db: { pool: { size: 5 } } };
     const { message, values: found } = (await shop.get())!;
     assert.deepEqual([message, found], ["Unset db.old", values]);
-    assert.equal((await shop.set({ n: 1 })).outcome, "unchanged");
+    assert.equal((await shop.set({ n: 1 })).state, "unchanged");
     await assertFails(shop.set({ "n.x": 1 }), "CONFIG_INVALID", /n is not an object/);
     await assertFails(shop.set({ "hosts.2": "d" }), "CONFIG_INVALID", /no such element/);
     await assertFails(shop.unset(["hosts.0"]), "CONFIG_INVALID", /set the whole array/);
@@ -43,7 +43,7 @@ eachTarget((world) => {
     await shop.publish({ n: 1 });
     await using _a = await startInstance(client, name, "a");
     await assertFails(shop.set({ n: "many" }), "CONFIG_INVALID", /n: .*the schema of a/);
-    assert.equal((await shop.set({ breaks: "a" }, { canary: { percent: 1 }, wait: true })).outcome, "rolledBack");
+    assert.equal((await shop.set({ breaks: "a" }, { canary: { percent: 1 }, wait: true })).state, "rolledBack");
     let other: Promise<unknown> | undefined;
     const slow = await world.connect({ namespace, ...beforeWrite(() => (other ??= shop.set({ n: 2 }))) });
     const racing = new ConfigReleases(slow, name);
@@ -130,8 +130,8 @@ eachTarget((world) => {
     await production.shop.copy(staging.shop, options);
     assert.deepEqual(await revealed(production.shop), { n: 2, license: "hunter-l", db: { host: "p", ...own } });
     assert.equal((await production.shop.get())?.message, `Copy version 1 of ${staging.namespace}shop`);
-    assert.equal((await production.shop.copy(staging.shop, options)).outcome, "unchanged");
-    assert.equal((await production.keyless.copy(staging.keyless, { overrides })).outcome, "unchanged");
+    assert.equal((await production.shop.copy(staging.shop, options)).state, "unchanged");
+    assert.equal((await production.keyless.copy(staging.keyless, { overrides })).state, "unchanged");
     assert.doesNotMatch(await production.stored(), /hunter/);
 
     const fresh = await environment();
@@ -162,7 +162,7 @@ eachTarget((world) => {
     await assertFails(production.shop.copy(staging.shop, { version: 3 }), "CONFIG_INVALID", /was rolled back/);
     await assertFails(production.shop.copy(staging.shop, { version: 5 }), "CONFIG_INVALID", /has not finished/);
     const options = { canary: { percent: 50 }, bakeTime: 0, wait: true };
-    assert.deepEqual([(await production.shop.copy(staging.shop, options)).outcome, config.current.n], ["released", 2]);
+    assert.deepEqual([(await production.shop.copy(staging.shop, options)).state, config.current.n], ["released", 2]);
     await assertFails(production.shop.copy(staging.shop, { baseVersion: 0 }), "CONFLICT", /expected version 0/);
   });
 

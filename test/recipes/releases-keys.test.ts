@@ -74,7 +74,7 @@ eachTarget(
       assert.deepEqual(await shop.history(), [
         { version: 1, author: "ci", message: "first", state: "released", publishedAt },
       ]);
-      assert.equal((await shop.publish(config.current)).outcome, "unchanged");
+      assert.equal((await shop.publish(config.current)).state, "unchanged");
       await shop.publish({ n: 2, password: "other" }, { wait: true });
       await shop.rollback({ wait: true });
       assert.deepEqual(config.current, { n: 1, password: "hunter2" });

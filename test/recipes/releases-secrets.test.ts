@@ -28,7 +28,7 @@ eachTarget((world) => {
     await using _a = await startInstance(client, name, "a", { encryptionKeys });
     await shop.publish({ n: 1 }, { maxHistory: 2 });
     const canary = { canary: { percent: 100 }, wait: true, secrets: [...secrets, "peers.*.token"] };
-    assert.equal((await shop.publish({ db, peers: [{ token: "t" }], breaks: "a" }, canary)).outcome, "rolledBack");
+    assert.equal((await shop.publish({ db, peers: [{ token: "t" }], breaks: "a" }, canary)).state, "rolledBack");
     for (const n of [2, 3, 4]) await shop.publish({ n });
     assert.equal(await shop.get({ version: 2 }), undefined);
     const corrected = { db: { password: "hunter2/second" }, peers: { east: { token: "hunter2/third" } } };
@@ -114,7 +114,7 @@ eachTarget((world) => {
     await assertFails(keyless.finish(), "CONFIG_INVALID", /is still stable.*b rejected it.*db.password: failed to enc/);
     assert.equal((await shop.status()).rollout?.verdict, "failed");
     await assertHidden(`${name}/current`);
-    assert.deepEqual([(await shop.finish()).outcome, (await shop.get())?.secrets], ["rolledBack", secrets]);
+    assert.deepEqual([(await shop.finish()).state, (await shop.get())?.secrets], ["rolledBack", secrets]);
     await assertHidden(`${name}/current`);
   });
 
@@ -122,9 +122,9 @@ eachTarget((world) => {
     const { client, name, shop, assertHidden } = await setUp();
     await shop.publish({ db });
     await using config = await startWith(anything, client, name);
-    const { outcome, reason = "" } = await shop.publish({ db, n: 1 }, { secrets, force: true, wait: true });
+    const { state, reason = "" } = await shop.publish({ db, n: 1 }, { secrets, force: true, wait: true });
     await assertHidden(`${name}/current`);
-    assert.deepEqual([outcome, config.current], ["rolledBack", { db }]);
+    assert.deepEqual([state, config.current], ["rolledBack", { db }]);
     assert.match(reason, /cannot decrypt db.password.*roll back to version 1 with `plainText`/);
     await shop.rollback({ to: 1, plainText: secrets, wait: true });
     assert.equal((await shop.status()).instances[0]?.state, "applied");
@@ -168,7 +168,7 @@ eachTarget((world) => {
     await new ConfigReleases(app, "shop", { encryptionKeys }).publish(changed);
     await waitForStatus(shop, ({ instances }) => instances[0]?.version === 2);
     assert.deepEqual((await shop.get({ secretFormat: "decrypted" }))?.values, changed);
-    assert.equal((await shop.publish(changed)).outcome, "unchanged");
+    assert.equal((await shop.publish(changed)).state, "unchanged");
     assert.doesNotMatch(readFileSync(lastGood, "utf8"), /hunter2/);
 
     await client.kv.put(`${other}shop/current`, (await client.kv.get(`${name}/current`))!.value);

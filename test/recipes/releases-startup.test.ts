@@ -95,8 +95,8 @@ eachTarget((world) => {
     const { client, name, shop } = await setUp();
     await using a = await startInstance(client, name, "a");
     const options = { canary: { percent: 100 }, bakeTime: 0, wait: true, autoPromote: false } as const;
-    assert.equal((await shop.publish({ breaks: "a" }, options)).outcome, "rolledBack");
-    assert.deepEqual([(await shop.publish({ n: 2 }, options)).outcome, a.current.n], ["canary", 2]);
+    assert.equal((await shop.publish({ breaks: "a" }, options)).state, "rolledBack");
+    assert.deepEqual([(await shop.publish({ n: 2 }, options)).state, a.current.n], ["canary", 2]);
     await waitForStatus(shop, ({ rollout }) => rollout?.stage === "canary" && rollout.verdict === "passed");
   });
 

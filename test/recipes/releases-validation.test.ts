@@ -47,7 +47,7 @@ eachServer(
       await shop.publish(grown);
       assert.deepEqual((await shop.get())?.secrets, ["smtp.password", "dbs.0.password", "dbs.1.password"]);
       assert.doesNotMatch(String((await client.kv.get(`${name}/current`))?.value), /hunter/);
-      assert.equal((await shop.publish(grown)).outcome, "unchanged");
+      assert.equal((await shop.publish(grown)).state, "unchanged");
     });
 
     test("a placeholder that stands for no secret is published only by force", async () => {
@@ -56,7 +56,7 @@ eachServer(
       const renamed = { database: (await shop.get())?.values["db"] };
       await assertFails(shop.publish(renamed), "CONFIG_INVALID", /database\.password: "\*\*\*" does not identify/);
       await shop.publish({ mask: "***" }, { force: true });
-      assert.equal((await shop.publish({ mask: "***", n: 1 })).outcome, "released");
+      assert.equal((await shop.publish({ mask: "***", n: 1 })).state, "released");
     });
 
     test("values that zod accepts are not rejected by its stricter export", async () => {
@@ -214,7 +214,7 @@ eachServer(
       // The path stays encrypted without being named again.
       const changed = { db: { host: "a", password: "hunter2-second" } };
       assert.deepEqual((await shop.diff(changed)).differences, [{ path: "db.password", before: "***", after: "***" }]);
-      assert.equal((await shop.publish({ db })).outcome, "unchanged");
+      assert.equal((await shop.publish({ db })).state, "unchanged");
       await shop.publish(changed, { wait: true });
       shown.push(
         await assertFails(
@@ -278,7 +278,7 @@ eachServer(
       const $jwe = [Buffer.from(JSON.stringify(forged)).toString("base64url"), ...rest].join(".");
       // The path now counts as a secret, so only a publisher with keys can restore its earlier value.
       await assertFails(keyless.publish({ note: { $jwe } }, { wait: true }), "CONFIG_INVALID", /rejected it: .*note/);
-      assert.equal((await shop.finish()).outcome, "rolledBack");
+      assert.equal((await shop.finish()).state, "rolledBack");
       assert.equal(config.current.note, "edited");
     });
 
@@ -298,7 +298,7 @@ eachServer(
       const masked = (await rotating.get())!.values;
       await assertFails(rotating.publish(masked), "CONFIG_INVALID", /is not in the `encryptionKeys` of stale/);
       await stale.close();
-      assert.equal((await rotating.publish(masked)).outcome, "released");
+      assert.equal((await rotating.publish(masked)).state, "released");
       await using rotated = await startWith(secretSchema, client, name, { encryptionKeys: [newKey] });
       assert.deepEqual(rotated.current, values);
       await assertFails(
@@ -345,14 +345,14 @@ eachServer(
       );
       assert.match(warnings.join(), /failed to write .*permission denied.*publishers do not see this instance/);
       const options = { canary: { percent: 1 }, bakeTime: 1, wait: true };
-      assert.equal((await shop.publish({ n: 1 }, options)).outcome, "released");
-      assert.equal((await shop.publish({ n: 2, breaks: "a" }, options)).outcome, "rolledBack");
+      assert.equal((await shop.publish({ n: 1 }, options)).state, "released");
+      assert.equal((await shop.publish({ n: 2, breaks: "a" }, options)).state, "rolledBack");
       await waitFor("both run the release", () => config.current.n === 1 && reader.current.n === 1);
       await assertFails(new ConfigReleases(app, name).publish({ n: 3 }), "PERMISSION_DENIED", /permission denied/);
       await assertFails(app.kv.put(`${name}/current`, "{}"), "PERMISSION_DENIED", /permission denied/);
       // A malformed report does not block publishers.
       await app.kv.put(`${name}/reports/instances/junk`, '{"version": 1, "id": 5}');
-      assert.equal((await shop.publish({ n: 3 }, { wait: true })).outcome, "released");
+      assert.equal((await shop.publish({ n: 3 }, { wait: true })).state, "released");
     });
   },
   { args: ["--bcrypt-cost=4"] },

@@ -9,12 +9,12 @@ import { z } from "zod";
 import {
   ConfigReleases,
   clusterSource,
+  defaultSession,
   generateEncryptionKey,
   listConfigs,
   loadConfig,
   openSession,
   releaseSource,
-  sharedSession,
 } from "../../recipes/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
@@ -46,8 +46,8 @@ eachTarget((world) => {
     current = () => config.current.n;
     await shop.publish({ n: 1 }, { wait: true });
     const options = { secrets: ["breaks"], canary: { percent: 100 }, wait: true };
-    const { outcome, reason } = await shop.publish({ n: 2, breaks: "hunter22" }, options);
-    assert.deepEqual([outcome, reason], ["rolledBack", "a rejected it: failed to log in with ***"]);
+    const { state, reason } = await shop.publish({ n: 2, breaks: "hunter22" }, options);
+    assert.deepEqual([state, reason], ["rolledBack", "a rejected it: failed to log in with ***"]);
     await shop.publish({ n: 3 }, { wait: true });
     assert.deepEqual(calls, [
       [undefined, 0],
@@ -91,8 +91,8 @@ eachTarget((world) => {
     };
     await using _config = await startWith(schemaFor("a"), client, name, { instance: "a", check }, { apply });
     await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
-    const { outcome, reason } = await shop.publish({ n: 1 }, { wait: true });
-    assert.deepEqual([outcome, reason], ["rolledBack", "a turned unhealthy: health check returned false"]);
+    const { state, reason } = await shop.publish({ n: 1 }, { wait: true });
+    assert.deepEqual([state, reason], ["rolledBack", "a turned unhealthy: health check returned false"]);
   });
 
   test("a release replaces all values and is recorded in the history", async () => {
@@ -109,12 +109,12 @@ eachTarget((world) => {
       issues: [],
     });
     assert.deepEqual(await shop.publish({ n: 2 }, { wait: true }), {
-      outcome: "released",
+      state: "released",
       version: 2,
       stableVersion: 2,
     });
     assert.deepEqual([config.current, config.releases], [{ n: 2 }, { [name]: 2 }]);
-    assert.equal((await shop.publish({ n: 2 }, { wait: true })).outcome, "unchanged");
+    assert.equal((await shop.publish({ n: 2 }, { wait: true })).state, "unchanged");
     const { publishedAt, ...first } = (await shop.get({ version: 1 }))!;
     const values = { n: 1, breaks: "nobody" };
     assert.deepEqual(first, { version: 1, author: "ci", message: "first", state: "released", values, secrets: [] });
@@ -141,7 +141,7 @@ eachTarget((world) => {
     for (const n of [1, 2, 3]) await shop.publish({ n });
     const reason = "too slow";
     const result = await shop.rollback({ message: reason, wait: true });
-    assert.deepEqual([result, config.current.n], [{ outcome: "rolledBack", version: 3, stableVersion: 4, reason }, 2]);
+    assert.deepEqual([result, config.current.n], [{ state: "rolledBack", version: 3, stableVersion: 4, reason }, 2]);
     await assertFails(shop.rollback({ version: 3 }), "CONFLICT", /no longer the newest/);
     await shop.rollback({ wait: true });
     assert.deepEqual([config.current.n, (await shop.get())?.restores], [1, 1]);
@@ -171,9 +171,9 @@ eachTarget((world) => {
     await assertFails(other.publish({ n: 2 }), "CONFLICT", /expected version 0, but ci published version 1/);
     await assertFails(other.publish({ n: 2 }, { baseVersion: 0 }), "CONFLICT", /expected version 0/);
     faulty.faults.holdResponse("KV/Txn").drop();
-    assert.equal((await other.publish({ n: 2 })).outcome, "released");
+    assert.equal((await other.publish({ n: 2 })).state, "released");
     faulty.faults.holdResponse("KV/Txn").drop();
-    assert.equal((await other.rollback()).outcome, "rolledBack");
+    assert.equal((await other.rollback()).state, "rolledBack");
     assert.deepEqual(await versions(shop), ["3 released", "2 rolledBack", "1 released"]);
   });
 
@@ -200,17 +200,14 @@ eachTarget((world) => {
     await shop.publish({ n: 1 }, { canary: { percent: 34 } });
     assert.equal((await shop.status()).instances.filter(({ isCanary }) => isCanary).length, 2);
     await shop.rollback({ wait: true });
-    assert.equal(
-      (await shop.publish({ n: 2 }, { canary: { labels: { zone: "x" } }, bakeTime: "1h" })).outcome,
-      "canary",
-    );
+    assert.equal((await shop.publish({ n: 2 }, { canary: { labels: { zone: "x" } }, bakeTime: "1h" })).state, "canary");
     await assertFails(shop.publish({ n: 3 }), "CONFLICT", /canary of version 2 by ci is in progress/);
     await using late = await startInstance(client, name, "late", { labels: { zone: "y" } });
     const { summary } = await waitForStatus(shop, ({ instances }) => instances[0]?.state === "baking");
     assert.equal(summary, "the canary of version 2 is in progress: waiting for a");
     assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 0, 0]);
     await assertFails(shop.promote({ version: 1 }), "FAILED_PRECONDITION", /no canary of version 1/);
-    assert.equal((await shop.promote({ wait: true })).outcome, "released");
+    assert.equal((await shop.promote({ wait: true })).state, "released");
     assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 2, 2]);
   });
 
@@ -230,9 +227,9 @@ eachTarget((world) => {
     await restarted.close();
     assert.match((await shop.status()).summary, /has failed and must be rolled back: a rejected it: breaks: does not/);
     await assertFails(shop.promote(), "FAILED_PRECONDITION", /a rejected it/);
-    const { outcome, version, stableVersion } = await new ConfigReleases(client, name).finish();
-    assert.deepEqual([outcome, version, stableVersion], ["rolledBack", 2, 1]);
-    assert.equal((await shop.finish()).outcome, "unchanged");
+    const { state, version, stableVersion } = await new ConfigReleases(client, name).finish();
+    assert.deepEqual([state, version, stableVersion], ["rolledBack", 2, 1]);
+    assert.equal((await shop.finish()).state, "unchanged");
   });
 
   test("a failure that is reported during promotion prevents it", async () => {
@@ -248,9 +245,9 @@ eachTarget((world) => {
         await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "failed");
       }),
     );
-    const { outcome, reason, stableVersion } = await new ConfigReleases(slow, name).finish();
+    const { state, reason, stableVersion } = await new ConfigReleases(slow, name).finish();
     assert.deepEqual(
-      [outcome, reason, stableVersion],
+      [state, reason, stableVersion],
       ["rolledBack", "a turned unhealthy: health check returned false", 0],
     );
   });
@@ -273,11 +270,11 @@ eachTarget((world) => {
     });
     await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
     const result = await shop.publish({ n: 2 }, { wait: true });
-    assert.deepEqual([result.outcome, result.stableVersion, (await shop.get())?.values], ["rolledBack", 3, { n: 1 }]);
+    assert.deepEqual([result.state, result.stableVersion, (await shop.get())?.values], ["rolledBack", 3, { n: 1 }]);
     await shop.publish({ n: 2 });
     await waitForStatus(shop, ({ instances: [a] }) => a?.state === "unhealthy" && a.version === 4);
     const fix = await shop.publish({ n: 5 }, { canary: { percent: 1 }, bakeTime: 0, wait: true });
-    assert.equal(fix.outcome, "released");
+    assert.equal(fix.state, "released");
   });
 
   test("a canary that crashes fails the release, and one that shuts down does not", async () => {
@@ -298,7 +295,7 @@ eachTarget((world) => {
       await shop.publish({ n }, { canary: { instances }, bakeTime: 0 });
       await waitFor("the canary is applied", () => leaving.current.n === n);
       await leaving.close();
-      assert.equal((await shop.finish()).outcome, expected);
+      assert.equal((await shop.finish()).state, expected);
     }
   });
 
@@ -311,11 +308,11 @@ eachTarget((world) => {
       return publishing;
     };
     const leaving = await startInstance(client, name, "a");
-    assert.equal((await rollOut(1, () => leaving.close())).outcome, "released");
+    assert.equal((await rollOut(1, () => leaving.close())).state, "released");
     const session = await openSession(client);
     await using _crashing = await startInstance(client, name, "b", { session });
-    const { outcome, reason } = await rollOut(2, () => session.close());
-    assert.deepEqual([outcome, reason], ["rolledBack", "all instances disappeared without shutting down"]);
+    const { state, reason } = await rollOut(2, () => session.close());
+    assert.deepEqual([state, reason], ["rolledBack", "all instances disappeared without shutting down"]);
     assert.deepEqual((await shop.get())?.values, { n: 1 });
   });
 
@@ -335,7 +332,7 @@ eachTarget((world) => {
     await client.kv.delete({ prefix: `${name}/` });
     await waitForStatus(shop, ({ instances }) => instances[0]?.state === "rejected");
     const result = await shop.publish({ n: 2, breaks: "a" }, { canary: { percent: 100 }, wait: true });
-    assert.deepEqual([result.outcome, result.version], ["rolledBack", 2]);
+    assert.deepEqual([result.state, result.version], ["rolledBack", 2]);
   });
 
   test("a canary that does not report is neither promoted nor kept after the timeout", async () => {
@@ -347,8 +344,8 @@ eachTarget((world) => {
     await shop.publish({ n: 1 }, { canary: { percent: 100 }, bakeTime: 0 });
     await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
     await assertFails(shop.promote(), "FAILED_PRECONDITION", /has not been applied by b/);
-    const { outcome, reason } = await shop.finish({ timeout: 100 });
-    assert.deepEqual([outcome, reason?.startsWith("timed out")], ["rolledBack", true]);
+    const { state, reason } = await shop.finish({ timeout: 100 });
+    assert.deepEqual([state, reason?.startsWith("timed out")], ["rolledBack", true]);
     proxied.proxy.heal();
   });
 
@@ -357,12 +354,12 @@ eachTarget((world) => {
     await using a = await startInstance(client, name, "a");
     await using b = await startInstance(client, name, "b");
     const cases = [
-      { writes: 1, breaks: "", stage: "canary", outcome: "released" },
-      { writes: 2, breaks: "", stage: "all", outcome: "released" },
-      { writes: 1, breaks: "a", stage: "canary", outcome: "rolledBack" },
-      { writes: 2, breaks: "b", stage: "all", outcome: "rolledBack" },
+      { writes: 1, breaks: "", stage: "canary", state: "released" },
+      { writes: 2, breaks: "", stage: "all", state: "released" },
+      { writes: 1, breaks: "a", stage: "canary", state: "rolledBack" },
+      { writes: 2, breaks: "b", stage: "all", state: "rolledBack" },
     ];
-    for (const [index, { writes, breaks, stage, outcome }] of cases.entries()) {
+    for (const [index, { writes, breaks, stage, state }] of cases.entries()) {
       let count = 0;
       const killed = new AbortController();
       const doomed = await world.connect(
@@ -377,7 +374,7 @@ eachTarget((world) => {
       assert.equal((await shop.status()).rollout?.stage, stage);
       const results = await Promise.all([shop.finish(), shop.finish()]);
       assert(
-        results.some((result) => result.outcome === outcome),
+        results.some((result) => result.state === state),
         JSON.stringify(results),
       );
       await waitFor("both run the stable release", () => [a, b].every((c) => c.current.n === Math.min(index + 1, 2)));
@@ -426,7 +423,7 @@ eachTarget((world) => {
     );
     const reports = async () => (await client.kv.list({ prefix: `${name}/reports/instances/` })).items;
     const { leaseId } = (await reports())[0]!;
-    await (await sharedSession(client)).close();
+    await (await defaultSession(client)).close();
     await waitFor("a new report", async () => (await reports()).some((report) => report.leaseId !== leaseId));
     assert.equal((await shop.status()).instances.length, 1);
   });

@@ -91,7 +91,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await using writer = await open();
         await writer.kv.put("config/color", "undone");
         await writer.close();
-        const client = await open({ onStoreReplaced: "reject", liveness: { probeAfter: 500, deadAfter: 1000 } });
+        const client = await open({ storeReplacedPolicy: "reject", liveness: { probeAfter: 500, deadAfter: 1000 } });
         await using config = await configOf(client);
         await restore();
         await waitFor("the config is stale", () => config.state === "stale");
@@ -102,7 +102,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await waitFor("the member is checked again", () => failures() > before);
         assert.deepEqual([client.state, statuses], ["rejected", []]);
         assert.equal(warnings.length, 1);
-        assert.match(warnings[0]!, /restart the process, or connect with onStoreReplaced: "follow"/);
+        assert.match(warnings[0]!, /restart the process, or connect with storeReplacedPolicy: "follow"/);
       });
     }
 
@@ -146,7 +146,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
 
     test("config accepts lower revisions when its client follows the store", async (t) => {
       const { open, save, restore } = await setUp(t, target);
-      const client = await open({ onStoreReplaced: "follow" });
+      const client = await open({ storeReplacedPolicy: "follow" });
       await save();
       await client.kv.put("config/color", "undone");
       await using config = await configOf(client);
@@ -228,7 +228,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
 
     test("a topic reader fails if its position is ahead of the store", async (t) => {
       const { open, save, restore } = await setUp(t, target);
-      const client = await open({ onStoreReplaced: "follow" });
+      const client = await open({ storeReplacedPolicy: "follow" });
       await save();
       await client.kv.put("config/color", "undone");
       await using reader = new Topic(client, "news").read({ signal: AbortSignal.timeout(30_000) });

@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { openSession, SessionLostError, type SessionState, sharedSession } from "../../recipes/index.ts";
+import { defaultSession, openSession, SessionLostError, type SessionState } from "../../recipes/index.ts";
 import { SessionSource } from "../../recipes/session/session-source.ts";
-import { InvalidArgumentError, LeaseLostError } from "../../sdk/index.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
+import { LeaseLostError } from "../../sdk/internal.ts";
 import { lenientLiveness, rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
@@ -14,18 +15,18 @@ import { eachTarget } from "./support.ts";
 eachTarget((world) => {
   test("the recipes of a client share one session; a lost one is replaced by the next use, never revived", async () => {
     const client = await world.connect();
-    const [first, same] = await Promise.all([sharedSession(client), sharedSession(client)]);
+    const [first, same] = await Promise.all([defaultSession(client), defaultSession(client)]);
     assert.equal(first, same);
-    assert.equal(await sharedSession(client), first);
+    assert.equal(await defaultSession(client), first);
     assert.equal(first.ttlMs, 15_000);
     await client.lease.revoke(first.id);
     await waitFor("the loss is known", () => first.lost !== undefined);
-    const second = await sharedSession(client);
+    const second = await defaultSession(client);
     assert.notEqual(second.id, first.id);
     assert.equal(first.state, "lost");
     assert.equal(second.state, "held");
     const other = await world.connect();
-    assert.notEqual((await sharedSession(other)).id, second.id);
+    assert.notEqual((await defaultSession(other)).id, second.id);
   });
 
   test("close() ends the session with reason released, and recipes do not replace it", async () => {

@@ -7,6 +7,7 @@ import {
   Barrier,
   Counter,
   DoubleBarrier,
+  defaultSession,
   Election,
   Group,
   Mutex,
@@ -15,7 +16,6 @@ import {
   runOnce,
   Semaphore,
   SharedValue,
-  sharedSession,
   startSchedule,
   Topic,
 } from "../../recipes/index.ts";
@@ -52,7 +52,7 @@ const waitsForCluster: Calls = {
   "Topic.publish": (client, options) => new Topic(client, "n").publish("v", options),
   "Topic.read": (client, options) => new Topic(client, "n").read(options).ready,
   once: (client, options) => runOnce(client, "n", () => undefined, options),
-  sharedSession: (client, options) => sharedSession(client, options),
+  defaultSession: (client, options) => defaultSession(client, options),
   "Schedule.last": async (client, options) => {
     const job = startSchedule(client, "n", "0 3 * * *", () => undefined);
     await job.close();

@@ -26,7 +26,7 @@ for (const target of targets()) {
       servers = await target.startCluster(3, { args });
     });
     after(async () => {
-      await Promise.all(clients.map((made) => made.close({ release: false })));
+      await Promise.all(clients.map((made) => made.close({ revokeLeases: false })));
       await Promise.all(servers.map((server) => server.dispose()));
     });
 

@@ -50,8 +50,8 @@ eachTarget((world) => {
     assert((await rejection(client.lease.open({ ttl: "60s" }))) instanceof StoreMismatchError);
   });
 
-  test("with onStoreReplaced follow, leases are lost, collections resync and calls succeed", async () => {
-    const client = await world.connect({ onStoreReplaced: "follow" });
+  test("with storeReplacedPolicy follow, leases are lost, collections resync and calls succeed", async () => {
+    const client = await world.connect({ storeReplacedPolicy: "follow" });
     const prefix = world.prefix();
     for (const name of ["a", "b", "c", "d", "e"]) await client.kv.put(prefix + name, "old");
     const lease = await client.lease.open({ ttl: "60s" });
@@ -146,7 +146,7 @@ async function withServers(
       return client;
     });
   } finally {
-    for (const client of clients) await client.close({ release: false });
+    for (const client of clients) await client.close({ revokeLeases: false });
   }
 }
 

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type LeaseHandle, LeaseLostError, QuorateError } from "../../sdk/index.ts";
-import { formatLeaseId } from "../../sdk/internal.ts";
+import { QuorateError } from "../../sdk/index.ts";
+import { formatLeaseId, type LeaseHandle, LeaseLostError } from "../../sdk/internal.ts";
 import type { Route, ScriptedStream } from "../robustness/sim/recipes/client-network.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
@@ -50,7 +50,7 @@ function againstServers(world: World): void {
     const leases = await Promise.all(Array.from({ length: 50 }, () => other.lease.open({ ttl: "12s" })));
     await Promise.all(leases.map(untilRenewed));
     assert.equal(proxy.connections, 1);
-    await other.close({ timeout: "60s" });
+    await other.close({ stepTimeout: "60s" });
     const left = new Set(await client.lease.list());
     assert(leases.every((lease) => !left.has(lease.id)));
   });
@@ -95,7 +95,7 @@ simulate("an open lease outlives its TTL many times over; closing the client rev
   assert.deepEqual([lease.signal.aborted, lease.lost], [false, undefined]);
   assert(lease.remainingMs() <= 6750 && lease.remainingMs() > 0);
   assert.equal((await observer.kv.get(key))?.leaseId, lease.id);
-  await client.close({ timeout: "60s" });
+  await client.close({ stepTimeout: "60s" });
   assert.equal(await observer.kv.get(key), undefined);
   assert.deepEqual([lease.state, lease.lost?.reason, lease.remainingMs()], ["closed", "released", 0]);
 });

@@ -216,7 +216,7 @@ describe("which advertised URLs are used", () => {
       const given = await ScriptedServer.start();
       await using other = await ScriptedServer.start();
       prepare(other, given);
-      const options = { token: "secret", onStoreReplaced: "follow" } as const;
+      const options = { token: "secret", storeReplacedPolicy: "follow" } as const;
       await using client = await learn(given, given.endpoint, [other.endpoint], options);
       assert.match(await failureOfFallback(client, given), reason);
       assert.deepEqual(

@@ -57,7 +57,7 @@ import { waitForReports } from "./release-watch.ts";
  * @example
  * const shop = new ConfigReleases(client, "releases/shop");
  * const result = await shop.publish({ timeoutMs: 250 }, { message: "fail faster", canary: { percent: 10 }, wait: true });
- * if (result.outcome === "rolledBack") console.error(result.reason);
+ * if (result.state === "rolledBack") console.error(result.reason);
  */
 export class ConfigReleases {
   static {

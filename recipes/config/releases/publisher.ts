@@ -139,26 +139,26 @@ export class CallTimeout {
 }
 
 export const releasedResult = (version: number): PublishResult => ({
-  outcome: "released",
+  state: "released",
   version,
   stableVersion: version,
 });
 
 export const canaryResult = (version: number, snapshot: Snapshot): PublishResult => ({
-  outcome: "canary",
+  state: "canary",
   version,
   stableVersion: stableVersionOf(snapshot),
 });
 
 export function unchangedResult(snapshot: Snapshot): PublishResult {
   const version = stableVersionOf(snapshot);
-  return { outcome: "unchanged", version, stableVersion: version };
+  return { state: "unchanged", version, stableVersion: version };
 }
 
 /** Reads from the history what has become of `version`. Another process may have decided that. */
 export async function readResult(store: ReleaseStore, snapshot: Snapshot, version: number): Promise<PublishResult> {
   const { state, reason } = (await store.requireRelease(version)).info;
-  const result = { outcome: state, version, stableVersion: stableVersionOf(snapshot) };
+  const result = { state, version, stableVersion: stableVersionOf(snapshot) };
   return reason === undefined ? result : { ...result, reason };
 }
 

@@ -56,7 +56,7 @@ export function promoteCanary(publisher: Publisher, options: PromoteOptions): Pr
 
     // The canary is gone. Another publisher, or an attempt whose response was lost, may have promoted it.
     const result = await readResult(store, snapshot, version);
-    if (result.outcome === "released") return result;
+    if (result.state === "released") return result;
     throw noCanaryError(publisher, "promote", version);
   });
 }

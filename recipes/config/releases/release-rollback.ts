@@ -123,7 +123,7 @@ async function withdrawCanary(
 ): Promise<PublishResult | undefined> {
   if (!(await store.withdrawCanary(snapshot, reason))) return undefined;
   const { version } = snapshot.current.canary!.release;
-  return { outcome: "rolledBack", version, stableVersion: stableVersionOf(snapshot), reason };
+  return { state: "rolledBack", version, stableVersion: stableVersionOf(snapshot), reason };
 }
 
 interface Restoration {
@@ -147,5 +147,5 @@ async function restore(
   const earlier = { of: stable.version, releases: selectEarlier(snapshot, draft, previous) };
   const next: Current = { ...snapshot.current, stable, earlier, rollout: undefined };
   if (!(await store.add(snapshot, next, stable, draft.record, reason))) return undefined;
-  return { outcome: "rolledBack", version: stableVersionOf(snapshot), stableVersion: stable.version, reason };
+  return { state: "rolledBack", version: stableVersionOf(snapshot), stableVersion: stable.version, reason };
 }

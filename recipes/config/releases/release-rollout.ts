@@ -47,7 +47,7 @@ export async function widenAndFollow(
   const snapshot = await publisher.withStore(options, (store) => store.read());
   const { version } = requireCanary(publisher, "widen", snapshot, options.version).release;
   const widened = await followRollout(publisher, version, { kind: "widen", selector }, timeout.remaining());
-  if (widened.outcome !== "canary") return widened;
+  if (widened.state !== "canary") return widened;
   return followRollout(publisher, version, goal, timeout.remaining());
 }
 

@@ -9,6 +9,7 @@ import { connectionError } from "../../internal/waiting.ts";
 import type { HealthCheck } from "../../registry/registration/health-probe.ts";
 import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
 import {
+  asConfigSource,
   type ConfigSource,
   type ConfigSourceState,
   type FollowOptions,
@@ -66,7 +67,7 @@ export interface ReleaseSourceOptions {
    * `false`, it fails to start, unless it has a `lastGood` file. Default: `true`.
    */
   readonly allowEarlierRelease?: boolean | undefined;
-  /** The session of the instance's report. Default: the client's shared session. */
+  /** The session of the instance's report. Default: the client's default session. */
   readonly session?: SessionInit | undefined;
 }
 
@@ -180,7 +181,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     reserved: { client, prefix: keys.prefix },
     namespace: namespaceOf(client),
   };
-  return source;
+  return asConfigSource(source);
 }
 
 /** Each one is validated and may be applied, which delays the startup. */

@@ -1,8 +1,7 @@
 // Reads and transactions of a publisher. Every step of a rollout is one transaction that compares the revision of
 // `current`, so a publisher that is killed leaves a consistent state, and concurrent publishers cannot overwrite each
 // other.
-import { type Client, type Compare, compare, type Op, op, QuorateError } from "../../../sdk/index.ts";
-import type { OpResults } from "../../../sdk/internal.ts";
+import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
 import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import { noSecrets, remember, trim } from "./known-secrets.ts";
 import {

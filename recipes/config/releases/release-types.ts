@@ -228,8 +228,8 @@ export interface PublishResult {
    * - `rolledBack`: `version` was withdrawn, for `reason`.
    * - `unchanged`: there was nothing to do; `version` is the stable release.
    */
-  readonly outcome: "released" | "canary" | "rolledBack" | "unchanged";
-  /** The release that `outcome` describes. */
+  readonly state: "released" | "canary" | "rolledBack" | "unchanged";
+  /** The release that `state` describes. */
   readonly version: number;
   /** The stable version after the call; 0 if there is none. */
   readonly stableVersion: number;

@@ -19,7 +19,7 @@ import {
 /** Options of {@link Registry.openCatalog}. `timeout` and `signal` apply to the wait for the initial list. */
 export interface CatalogOptions extends CallOptions {
   /** Include only services whose names start with this, such as `shop/`. Default: all services. */
-  readonly namePrefix?: string | undefined;
+  readonly startsWith?: string | undefined;
   /** @internal Also include the service `shop` for `shop/`, for roles that can read only that prefix. */
   readonly includeParent?: boolean;
 }
@@ -41,7 +41,7 @@ export interface CatalogChange {
  * it keeps its last state, and {@link staleForMs} reports its age.
  *
  * @example
- * await using shop = await registry.openCatalog({ namePrefix: "shop/" });
+ * await using shop = await registry.openCatalog({ startsWith: "shop/" });
  * for (const name of shop.services) console.log(name, shop.instances(name).map(({ address }) => address));
  * shop.on("change", ({ services }) => console.log("changed:", services));
  */
@@ -51,8 +51,8 @@ export class Catalog
     change: [change: CatalogChange];
     /** The watch failed and is being retried. */
     warning: [error: QuorateError];
-    /** The catalog or its client was closed. Emitted once. */
-    close: [];
+    /** The catalog or its client was closed. Emitted once. `error` is `undefined` in both cases. */
+    close: [error: QuorateError | undefined];
   }>
   implements AsyncDisposable
 {
@@ -69,7 +69,7 @@ export class Catalog
   /** @internal Use {@link Registry.openCatalog}. `onRead` receives the size of each value, relevant or not. */
   constructor(
     client: Client,
-    { namePrefix = "", includeParent = false }: CatalogOptions = {},
+    { startsWith: namePrefix = "", includeParent = false }: CatalogOptions = {},
     onRead?: (bytes: number) => void,
   ) {
     super();
@@ -174,7 +174,7 @@ export class Catalog
     const isFirst = !this.#isClosed;
     this.#isClosed = true;
     await this.#range.close();
-    if (isFirst) safeEmit(() => this.emit("close"));
+    if (isFirst) safeEmit(() => this.emit("close", undefined));
   }
 
   /** Calls `close()` at the end of an `await using` block. */

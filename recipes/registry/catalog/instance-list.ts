@@ -49,7 +49,7 @@ export interface InstanceListOptions<M> {
   /** Called with the full list after each change. */
   readonly onChange: (state: InstanceState<M>) => void;
   /** Called for a malformed record or one that the codec rejects. The key's last valid version is kept. */
-  readonly onInvalid: (key: string, error: Error) => void;
+  readonly onInvalid: (key: string, error: QuorateError) => void;
   /** Called when the watch fails. The watch is then retried. */
   readonly onError: (error: QuorateError) => void;
   /** Called when the client is closed. */

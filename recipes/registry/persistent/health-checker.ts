@@ -1,15 +1,17 @@
 // Runs the probes of persistent instances. Checkers hold one election per service, so their prefixes may overlap, and a
 // client that can read only one service still sees whether it has a checker.
+
 import { EventEmitter } from "node:events";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
+import type { QuorateError } from "../../../sdk/index.ts";
 import { type CallOptions, type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
-import { reasonOf } from "../../errors.ts";
+import { reasonOf, toQuorateError } from "../../errors.ts";
 import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
 import { backoff } from "../../internal/waiting.ts";
 import type { SessionInit } from "../../session/session-source.ts";
@@ -39,7 +41,7 @@ export interface HealthCheckerOptions extends CallOptions {
    */
   readonly hostAddress?: string | undefined;
   /** Check only the services under this prefix, such as `shop/`, and the service `shop` itself. Default: all services. */
-  readonly namePrefix?: string | undefined;
+  readonly startsWith?: string | undefined;
   /** Maximum number of probes in flight. Further probes are delayed. Default: 64. */
   readonly maxConcurrency?: number | undefined;
   /** Shortest interval of a check; shorter ones are raised to it. Default: `"1s"`. */
@@ -82,9 +84,9 @@ export class HealthChecker
     /** The stored status of a check changed, in a service for which this checker is elected. */
     change: [change: CheckChange];
     /** An operation on the cluster failed and is being retried. Without a listener, this becomes a process warning. */
-    warning: [error: Error];
-    /** The checker or its client was closed. Emitted once. */
-    close: [];
+    warning: [error: QuorateError];
+    /** The checker or its client was closed. Emitted once. `error` is `undefined` in both cases. */
+    close: [error: QuorateError | undefined];
   }>
   implements AsyncDisposable
 {
@@ -102,7 +104,7 @@ export class HealthChecker
   /** @internal Use {@link Registry.startHealthChecker}. */
   constructor(client: Client, session: SessionInit | undefined, options: HealthCheckerOptions) {
     super();
-    const { namePrefix = "", maxConcurrency = 64 } = options;
+    const { startsWith = "", maxConcurrency = 64 } = options;
     if (!Number.isInteger(maxConcurrency) || maxConcurrency < 1) {
       throw new InvalidArgumentError(
         `invalid maxConcurrency: expected an integer of at least 1, got ${maxConcurrency}`,
@@ -118,16 +120,17 @@ export class HealthChecker
       minIntervalMs: toMs(options.minInterval ?? "1s", "minInterval"),
       limitProbes: createLimiter(maxConcurrency),
       limitWrites: createLimiter(maxConcurrentWrites),
-      onError: (error) => emitOrWarn(this, "warning", [error], `health checker failed; retrying: ${reasonOf(error)}`),
+      onError: (error) =>
+        emitOrWarn(this, "warning", [toQuorateError(error)], `health checker failed; retrying: ${reasonOf(error)}`),
     };
     this.#hostProbes = new HostProbes(this.#context, options.hostAddress);
-    this.#catalog = new Catalog(client, { namePrefix, includeParent: true });
+    this.#catalog = new Catalog(client, { startsWith, includeParent: true });
     this.#catalog.on("change", ({ services }) => {
       for (const service of services) this.#onChange(service);
     });
     client.work.jobs.add(this.#job);
     this.#catalog.on("close", () => void this.close());
-    void keepAliveDuring(new Promise<void>((resolve) => this.#catalog.once("close", resolve)));
+    void keepAliveDuring(new Promise<void>((resolve) => this.#catalog.once("close", () => resolve())));
   }
 
   /** Names of the services for which this checker is currently elected, sorted. */
@@ -144,7 +147,7 @@ export class HealthChecker
     this.#hostProbes.close();
     await Promise.all([this.#catalog.close(), ...this.#running]);
     this.#context.client.work.jobs.delete(this.#job);
-    if (isFirst) safeEmit(() => this.emit("close"));
+    if (isFirst) safeEmit(() => this.emit("close", undefined));
   }
 
   /** Calls `close()` at the end of an `await using` block. */

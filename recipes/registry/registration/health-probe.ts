@@ -13,11 +13,11 @@ export interface HealthCheck {
   /** The check. It fails if it throws, rejects or returns `false`, and passes otherwise. `signal` aborts on timeout. */
   readonly run: (context: { readonly signal: AbortSignal }) => unknown;
   /** Delay between the end of one check and the start of the next. Default: `"5s"`. */
-  readonly interval?: Duration;
+  readonly interval?: Duration | undefined;
   /** Time after which a running check counts as failed. Default: `"2s"`. */
-  readonly timeout?: Duration;
+  readonly timeout?: Duration | undefined;
   /** Number of consecutive failures after which the instance is unhealthy. Default: 2. */
-  readonly failureThreshold?: number;
+  readonly failureThreshold?: number | undefined;
 }
 
 /** Runs `work` once there is capacity, or returns without running it if `signal` aborts first. */

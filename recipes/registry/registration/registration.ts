@@ -8,7 +8,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
-import { waitTimeoutError, withOutcome } from "../../errors.ts";
+import { toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../../internal/leased-key/presence.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
@@ -114,9 +114,9 @@ export class Registration
     /** Emitted on every state transition. */
     state: [state: RegistrationState, previous: RegistrationState];
     /** An operation failed and is being retried, or an update was rejected. */
-    warning: [error: Error];
+    warning: [error: QuorateError];
     /** Emitted once, on the first final state. `error` is set for `failed`, and has the code `REPLACED` for `replaced`. */
-    close: [error: Error | undefined];
+    close: [error: QuorateError | undefined];
   }>
   implements AsyncDisposable
 {
@@ -175,13 +175,13 @@ export class Registration
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),
       onChange: (error) => this.#report(error),
-      onError: (error) => safeEmit(() => this.emit("warning", error as Error)),
+      onError: (error) => safeEmit(() => this.emit("warning", toQuorateError(error))),
     });
     this.#statusKey = new StatusKey({
       sessions,
       key: statusKey(client, this.service, this.registrationId),
       onRequest: (request) => this.#onRequest(request),
-      onError: (error) => safeEmit(() => this.emit("warning", error as Error)),
+      onError: (error) => safeEmit(() => this.emit("warning", toQuorateError(error))),
     });
     this.#probe =
       options.check === undefined
@@ -443,10 +443,9 @@ export class Registration
     }
     safeEmit(() => this.emit("state", state, previous));
     if (!isFinal(state) || isFinal(previous)) return;
+    const failure = error === undefined ? undefined : toQuorateError(error);
     const cause =
-      state === "replaced"
-        ? new QuorateError("REPLACED", `${this.key} was replaced by another process`)
-        : (error as Error | undefined);
+      state === "replaced" ? new QuorateError("REPLACED", `${this.key} was replaced by another process`) : failure;
     safeEmit(() => this.emit("close", cause));
   }
 }

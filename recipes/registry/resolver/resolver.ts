@@ -66,11 +66,11 @@ export class Resolver<M = unknown>
     /** Emitted after each change has been applied. */
     change: [change: ResolverChange<M>];
     /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
-    invalid: [key: string, error: Error];
+    invalid: [key: string, error: QuorateError];
     /** The watch failed and is being retried. */
     warning: [error: QuorateError];
-    /** The resolver or its client was closed. Emitted once. */
-    close: [];
+    /** The resolver or its client was closed. Emitted once. `error` is `undefined` in both cases. */
+    close: [error: QuorateError | undefined];
   }>
   implements AsyncDisposable
 {
@@ -278,7 +278,7 @@ export class Resolver<M = unknown>
     this.#list.end("resolver");
     await this.#file?.close();
     await this.#instances.range.close();
-    if (isFirst) safeEmit(() => this.emit("close"));
+    if (isFirst) safeEmit(() => this.emit("close", undefined));
   }
 
   /** Calls `close()` at the end of an `await using` block. */

@@ -111,7 +111,7 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
   return connect({
     ...readTimes(flags),
     // If the destination is restored, it loses writes that were already mirrored, so the mirror must stop.
-    onStoreReplaced: "reject",
+    storeReplacedPolicy: "reject",
     endpoints: withScheme([endpoint], isTls),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),

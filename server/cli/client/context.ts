@@ -111,7 +111,7 @@ export class CommandContext implements AsyncDisposable {
     endpoints: readonly string[],
     more: Pick<
       ClientOptions,
-      "loadBalancingPolicy" | "lazy" | "onStoreReplaced" | "followMembership" | "namespace"
+      "loadBalancingPolicy" | "lazy" | "storeReplacedPolicy" | "followMembership" | "namespace"
     > = {},
   ): Promise<Client> {
     this.#options ??= readClientOptions(this);
@@ -147,6 +147,6 @@ export class CommandContext implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(this.#clients.map((client) => client.close({ release: false })));
+    await Promise.all(this.#clients.map((client) => client.close({ revokeLeases: false })));
   }
 }

@@ -64,7 +64,7 @@ async function run(context: CommandContext): Promise<void> {
           ...options,
           ...identity,
           lazy: true,
-          onStoreReplaced: "follow",
+          storeReplacedPolicy: "follow",
         }),
       clusterTls: options.tls,
       host,

@@ -55,7 +55,7 @@ async function run(context: CommandContext): Promise<void> {
   using stop = onStop();
   // After a restore of the source, the mirror cannot tell which keys to delete at the destination.
   const source = await context.connect(await context.endpoints(), {
-    onStoreReplaced: "reject",
+    storeReplacedPolicy: "reject",
     followMembership: true,
     namespace: "",
   });

@@ -136,7 +136,7 @@ async function run(context: CommandContext): Promise<void> {
   await runService(context, async (logger) => {
     // The server may start before the cluster, and keeps working if the cluster is restored or replaced.
     const connect = (identity: CallerOptions) =>
-      connectTo(endpoints, flags, { ...shared, ...identity, lazy: true, onStoreReplaced: "follow" });
+      connectTo(endpoints, flags, { ...shared, ...identity, lazy: true, storeReplacedPolicy: "follow" });
     const client = await connect(options);
     const hasCertificate = (flags.context?.tls?.cert ?? flags.context?.tls?.certFile ?? flags.string("cert")) !== "";
     const consul = { connect, hasCertificate, registration, kvPrefixes };

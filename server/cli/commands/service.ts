@@ -35,7 +35,7 @@ const list: Command = {
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
     await using catalog = await registry
-      .openCatalog({ namePrefix: prefix, timeout })
+      .openCatalog({ startsWith: prefix, timeout })
       .catch(advise(context, "read", prefix));
     const services = summarizeServices(catalog);
     await print(context, { kind: "service-list", services });

@@ -82,12 +82,12 @@ export function statusText({ summary, instances }: ReleaseStatus, next: string |
   ].join("");
 }
 
-export function resultText(name: string, { outcome, version, stableVersion }: PublishResult): string {
+export function resultText(name: string, { state, version, stableVersion }: PublishResult): string {
   const stable = stableVersion === 0 ? "there is no stable version" : `the stable version is ${stableVersion}`;
   return {
     released: `Released version ${version} of ${name}.`,
     canary: `Released version ${version} of ${name} to the canaries.`,
     rolledBack: `Rolled back version ${version} of ${name}; ${stable}.`,
     unchanged: `Nothing to do for ${name}; ${stable}.`,
-  }[outcome];
+  }[state];
 }

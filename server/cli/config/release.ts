@@ -108,11 +108,11 @@ async function change(
     })
     .finally(() => bar.clear());
   warnAbout(context, result.warnings);
-  const next = result.outcome === "canary" ? suggestCommand(context, "finish", name) : undefined;
+  const next = result.state === "canary" ? suggestCommand(context, "finish", name) : undefined;
   await print(context, { ...result, next }, () =>
     lines([resultText(name, result), ...(next === undefined ? [] : [`Finish the rollout with: ${next}`])]),
   );
-  if (result.outcome === "rolledBack" && !isRollback) {
+  if (result.state === "rolledBack" && !isRollback) {
     const reason = escapeControls(result.reason ?? "no reason was given");
     throw new CommandError(`version ${result.version} was rolled back: ${reason}`, exitStatus.rolledBack);
   }

@@ -4,12 +4,12 @@ import { request as requestHttps } from "node:https";
 import type { SecureContextOptions } from "node:tls";
 
 export interface HttpTlsOptions extends Pick<SecureContextOptions, "passphrase"> {
-  readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[];
-  readonly cert?: string | Uint8Array;
-  readonly key?: string | Uint8Array;
+  readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
+  readonly cert?: string | Uint8Array | undefined;
+  readonly key?: string | Uint8Array | undefined;
   /** The name to verify in the server's certificate. Default: the endpoint's host. */
-  readonly serverName?: string;
-  readonly rejectUnauthorized?: boolean;
+  readonly serverName?: string | undefined;
+  readonly rejectUnauthorized?: boolean | undefined;
 }
 
 export interface HttpGetOptions {

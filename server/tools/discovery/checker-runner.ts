@@ -45,7 +45,7 @@ export class CheckerRunner {
     const { signal } = this.#abort;
     while (!signal.aborted) {
       try {
-        const settings = { namePrefix: prefix, allow, hostAddress, maxConcurrency, minInterval };
+        const settings = { startsWith: prefix, allow, hostAddress, maxConcurrency, minInterval };
         const checker = await new Registry(client).startHealthChecker({ ...settings, signal });
         checker.on("warning", (error) => logger.log("warn", "failed to run health checks", { error: String(error) }));
         checker.on("change", ({ service, id, check: { status, output } }) =>

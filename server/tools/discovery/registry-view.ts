@@ -187,7 +187,7 @@ export class RegistryView {
     let catalog: Catalog;
     try {
       catalog = await new Registry(client).openCatalog({
-        namePrefix: prefix,
+        startsWith: prefix,
         signal,
         timeout: Number.POSITIVE_INFINITY,
       });

@@ -51,7 +51,7 @@ export async function runLeases(args: readonly string[]): Promise<number> {
       `client: ${share((user + system) / 1e6)}\nserver: ${share(serverSeconds)}\n`,
   );
   // Skip revoking thousands of leases; the server is discarded anyway.
-  await client.close({ release: false });
+  await client.close({ revokeLeases: false });
   return held === options.leases ? 0 : 1;
 }
 

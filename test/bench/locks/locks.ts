@@ -100,7 +100,7 @@ async function contendHere(endpoint: string, contenders: number): Promise<Figure
   await first.release();
   await Promise.all(turns);
   unsubscribe("quorate:call", onCall);
-  await client.close({ release: false });
+  await client.close({ revokeLeases: false });
   // Subtract the release itself.
   return { handOversMs, callsPerRelease: calls / contenders - 1 };
 }

@@ -105,7 +105,7 @@ async function measure(endpoints: string, subscribers: number, runs: number) {
       }
     }
   } finally {
-    await Promise.all(clients.map((client) => client.close({ release: false })));
+    await Promise.all(clients.map((client) => client.close({ revokeLeases: false })));
   }
   return { bare: median(timesMs.bare), release: median(timesMs.release) };
 }

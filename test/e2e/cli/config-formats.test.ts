@@ -1,7 +1,7 @@
 // The templates of `quorate config render` and the variables of `quorate config exec`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { StaticConfigSource } from "../../../recipes/config/config-sources.ts";
+import type { ConfigSource, StaticConfigSource } from "../../../recipes/config/config-sources.ts";
 import { envSource } from "../../../recipes/index.ts";
 import { toVariables } from "../../../server/cli/config/environment.ts";
 import { parseTemplate } from "../../../server/cli/config/template.ts";
@@ -44,7 +44,7 @@ test("variables have the names and values that env() reads", async () => {
     APP_HOSTS: '["a","b"]',
     APP_NAME: "x y",
   });
-  const source = envSource({ prefix: "APP_", variables }) as StaticConfigSource;
+  const source = envSource({ prefix: "APP_", variables }) as ConfigSource & StaticConfigSource;
   assert.deepEqual((await source.read()).tree, tree);
   assert.deepEqual(toVariables({ "a=b-c": 1 }, ""), { A_B_C: "1" });
 });

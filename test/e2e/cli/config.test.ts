@@ -45,11 +45,11 @@ for (const target of targets()) {
       const file = join(tempDir(t), "values.yaml");
       writeFileSync(file, "http:\n  port: 8080\nhosts: [a, b]\n");
       assert.deepEqual(await json(["publish", name, file, "--create", "-m", "first \u001b[2J"]), {
-        outcome: "released",
+        state: "released",
         version: 1,
         stableVersion: 1,
       });
-      assert.equal((await json(["publish", name, file]))["outcome"], "unchanged");
+      assert.equal((await json(["publish", name, file]))["state"], "unchanged");
       const diff = await run("deploy", ["diff", name, "-", "-w", "simple"], { input: '{"http":{"port":81}}' });
       assert.equal(diff.stdout, '- http.port: 8080\n+ http.port: 81\n- hosts: ["a","b"]\n');
       assert.equal((await publish(name, { http: { port: 81 } }, ["--base-version=1"])).status, 0);
@@ -160,7 +160,7 @@ for (const target of targets()) {
       const rejected = await publish(name, { limit: 13 }, ["--canary-instances=a", "--wait"]);
       assert.equal(rejected.status, 8);
       assert.match(rejected.stderr, /version 2 was rolled back: .*\ba\b.*unlucky/);
-      assert.equal(JSON.parse(rejected.stdout).outcome, "rolledBack");
+      assert.equal(JSON.parse(rejected.stdout).state, "rolledBack");
 
       const passed = await publish(name, { limit: 2 }, ["--canary-labels=id=a", "--bake-time=0s", "--wait"]);
       assert.equal(passed.status, 0, passed.stderr);
@@ -188,7 +188,7 @@ for (const target of targets()) {
         sources: [releaseSource(cluster.app, name, { instance: "b" })],
       });
       const canary = await publish(name, { limit: 13 }, ["--canary-instances=b", "--bake-time=0s"]);
-      assert.equal(JSON.parse(canary.stdout).outcome, "canary");
+      assert.equal(JSON.parse(canary.stdout).state, "canary");
       assert.equal((await run("deploy", ["promote", name])).status, 8);
       const restored = await run("deploy", ["rollback", name, "--to=2", "--force"]);
       assert.match(restored.stderr, /a rejected version 8: limit: unlucky/);
@@ -330,9 +330,9 @@ for (const target of targets()) {
       await (await startPod("pod-2")).close();
       await using pod = await startPod("pod-3");
       assert.equal((await run("deploy", ["widen", name])).status, 128);
-      assert.equal((await json(["widen", name, "--canary-instances=b"]))["outcome"], "canary");
+      assert.equal((await json(["widen", name, "--canary-instances=b"]))["state"], "canary");
       assert.deepEqual([pod.current.limit, b.current.limit, c.current.limit], [2, 2, 1]);
-      assert.equal((await json(["widen", name, "--canary-percent=100", "--wait"]))["outcome"], "released");
+      assert.equal((await json(["widen", name, "--canary-percent=100", "--wait"]))["state"], "released");
     });
 
     test("an interrupted wait leaves the canary, which promote then releases", async (t) => {

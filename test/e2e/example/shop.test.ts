@@ -15,7 +15,7 @@ test("the shop takes orders, survives a crash, applies a release and shuts down 
     [100, 101].map((price, index) => ({ number: index + 1, price })),
   );
   const release = await new ConfigReleases(client, "config/prices").publish({ discountPercent: 50 }, { wait: true });
-  assert.equal(release.outcome, "released");
+  assert.equal(release.state, "released");
 
   const victim = shop.pids("prices")[0]!;
   process.kill(victim, "SIGKILL");

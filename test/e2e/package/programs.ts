@@ -59,6 +59,7 @@ require("quorate-client").connect(process.env.${endpointVariable}).then(async (c
 
 /** Uses important types, so that a wrong or missing declaration fails to compile. */
 export const typedProgram = `${importLine}
+import * as api ${from("quorate-client")};
 import type { KeyValue, WatchBatch } ${from("quorate-client")};
 import { type Endpoint, HeldLock, Registry, Session } ${from("quorate-client")};
 ${program}
@@ -69,6 +70,55 @@ export const addressOf = (endpoint: Endpoint): string => endpoint.address;
 // @ts-expect-error A declaration that could not be found would be any, and everything would compile.
 export const wrong: number = new IndeterminateError("lost").code;
 export const classes = [Registry, Session];
+
+// @ts-expect-error Only connect() creates a client.
+export const newClient = () => new api.Client();
+// @ts-expect-error Only loadConfig() creates a configuration.
+export const newConfig = () => new api.Config();
+// @ts-expect-error Only connectService() creates a service.
+export const newService = () => new api.QuorateService();
+// The signature of app.get() in NestJS.
+declare function inject<T = any>(token: (new (...args: any[]) => T) | Function | string): T;
+export const injected = (): api.Kv => inject(api.Client).kv;
+// @ts-expect-error The result is a client, not any.
+export const injectedWrongly = (): number => inject(api.Client);
+export const errors = [new api.QuorateError("UNAVAILABLE", "down", { outcome: "unknown" }), new api.TimeoutError("late")];
+// @ts-expect-error The first argument is a code.
+export const errorWithoutCode = () => new api.QuorateError("down");
+
+export async function typeArguments(client: api.Client, codec: api.Codec<number>): Promise<number | undefined> {
+  // @ts-expect-error Without a codec, values are strings.
+  await client.kv.get<number>("k");
+  // @ts-expect-error
+  await client.kv.get<number>("k", { serializable: true });
+  // @ts-expect-error
+  await client.kv.list<number>("k", {});
+  // @ts-expect-error
+  await client.kv.delete<number>("k", {});
+  // @ts-expect-error
+  client.kv.scan<number>({ prefix: "k" }, {});
+  // @ts-expect-error
+  client.kv.history<number>("k", {});
+  // @ts-expect-error
+  client.watch<number>("k", {});
+  // @ts-expect-error
+  client.namespace("n/").watch<number>("k", {});
+  // @ts-expect-error
+  client.watchCollection<number>({ prefix: "k" }, {});
+  // @ts-expect-error
+  api.op.get<number>("k", {});
+  // @ts-expect-error
+  api.op.list<number>("k", {});
+  // @ts-expect-error
+  api.op.delete<number>("k", {});
+  // @ts-expect-error Without a schema, metadata is unknown.
+  await new Registry(client).resolve<number>("service", {});
+  return (await client.kv.get("k", { codec }))?.value;
+}
+
+export const source: api.ConfigSource = api.defaultsSource({});
+// @ts-expect-error Custom sources are not supported.
+export const customSource: api.ConfigSource = { kind: "static", name: "custom" };
 `;
 
 /**
@@ -127,6 +177,12 @@ class Locked {
   async get(@Param("id") id: string): Promise<string> {
     return id + " " + typeof currentLock().token;
   }
+}
+
+export class Mismatched {
+  // @ts-expect-error The name's parameter is not the method's.
+  @WithLock((id: number) => "locks/" + id)
+  async get(_id: string): Promise<void> {}
 }
 
 const connection = { endpoints: process.env[${JSON.stringify(endpointVariable)}] ?? "" };

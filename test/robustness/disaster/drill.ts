@@ -73,6 +73,6 @@ export async function runDrill(site: Site, { backups, sessionTtlSeconds }: Drill
     }
     assert(!statuses.has("rejected"));
   } finally {
-    await Promise.all(clients.map((client) => client.close({ release: false })));
+    await Promise.all(clients.map((client) => client.close({ revokeLeases: false })));
   }
 }

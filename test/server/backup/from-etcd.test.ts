@@ -42,7 +42,7 @@ for (const dir of dirs.slice(0, iterations(1, 2))) {
       await admin.auth.enable();
     }
     const client = await connect({ endpoints, credentials: app });
-    t.after(() => client.close({ release: false }));
+    t.after(() => client.close({ revokeLeases: false }));
     const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
     await client.kv.put("app/cache", "leased", { leaseId });
     const lock = await new Mutex(client, "app/lock", { session: { ttl: "1h" } }).acquire();

@@ -35,7 +35,7 @@ test("quotas and rate limits", async (t) => {
   const clients: Client[] = [];
   t.after(async () => {
     clock.start();
-    await Promise.all(clients.map((client) => client.close({ release: false })));
+    await Promise.all(clients.map((client) => client.close({ revokeLeases: false })));
     await member.close();
     clock.close();
   });

@@ -7,9 +7,9 @@ import { startTestServer } from "../../../server/testing/index.ts";
 
 async function start(t: TestContext) {
   const server = await startTestServer();
-  const clients: { close(options: { release: boolean }): Promise<void> }[] = [];
+  const clients: { close(options: { revokeLeases: boolean }): Promise<void> }[] = [];
   t.after(async () => {
-    for (const client of clients) await client.close({ release: false });
+    for (const client of clients) await client.close({ revokeLeases: false });
     await server.close();
   });
   const open = async (options: Partial<ClientOptions> = {}) => {

@@ -128,7 +128,7 @@ export const configRoutes: readonly Route[] = [
 ];
 
 function unlessRolledBack(result: PublishResult): PublishResult {
-  if (result.outcome !== "rolledBack") return unlessRejected(result);
+  if (result.state !== "rolledBack") return unlessRejected(result);
   throw new ApiError("CONFLICT", `version ${result.version} was rolled back: ${result.reason}`, result);
 }
 

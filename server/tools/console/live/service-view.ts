@@ -62,7 +62,7 @@ export class ServiceView implements PooledView {
 
   static async start(client: Client, prefix: string, clock: Clock): Promise<ServiceView> {
     const registry = new Registry(client);
-    const catalog = await registry.openCatalog({ namePrefix: prefix, includeParent: true, timeout: requestTimeoutMs });
+    const catalog = await registry.openCatalog({ startsWith: prefix, includeParent: true, timeout: requestTimeoutMs });
     return new ServiceView(registry, catalog, clock);
   }
 

@@ -52,7 +52,7 @@ export const jobs: Workload = (cluster) => {
         await runOnce(
           app.client,
           name,
-          ({ finish }) => app.dwell().then(() => finish(put(app, "once", name))),
+          ({ done }) => app.dwell().then(() => done(put(app, "once", name))),
           app.options,
         );
         tasks.told.set(name, "applied");

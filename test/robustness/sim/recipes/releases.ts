@@ -70,11 +70,8 @@ export const config: Workload = (cluster) => {
 
   async function widen(app: App, publisher: ConfigReleases): Promise<void> {
     const waiting = app.pick([{ wait: false }, { wait: true, autoPromote: false }]);
-    const { outcome } = await publisher.widen(
-      { percent: 100 },
-      { ...waiting, timeout: 8000, onProgress: checkVerdict },
-    );
-    if (outcome === "canary") world.note("canary widened");
+    const { state } = await publisher.widen({ percent: 100 }, { ...waiting, timeout: 8000, onProgress: checkVerdict });
+    if (state === "canary") world.note("canary widened");
   }
 
   function checkValues(host: string, values: ConfigTree): void {
@@ -101,13 +98,13 @@ export const config: Workload = (cluster) => {
     const own = { tag, [`only${tag}`]: tag };
     const values = { ...own, nested: own, breaksJoiners, ...(breaks && { breaks }) };
     published.push({ values, canaries, breaks });
-    const { outcome } = await publisher.publish(values, {
+    const { state } = await publisher.publish(values, {
       ...{ message: String(tag), canary, bakeTime: app.pick([0, 300]) },
       ...{ wait: app.random.below(4) > 0, timeout: 8000, onProgress: checkVerdict },
     });
-    if (outcome === "rolledBack") world.note("canary rolled back");
-    if (outcome === "released") world.note("release promoted");
-    if (outcome === "released" && breaks !== undefined) fail("a rejected canary was promoted");
+    if (state === "rolledBack") world.note("canary rolled back");
+    if (state === "released") world.note("release promoted");
+    if (state === "released" && breaks !== undefined) fail("a rejected canary was promoted");
   }
 
   return {

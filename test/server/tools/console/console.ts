@@ -25,7 +25,7 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
         namespace,
         ...(tls === undefined ? {} : { tls }),
         lazy: true,
-        onStoreReplaced: "follow",
+        storeReplacedPolicy: "follow",
         ...identity,
       }),
     clusterTls: tls,

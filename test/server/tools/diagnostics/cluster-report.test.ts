@@ -124,7 +124,7 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
       ["endpoint.dead", "endpoint.dead", "endpoint.dead"],
     );
   } finally {
-    await client.close({ release: false });
+    await client.close({ revokeLeases: false });
     await Promise.all(servers.map((server) => server.dispose()));
   }
 });
