@@ -258,13 +258,13 @@ export class Session
 /** Completes `options` with those of the client's default session. */
 export function withClientDefaults<Options extends SessionOptions>(client: Client, options: Options): Options {
   const defaults = client.sessionOptions;
-  return {
-    ...options,
-    ttl: options.ttl ?? defaults.ttl,
+  const {
+    ttl = defaults.ttl,
     // A margin is chosen for its TTL.
-    margin: options.margin ?? (options.ttl === undefined ? defaults.margin : undefined),
-    revokeOnDisconnect: options.revokeOnDisconnect ?? defaults.revokeOnDisconnect,
-  };
+    margin = options.ttl === undefined ? defaults.margin : undefined,
+    revokeOnDisconnect = defaults.revokeOnDisconnect,
+  } = options;
+  return { ...options, ttl, margin, revokeOnDisconnect };
 }
 
 /**
