@@ -10,9 +10,16 @@ export interface Clock {
    * Calls `callback` once, after `delayMs`, which may be as long as `Infinity`.
    *
    * @param options `ref`: whether the timer keeps the process alive. Default `false`.
-   * @returns The timer. `cancel` does nothing once it has fired or was canceled.
+   * @returns The timer.
    */
-  setTimer(delayMs: number, callback: () => void, options?: { readonly ref?: boolean }): { cancel(): void };
+  setTimer(
+    delayMs: number,
+    callback: () => void,
+    options?: { readonly ref?: boolean },
+  ): {
+    /** Stops the timer. Does nothing once it has fired or was canceled. */
+    cancel(): void;
+  };
   /** Calls `callback` after pending I/O has been handled, like `setImmediate`. */
   nextTurn(callback: () => void): void;
 }

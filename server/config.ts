@@ -133,7 +133,7 @@ export interface ApiConfig {
   readonly authToken: TokenSettings;
   /** bcrypt cost factor for new passwords, from 4 to 31. Default 10. */
   readonly bcryptCost: number;
-  /** The etcd version reported to clients. Default {@link defaultApiVersion}. */
+  /** The etcd version reported to clients. Default `3.6.0`. */
   readonly apiVersion: string;
 }
 

@@ -1,4 +1,7 @@
 // Entry point for embedding a member in another program.
+
+/** @module quorate/server */
+
 export type { MemberConfig } from "./config.ts";
 export { DataDirLockedError } from "./datadir/dir-lock.ts";
 export { StartError } from "./datadir/identity.ts";

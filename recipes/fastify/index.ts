@@ -1,6 +1,8 @@
 // Entry point of `quorate-client/fastify`. Values are imported only through `everything.ts`, which the CommonJS build replaces
 // with the main bundle, so that each class exists once.
 
+/** @module quorate-client/fastify */
+
 import type { FastifyInstance, FastifyPluginAsync } from "fastify";
 import { connectService, type QuorateService, type ServiceOptions } from "../everything.ts";
 

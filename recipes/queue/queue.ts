@@ -124,6 +124,13 @@ export class Queue<T = string> {
    *
    * @throws {InvalidArgumentError} `retry.maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
    */
+  constructor(client: Client, name: string, options: QueueOptions<T> & { readonly codec: Codec<T> });
+  /** Without a codec, values are strings, so `T` must be `string`. */
+  constructor(
+    client: Client,
+    name: string,
+    ...options: string extends T ? [options?: QueueOptions<T>] : [needsCodec: never]
+  );
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
     checkOptions(options, ["codec", "retry", "session", "idRetention", "keyLayout"], "Queue");
     checkChoice(options.keyLayout, ["prefix", "go"], "keyLayout");

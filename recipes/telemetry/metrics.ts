@@ -26,15 +26,15 @@ interface PrometheusRegistry {
 /** The subset of the `prom-client` module that {@link collectMetrics} uses. */
 export interface PrometheusModule {
   readonly register: PrometheusRegistry;
-  /** @hidden */
+  /** The module's export `Counter`. */
   readonly Counter: new (
     configuration: MetricConfiguration,
   ) => { inc(labels: Labels, value: number): void };
-  /** @hidden */
+  /** The module's export `Gauge`. */
   readonly Gauge: new (
     configuration: MetricConfiguration,
   ) => { set(labels: Labels, value: number): void };
-  /** @hidden */
+  /** The module's export `Histogram`. */
   readonly Histogram: new (
     configuration: MetricConfiguration,
   ) => { observe(labels: Labels, value: number): void };

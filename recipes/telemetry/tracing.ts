@@ -27,12 +27,12 @@ interface Span {
 
 /** The subset of the `@opentelemetry/api` module that {@link traceSpans} uses. */
 export interface OpenTelemetryModule {
-  /** @hidden */
+  /** The module's export `trace`. */
   readonly trace: {
     getTracer(name: string): { startSpan(name: string, options: SpanOptions, context: never): Span };
     getSpan(context: never): unknown;
   };
-  /** @hidden */
+  /** The module's export `context`. */
   readonly context: { active(): unknown };
   readonly SpanKind: { readonly CLIENT: number; readonly INTERNAL: number };
   readonly SpanStatusCode: { readonly ERROR: number };

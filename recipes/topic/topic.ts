@@ -63,6 +63,13 @@ export class Topic<T = string> {
    *
    * @throws {InvalidArgumentError} `retention` is less than 10 s.
    */
+  constructor(client: Client, name: string, options: TopicOptions<T> & { readonly codec: Codec<T> });
+  /** Without a codec, values are strings, so `T` must be `string`. */
+  constructor(
+    client: Client,
+    name: string,
+    ...options: string extends T ? [options?: TopicOptions<T>] : [needsCodec: never]
+  );
   constructor(client: Client, name: string, options: TopicOptions<T> = {}) {
     checkClient(client);
     checkOptions(options, ["codec", "retention"], "Topic");

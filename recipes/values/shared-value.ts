@@ -51,6 +51,13 @@ export class SharedValue<T = string> {
   readonly #codec: Codec<T>;
 
   /** Sends no requests. `name` is the value's key and must not be empty. */
+  constructor(client: Client, name: string, options: SharedValueOptions<T> & { readonly codec: Codec<T> });
+  /** Without a codec, values are strings, so `T` must be `string`. */
+  constructor(
+    client: Client,
+    name: string,
+    ...options: string extends T ? [options?: SharedValueOptions<T>] : [needsCodec: never]
+  );
   constructor(client: Client, name: string, options: SharedValueOptions<T> = {}) {
     checkOptions(options, ["codec", "session"], "SharedValue");
     this.#client = client;

@@ -27,16 +27,19 @@ import {
 
 /** The subset of the `@grpc/grpc-js` module that {@link Registry.createGrpcChannel} uses. `C` is its `Channel`. */
 export interface GrpcModule<C> {
-  /** @hidden */
+  /** The module's export `Channel`. */
   readonly Channel: new (
     target: string,
     credentials: never,
     options: never,
   ) => C;
-  /** @hidden */
+  /** The module's export `Metadata`. */
   readonly Metadata: new () => unknown;
-  /** @hidden */
-  readonly credentials: { createInsecure(): unknown };
+  /** The module's export `credentials`. */
+  readonly credentials: {
+    /** Returns credentials without TLS. */
+    createInsecure(): unknown;
+  };
 }
 
 /** Options of {@link Registry.createGrpcChannel}. */

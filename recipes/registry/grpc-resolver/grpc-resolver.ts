@@ -68,8 +68,9 @@ type GrpcResolverModule = Parameters<typeof registerGrpcResolver>[0];
  *
  * @experimental
  */
-export interface GrpcResolverOptions
-  extends Pick<LoadBalancingOptions, "filter" | "nested" | "keepLast" | "preferredZones"> {
+export interface GrpcResolverOptions extends Pick<LoadBalancingOptions, "nested" | "keepLast" | "preferredZones"> {
+  /** Only endpoints for which this returns `true` are listed. Evaluated again on every change. */
+  readonly filter?: NonNullable<LoadBalancingOptions["filter"]>;
   /** URI scheme of the targets. Default: `quorate`. */
   readonly scheme?: string | undefined;
   /** URI authority of the targets, to select one of several registries: `quorate://east/billing`. Default: none. */

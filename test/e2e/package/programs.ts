@@ -61,15 +61,15 @@ require("quorate-client").connect(process.env.${endpointVariable}).then(async (c
 export const typedProgram = `${importLine}
 import * as api ${from("quorate-client")};
 import type { KeyValue, WatchBatch } ${from("quorate-client")};
-import { type Endpoint, HeldLock, Registry, Session } ${from("quorate-client")};
+import { type Endpoint, type HeldLock, Registry } ${from("quorate-client")};
 ${program}
 export const text = (entry: KeyValue<string>): string => entry.value;
 export const revisionOf = (batch: WatchBatch<string>): bigint => batch.revision;
-export const isHeld = (lock: unknown): boolean => lock instanceof HeldLock && lock.signal.aborted === false;
+export const isHeld = (lock: HeldLock): boolean => lock.signal.aborted === false;
 export const addressOf = (endpoint: Endpoint): string => endpoint.address;
 // @ts-expect-error A declaration that could not be found would be any, and everything would compile.
 export const wrong: number = new IndeterminateError("lost").code;
-export const classes = [Registry, Session];
+export const classes = [Registry, api.Mutex];
 
 // @ts-expect-error Only connect() creates a client.
 export const newClient = () => new api.Client();
@@ -111,6 +111,12 @@ export async function typeArguments(client: api.Client, codec: api.Codec<number>
   api.op.list<number>("k", {});
   // @ts-expect-error
   api.op.delete<number>("k", {});
+  // @ts-expect-error
+  new api.Queue<number>(client, "q");
+  // @ts-expect-error
+  new api.Topic<number>(client, "t", {});
+  // @ts-expect-error
+  new api.SharedValue<number>(client, "v");
   // @ts-expect-error Without a schema, metadata is unknown.
   await new Registry(client).resolve<number>("service", {});
   return (await client.kv.get("k", { codec }))?.value;
