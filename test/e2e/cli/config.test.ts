@@ -172,7 +172,7 @@ for (const target of targets()) {
       const { json, publish, run } = cluster;
       const name = "config/default";
       await publish(name, { limit: 1 });
-      assert.equal((await run("deploy", ["publish", "config/defualt", "-"], { input: "limit: 2" })).status, 7);
+      assert.equal((await run("deploy", ["publish", "config/defualt", "-"], { input: "limit: 2" })).status, 1);
       await using a = await startInstance(name, "a");
       for (const flags of [[], ["--canary-percent=100"]]) {
         const { status, stderr } = await run("deploy", ["publish", name, "-", ...flags], { input: "limit: 13" });
@@ -244,7 +244,7 @@ for (const target of targets()) {
     test("set and unset change single values, and print no secret", async () => {
       const { json, run } = cluster;
       const [name, env] = ["config/set", { QUORATECTL_ENCRYPTION_KEYS: await keygen() }];
-      assert.equal((await run("deploy", ["set", name, "a=1"])).status, 7);
+      assert.equal((await run("deploy", ["set", name, "a=1"])).status, 1);
       await json(["set", name, "--create", "a=1", 'b.c="2"', "d=1.10", "e=x=y,z", 'f=["g"]', "old=true"]);
       await json(["set", name, "--from-file=pin=-", "--secret=pin"], { input: "1234\n", env });
       await json(["unset", name, "old"]);
