@@ -114,7 +114,7 @@ test("path parameters are decoded exactly once", async () => {
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   const name = "a\n%41/订单";
-  await client.kv.put(`${name}/b:1`, JSON.stringify({ Op: 0, Addr: "b:1", Metadata: null }));
+  await client.kv.put(`services/${name}/b:1`, JSON.stringify({ Op: 0, Addr: "b:1", Metadata: null }));
   const { instances } = await waitForLine<ServiceUpdate>(server, `/services/${encodeURIComponent(name)}`);
   assert.equal(instances[0]?.address, "b:1");
 });

@@ -262,7 +262,9 @@ testEachStore("indexes are valid across servers of the same store", async (store
   await using world = await start(store, shop, { clock });
   const { client, discovery: older } = world;
   for (let revision = 0; revision < 3; revision++) await client.kv.put("elsewhere", "a text");
-  await using younger = await startDiscovery(client);
+  // Like a real server, it has its own client. etcd ignores a progress request on a stream with a watch that has just started.
+  await using otherClient = await connect({ endpoints: store.endpoint, ...lenientLiveness });
+  await using younger = await startDiscovery(otherClient);
   const path = "/v1/health/service/web";
   const [atOlder, atYounger] = [await older.get(path), await younger.get(path)];
   assert(atYounger.index > atOlder.index, "it does not know that nothing has changed before it came");
