@@ -3,7 +3,6 @@ export { parseConfigDocument, parseValue } from "./config/config-value.ts";
 export { encryptionKeysVariable, splitKeys } from "./config/releases/release-secrets.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
-export { detectLayout } from "./queue/layout-marker.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";
 export { ProbeAllowList } from "./registry/persistent/allow-list.ts";

@@ -5,14 +5,13 @@ import type { Sessions } from "../session/session-source.ts";
 import type { RetentionLeases } from "../topic/retention-leases.ts";
 import { IdempotentWriter } from "../values/idempotent-writer.ts";
 import type { QueueLayout } from "./layout.ts";
-import type { LayoutMarker } from "./layout-marker.ts";
+import type { LayoutSelector } from "./layout-selector.ts";
 
 export interface QueueContext {
   readonly name: string;
   readonly client: Client;
   readonly sessions: Sessions;
-  readonly layout: QueueLayout;
-  readonly marker: LayoutMarker;
+  readonly layouts: LayoutSelector;
   /** Number of deliveries after which an item is dead-lettered. */
   readonly maxAttempts: number;
   /** Returns the redelivery delay in milliseconds after `failures` failures. */
@@ -26,7 +25,8 @@ export interface QueueContext {
  * the call at once, and with the certainty that nothing was written.
  */
 export async function connectedWriter(
-  { client, sessions, name, layout }: QueueContext,
+  { client, sessions, name }: QueueContext,
+  layout: QueueLayout,
   deadline: WaitDeadline,
 ): Promise<IdempotentWriter> {
   if (connectionError(client) !== undefined) await retryRead(deadline, (signal) => client.waitForReady({ signal }));

@@ -5,7 +5,8 @@ import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { QueueContext } from "./context.ts";
-import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
+import { dueImmediately, type ItemRecord } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
 import { removeItem, type StoredItem } from "./lookup.ts";
 
 export interface StoredDeadLetter {
@@ -21,15 +22,23 @@ const maxReads = 100;
 /** Reads up to `limit` dead letters with their reasons. */
 export async function readDeadLetters(
   client: Client,
-  layout: QueueLayout,
+  { all }: Layouts,
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly StoredDeadLetter[]> {
-  const { items } = await client.kv.list({ prefix: layout.deadLetters }, { limit, codec: bytesCodec, signal });
-  const found = items.flatMap((kv) => {
-    const record = layout.recordOf(kv);
-    return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];
-  });
+  const list = all.map(({ deadLetters }) => op.list({ prefix: deadLetters }, { limit, codec: bytesCodec }));
+  const { responses } = await client
+    .txn()
+    .then(...list)
+    .commit({ signal });
+  const found = all
+    .flatMap((layout, index) =>
+      responses[index]!.items.flatMap((kv) => {
+        const record = layout.recordOf(kv);
+        return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];
+      }),
+    )
+    .slice(0, limit);
   const letters: StoredDeadLetter[] = [];
   while (found.length > 0) {
     const page = found.splice(0, maxReads);
@@ -86,11 +95,12 @@ export class DeadLetterQueue<T> {
     if (!Number.isInteger(limit) || limit < 1) {
       throw new InvalidArgumentError(`invalid limit: expected a positive integer, got ${limit}`);
     }
-    const { client, name, layout, marker } = this.#context;
-    const letters = await waitForCluster(client, `queue ${name}`, waitOptions, async (deadline) => {
-      await marker.check(deadline);
-      return retryRead(deadline, (signal) => readDeadLetters(client, layout, limit, signal));
-    });
+    const { client, name, layouts } = this.#context;
+    const letters = await waitForCluster(client, `queue ${name}`, waitOptions, (deadline) =>
+      layouts.run("read", deadline, (selected) =>
+        retryRead(deadline, (signal) => readDeadLetters(client, selected, limit, signal)),
+      ),
+    );
     return Promise.all(
       letters.map(async ({ record: { id, priority, failures }, value, reason }) => {
         return { id, value: await this.#decode(value), priority, failures, reason };
@@ -100,8 +110,7 @@ export class DeadLetterQueue<T> {
 
   /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */
   async retry(id: string, options: CallOptions = {}): Promise<boolean> {
-    const { layout } = this.#context;
-    const requeue = async ({ info, record }: StoredItem, signal: AbortSignal) => {
+    const requeue = async ({ layout, info, record }: StoredItem, signal: AbortSignal) => {
       const stored = await this.#context.client.kv.get(info.key, { codec: bytesCodec, signal });
       // If the item is gone, the transaction's condition fails.
       if (stored === undefined) return [];
@@ -114,7 +123,7 @@ export class DeadLetterQueue<T> {
 
   /** Deletes a dead letter, which frees its ID, even if the store is full. Returns `false` if it does not exist. */
   async discard(id: string, options: CallOptions = {}): Promise<boolean> {
-    const forget = async ({ record }: StoredItem) => this.#context.layout.forget(record);
+    const forget = async ({ layout, record }: StoredItem) => layout.forget(record);
     return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, forget)) === "removed";
   }
 

@@ -13,6 +13,7 @@ import { type Candidate, Finder } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
 import { type Claim, QueueItem } from "./item.ts";
 import { type QueueLayout, recordText } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
 
 interface Taker {
   readonly deadline: WaitDeadline;
@@ -43,8 +44,8 @@ export class Fetcher {
   readonly #claiming = new Set<Promise<unknown>>();
   /** Set while takers are being served. */
   #serving: AbortController | undefined;
-  /** Stops the watches of {@link #serving}. */
-  #watches: AbortController | undefined;
+  /** The watches of {@link #serving}, and the number of layouts that they cover. */
+  #watches: { readonly layouts: number; readonly stop: () => void } | undefined;
   #idleTimer: Timer | undefined;
   #sweepTimer: Timer | undefined;
   #wake: (() => void) | undefined;
@@ -63,7 +64,7 @@ export class Fetcher {
     this.#context = context;
     this.#client = context.client;
     this.#isolatesSuspects = isolatesSuspects;
-    this.#finder = new Finder(context.client, context.layout);
+    this.#finder = new Finder(context.client);
     this.#suspectSlot = SuspectSlot.of(context.client);
   }
 
@@ -107,7 +108,7 @@ export class Fetcher {
     this.#idleTimer?.cancel();
     this.#serving?.abort();
     this.#serving = undefined;
-    this.#watches?.abort();
+    this.#watches?.stop();
     this.#watches = undefined;
     this.#finder.forgetDelayed();
     this.#notify();
@@ -137,29 +138,32 @@ export class Fetcher {
 
   // --- watches ---
 
-  #watch(): void {
-    if (this.#watches !== undefined) return;
-    this.#watches = new AbortController();
-    const { signal } = this.#watches;
-    const { layout } = this.#context;
+  #watch({ own, all }: Layouts): void {
+    if (this.#watches?.layouts === all.length) return;
+    this.#watches?.stop();
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#watches = { layouts: all.length, stop: () => controller.abort() };
     // Claims may have expired while nothing was watched.
     this.#isSweepDue = true;
     // Ignore unrelated keys in the range.
     const onReady = (changed: readonly ChangedKey[] | undefined): void => {
-      if (changed === undefined || changed.some(({ key }) => layout.hasReadyForm(key))) this.#notify();
+      if (changed === undefined || changed.some(({ key }) => own.hasReadyForm(key))) this.#notify();
     };
-    const watching = follow(this.#client, layout.ready, { signal, only: "put", onChange: onReady });
+    const watching = follow(this.#client, own.ready, { signal, only: "put", onChange: onReady });
     // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
     void watching.then(() => (signal.aborted ? undefined : this.close()));
-    const onWork = (changed: readonly ChangedKey[] | undefined): void => {
-      if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
-    };
-    const onDelayed = (changed: readonly ChangedKey[] | undefined): void => {
-      this.#finder.onDelayed(changed);
-      this.#notify();
-    };
-    void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
-    void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
+    for (const layout of all) {
+      const onWork = (changed: readonly ChangedKey[] | undefined): void => {
+        if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
+      };
+      const onDelayed = (changed: readonly ChangedKey[] | undefined): void => {
+        this.#finder.onDelayed(layout, changed);
+        this.#notify();
+      };
+      void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
+      void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
+    }
   }
 
   #sweepSoon(): void {
@@ -190,15 +194,16 @@ export class Fetcher {
 
   /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
   async #serve(serving: AbortSignal): Promise<number> {
-    const { name, sessions, marker } = this.#context;
+    const { name, sessions, layouts } = this.#context;
     const deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
     try {
       while (this.#takers.size > 0) {
         // A lost session is replaced here; the takers do not need to know.
         const session = await sessions.get(deadline.signal, deadline.onError);
         const present = [...this.#takers];
-        await marker.ensure(deadline);
-        const sleepMs = await this.#fetch(session, deadline).catch((error) => this.#freeQuota(error, deadline));
+        const sleepMs = await layouts.run("write", deadline, (selected) =>
+          this.#fetch(selected, session, deadline).catch((error) => this.#freeQuota(error, selected.own, deadline)),
+        );
         if (sleepMs === undefined) continue;
         for (const taker of present) {
           taker.hasSeenAll = true;
@@ -213,15 +218,15 @@ export class Fetcher {
   }
 
   /** Tries to claim an item for each taker. If there is nothing to claim, returns the milliseconds to sleep. */
-  async #fetch(session: Session, deadline: WaitDeadline): Promise<number | undefined> {
+  async #fetch(layouts: Layouts, session: Session, deadline: WaitDeadline): Promise<number | undefined> {
     deadline.signal.throwIfAborted();
-    this.#watch();
-    if (this.#isSweepDue) await this.#sweep(deadline);
+    this.#watch(layouts);
+    if (this.#isSweepDue) await this.#sweep(layouts, deadline);
     if (this.#isolatesSuspects && this.#holdsSuspect) return Number.POSITIVE_INFINITY;
     const count = Math.min(maxClaims, this.#takers.size);
     if (count === 0) return undefined;
     const includeSuspects = this.#suspectSlot.isFree(this.#notify);
-    const { candidates, sleepMs } = await this.#finder.find({ count, includeSuspects, deadline });
+    const { candidates, sleepMs } = await this.#finder.find({ layouts, count, includeSuspects, deadline });
     deadline.signal.throwIfAborted();
     if (candidates.length === 0) return sleepMs;
     // A suspect is claimed on its own, after the items before it.
@@ -229,7 +234,7 @@ export class Fetcher {
     if (suspectAt === 0 && !this.#suspectSlot.isFree(this.#notify)) return undefined;
     if (suspectAt === 0 && this.#isolatesSuspects && this.#held > 0) return sleepMs;
     const selected = suspectAt === -1 ? candidates : candidates.slice(0, Math.max(1, suspectAt));
-    const claiming = this.#claimAll(selected, session);
+    const claiming = this.#claimAll(selected, layouts.own, session);
     this.#claiming.add(claiming);
     await claiming.finally(() => this.#claiming.delete(claiming));
     return undefined;
@@ -239,9 +244,9 @@ export class Fetcher {
    * Deletes some failure reasons if `error` is a quota rejection. They can use up the quota's reserve for claims, and
    * only a claim leads to their removal. Rethrows `error` if it is another one, or if there are no reasons.
    */
-  async #freeQuota(error: unknown, { signal }: WaitDeadline): Promise<undefined> {
+  async #freeQuota(error: unknown, layout: QueueLayout, { signal }: WaitDeadline): Promise<undefined> {
     if (!(error instanceof QuorateError) || error.code !== "QUOTA_EXCEEDED") throw error;
-    const reasons = await this.#client.kv.keys({ prefix: this.#context.layout.reasons }, { limit: maxClaims, signal });
+    const reasons = await this.#client.kv.keys({ prefix: layout.reasons }, { limit: maxClaims, signal });
     if (reasons.length === 0) throw error;
     const deletes = reasons.map(({ keyBytes }) => op.delete(keyBytes));
     await this.#client
@@ -253,18 +258,20 @@ export class Fetcher {
     return undefined;
   }
 
-  async #sweep(deadline: WaitDeadline): Promise<void> {
+  async #sweep({ all }: Layouts, deadline: WaitDeadline): Promise<void> {
     this.#isSweepDue = false;
+    const sweep = (layout: QueueLayout) =>
+      retry(deadline, (signal) => requeueAbandoned(this.#context, layout, signal), { limit: deadline.signal });
     try {
-      await retry(deadline, (signal) => requeueAbandoned(this.#context, signal), { limit: deadline.signal });
+      await Promise.all(all.map(sweep));
     } catch (error) {
       this.#isSweepDue = true;
       throw error;
     }
   }
 
-  async #claimAll(candidates: readonly Candidate[], session: Session): Promise<void> {
-    const results = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, session)));
+  async #claimAll(candidates: readonly Candidate[], layout: QueueLayout, session: Session): Promise<void> {
+    const results = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, layout, session)));
     // Deliver the successful claims before handling any errors.
     const claims = results.flatMap((result) => (result.status === "fulfilled" && result.value ? [result.value] : []));
     await Promise.all(claims.map((claim) => this.#deliver(claim)));
@@ -286,9 +293,8 @@ export class Fetcher {
    * Claims an item. Returns `undefined` if another consumer claimed it first. Waits for the outcome as long as the
    * session lives, even if the queue is closed, so that no claimed item goes unnoticed.
    */
-  async #claim(candidate: Candidate, session: Session): Promise<Claim | undefined> {
+  async #claim(candidate: Candidate, layout: QueueLayout, session: Session): Promise<Claim | undefined> {
     const { kv, record } = candidate;
-    const { layout } = this.#context;
     const text = recordText(record);
     // Identifies the consumer, and identifies our own claim after a lost response.
     const mark = describeHolder(session.client, uniquePart(session.client, session.id));
@@ -297,6 +303,7 @@ export class Fetcher {
       .if(compare(kv.key).modRevision("==", kv.modRevision))
       .then(
         op.delete(kv.key),
+        ...(candidate.layout.kind === layout.kind ? [] : candidate.layout.forget(record)),
         ...layout.store(layout.claimed + text, record, kv.value),
         op.put(layout.claims + text, mark, { leaseId: session.id }),
       )
@@ -308,7 +315,7 @@ export class Fetcher {
       const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
       if (result.succeeded) token = result.revision;
       else if (result.responses[0]?.value === mark) token = result.responses[0].createRevision;
-      return token === undefined ? undefined : { record, value: kv.value, session, token, end };
+      return token === undefined ? undefined : { record, value: kv.value, layout, session, token, end };
     } finally {
       deadline.dispose();
       if (token === undefined) end();

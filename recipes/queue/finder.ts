@@ -5,10 +5,15 @@ import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import type { ChangedKey } from "../internal/watch-changes.ts";
 import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
 import type { ItemRecord, QueueLayout } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
 
 /** An item that can be claimed. */
 export interface Candidate extends Omit<Entry, "key"> {
   readonly kv: KeyValue<Uint8Array>;
+}
+
+export interface Search extends DueSearch {
+  readonly layouts: Layouts;
 }
 
 export interface SearchResult {
@@ -25,17 +30,15 @@ const maxSleepMs = 10_000;
 
 export class Finder {
   readonly #client: Client;
-  readonly #layout: QueueLayout;
   /** The end of the window, while there is a backlog of ready items. */
   #windowEnd: string | undefined;
-  #dueIndex: DueIndex;
+  /** By the prefix of the delayed items. */
+  readonly #dueIndexes = new Map<string, DueIndex>();
   /** Items to ignore, as `key@modRevision`. */
   readonly #skipped = new Set<string>();
 
-  constructor(client: Client, layout: QueueLayout) {
+  constructor(client: Client) {
     this.#client = client;
-    this.#layout = layout;
-    this.#dueIndex = this.#newDueIndex();
   }
 
   /** Ignores this version of an item from now on. */
@@ -43,35 +46,32 @@ export class Finder {
     this.#skipped.add(`${key}@${modRevision}`);
   }
 
-  /** Receives the events of the watch on the delayed items. */
-  onDelayed(changed: readonly ChangedKey[] | undefined): void {
-    this.#dueIndex.onChange(changed);
+  /** Receives the events of the watch on the delayed items of `layout`. */
+  onDelayed(layout: QueueLayout, changed: readonly ChangedKey[] | undefined): void {
+    this.#dueIndexOf(layout).onChange(changed);
   }
 
   /** Drops what is known about the delayed items, because they are no longer watched. */
   forgetDelayed(): void {
-    this.#dueIndex = this.#newDueIndex();
+    this.#dueIndexes.clear();
   }
 
-  async find(search: DueSearch): Promise<SearchResult> {
-    const { count, deadline } = search;
-    const layout = this.#layout;
+  async find(search: Search): Promise<SearchResult> {
+    const { layouts, count, deadline } = search;
+    const { own, all } = layouts;
     const startMs = this.#client.clock.wallMs();
     const horizonMs = startMs + maxSleepMs;
-    const dueIndex = this.#dueIndex;
-    const tail = dueIndex.begin(horizonMs);
+    const indexes = all.map((layout) => this.#dueIndexOf(layout));
+    const tails = indexes.map((index) => index.begin(horizonMs));
     const read = this.#client
       .txn()
       .then(
-        op.list(
-          { from: layout.ready.from, to: this.#windowEnd ?? layout.ready.to },
-          { limit: count, codec: bytesCodec },
-        ),
-        op.keys(tail, { limit: segmentSize }),
+        op.list({ from: own.ready.from, to: this.#windowEnd ?? own.ready.to }, { limit: count, codec: bytesCodec }),
+        ...tails.map((range) => op.keys(range, { limit: segmentSize })),
       );
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    const [head = { items: [], more: false, count: 0 }, tailKeys = []] = responses;
-    const ready = this.#toCandidates(head.items);
+    const [head = { items: [], more: false, count: 0 }, ...pages] = responses;
+    const ready = this.#toCandidates(head.items, own);
 
     // The window has too few items left, but more may follow it, so read the next one.
     if (ready.length < count && this.#windowEnd !== undefined) {
@@ -80,9 +80,12 @@ export class Finder {
     }
     const last = ready[count - 1];
     if (last !== undefined && head.count > 2 * pageSize) {
-      this.#windowEnd = layout.readyStart(last.record.priority, layout.numberOf(last.kv.key) + BigInt(pageSize));
+      this.#windowEnd = own.readyStart(last.record.priority, own.numberOf(last.kv.key) + BigInt(pageSize));
     }
-    const due = await dueIndex.find({ keys: tailKeys, to: tail.to, startMs }, search);
+    const due = [];
+    for (const [at, index] of indexes.entries()) {
+      due.push(await index.find({ keys: pages[at] ?? [], to: tails[at]!.to, startMs }, search));
+    }
 
     if (ready.length < count && head.more) {
       ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
@@ -90,50 +93,55 @@ export class Finder {
     // Sorting is stable: within a priority, due items come first, then ready items, each in key order.
     const first = <T extends Omit<Candidate, "kv">>(items: T[]): T[] =>
       items.sort((a, b) => a.record.priority - b.record.priority).slice(0, count);
-    const urgent = first([...due.entries]);
+    const urgent = first(due.flatMap(({ entries }) => entries));
     const candidates = first([...(await this.#withValues(urgent, deadline)), ...ready]);
-    const nextMs = Math.min(horizonMs, due.nextMs);
+    const nextMs = Math.min(horizonMs, ...due.map(({ nextMs }) => nextMs));
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
     if (candidates.length === 0 && urgent.length > 0) return this.find(search);
     return { candidates, sleepMs: Math.max(0, nextMs - this.#client.clock.wallMs()) + 1 };
   }
 
-  #toCandidates(items: readonly KeyValue<Uint8Array>[]): Candidate[] {
+  #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
     return items.flatMap((kv) => {
-      const record = this.#layout.isReady(kv) ? this.#recordOf(kv) : undefined;
-      return record === undefined ? [] : [{ kv, record }];
+      const record = layout.isReady(kv) ? this.#recordOf(kv, layout) : undefined;
+      return record === undefined ? [] : [{ kv, record, layout }];
     });
   }
 
-  #newDueIndex(): DueIndex {
-    return new DueIndex(this.#client, this.#layout, (info) => this.#recordOf(info));
+  #dueIndexOf(layout: QueueLayout): DueIndex {
+    const index =
+      this.#dueIndexes.get(layout.delayed) ??
+      new DueIndex(this.#client, layout, (info) => this.#recordOf(info, layout));
+    this.#dueIndexes.set(layout.delayed, index);
+    return index;
   }
 
-  #toEntries(keys: readonly KeyInfo[]): Entry[] {
+  #toEntries(keys: readonly KeyInfo[], layout: QueueLayout): Entry[] {
     return keys.flatMap((info) => {
-      const record = this.#recordOf(info);
-      return record === undefined ? [] : [{ key: info.key, record }];
+      const record = this.#recordOf(info, layout);
+      return record === undefined ? [] : [{ key: info.key, record, layout }];
     });
   }
 
-  #recordOf(info: KeyInfo): ItemRecord | undefined {
-    return this.#skipped.has(`${info.key}@${info.modRevision}`) ? undefined : this.#layout.recordOf(info);
+  #recordOf(info: KeyInfo, layout: QueueLayout): ItemRecord | undefined {
+    return this.#skipped.has(`${info.key}@${info.modRevision}`) ? undefined : layout.recordOf(info);
   }
 
   /** Scans for ready items after `key`, skipping unrelated keys. */
-  async #readyAfter(key: string, count: number, { deadline }: DueSearch): Promise<readonly Candidate[]> {
+  async #readyAfter(key: string, count: number, { layouts, deadline }: Search): Promise<readonly Candidate[]> {
+    const { own } = layouts;
     const found: Candidate[] = [];
     for (let last: string | undefined = key; last !== undefined && found.length < count; ) {
-      const range = { ...this.#layout.ready, from: this.#layout.afterReady(last) };
+      const range = { ...own.ready, from: own.afterReady(last) };
       const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
         this.#client.kv.keys(range, { limit: pageSize, signal }),
       );
-      const entries = this.#toEntries(keys);
+      const entries = this.#toEntries(keys, own);
       // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
       while (entries.length > 0 && found.length < count) {
         const read = await this.#withValues(entries.splice(0, count - found.length), deadline);
         const items = read.map(({ kv }) => kv);
-        found.push(...this.#toCandidates(items));
+        found.push(...this.#toCandidates(items, own));
       }
       last = keys.length < pageSize ? undefined : keys.at(-1)?.key;
     }
@@ -145,9 +153,9 @@ export class Finder {
     const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytesCodec })));
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
     // A missing key was claimed by another consumer in the meantime.
-    return entries.flatMap(({ record }, index) => {
+    return entries.flatMap(({ record, layout }, index) => {
       const kv = responses[index];
-      return kv === undefined ? [] : [{ kv, record }];
+      return kv === undefined ? [] : [{ kv, record, layout }];
     });
   }
 }

@@ -7,7 +7,7 @@
 import { bytesCodec, type Client, compare, op } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { QueueContext } from "./context.ts";
-import { dueImmediately } from "./layout.ts";
+import { dueImmediately, type QueueLayout } from "./layout.ts";
 
 /**
  * Failures after which a crash makes an item a suspect. The first crash does not, unless attempts are running out:
@@ -43,7 +43,8 @@ export class SuspectSlot {
 
 /** Requeues the claimed items whose claim has expired, or dead-letters them. Idempotent. */
 export async function requeueAbandoned(
-  { client, layout, maxAttempts }: QueueContext,
+  { client, maxAttempts }: QueueContext,
+  layout: QueueLayout,
   signal: AbortSignal,
 ): Promise<void> {
   const { claimed, claims } = layout;

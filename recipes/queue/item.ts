@@ -19,11 +19,12 @@ import { anySignal, retry, type WaitDeadline, waitForCluster } from "../internal
 import { lenientText } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 import type { QueueContext } from "./context.ts";
-import { dueImmediately, type ItemRecord, recordText } from "./layout.ts";
+import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
 export interface Claim {
   readonly record: ItemRecord;
   readonly value: Uint8Array;
+  readonly layout: QueueLayout;
   readonly session: Session;
   /** Create revision of the claim. */
   readonly token: bigint;
@@ -116,8 +117,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   ): Promise<void> {
     const { client, idLeases } = this.#context;
     const [txn, options] = first !== undefined && "commit" in first ? [first, second] : [client.txn(), first ?? second];
-    const { layout } = this.#context;
-    const { record } = this.#claim;
+    const { layout, record } = this.#claim;
     await this.#settle("done", options, async (deadline) => {
       const forgetting = txn.then(...layout.forget(record));
       if (idLeases === undefined || !record.hasCustomId) return this.#commit("done", forgetting, deadline);
@@ -138,8 +138,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     idLeases: NonNullable<QueueContext["idLeases"]>,
     deadline: WaitDeadline,
   ) {
-    const { layout } = this.#context;
-    const { record } = this.#claim;
+    const { layout, record } = this.#claim;
     // The lease may have been revoked. If a new one does not help, the error is about a lease in `txn`.
     for (let attempt = 1; ; attempt++) {
       const leaseId = await idLeases.current(deadline);
@@ -185,8 +184,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * @throws {OwnershipLostError} The claim was lost.
    */
   async release(options: CallOptions = {}): Promise<void> {
-    const { layout } = this.#context;
-    const { record, value } = this.#claim;
+    const { layout, record, value } = this.#claim;
     const txn = this.#context.client
       .txn()
       .then(...layout.store(layout.delayedKey(dueImmediately, record), record, value));
@@ -238,7 +236,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   };
 
   get #claimKey(): string {
-    return this.#context.layout.claims + recordText(this.#claim.record);
+    return this.#claim.layout.claims + recordText(this.#claim.record);
   }
 
   get #subject(): string {
@@ -247,8 +245,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
 
   /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
   async #fail(reason: unknown, dueMs: number | undefined, options: CallOptions): Promise<void> {
-    const { layout } = this.#context;
-    const { value } = this.#claim;
+    const { layout, value } = this.#claim;
     // The handler failed without crashing the process, so the item is no longer suspected of causing crashes.
     const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false };
     const key = dueMs === undefined ? layout.deadLetterKey(record) : layout.delayedKey(dueMs, record);
@@ -285,8 +282,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
     txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>,
     deadline: WaitDeadline,
   ): Promise<void> {
-    const { session, record } = this.#claim;
-    const claimed = this.#context.layout.claimed + recordText(record);
+    const { session, record, layout } = this.#claim;
+    const claimed = layout.claimed + recordText(record);
     const settling = txn.if(this.ifOwner()).then(op.delete(this.#claimKey), op.delete(claimed));
     const attempt = async (signal: AbortSignal): Promise<"settled" | "held" | "gone"> => {
       session.throwIfLost();

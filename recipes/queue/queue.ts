@@ -28,8 +28,8 @@ import type { QueueContext } from "./context.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { Fetcher } from "./fetcher.ts";
 import { type Claim, maxDelayMs, QueueItem } from "./item.ts";
-import { defaultPriority, generateId, maxPriority, QueueLayout } from "./layout.ts";
-import { LayoutMarker } from "./layout-marker.ts";
+import { defaultPriority, generateId, maxPriority } from "./layout.ts";
+import { LayoutSelector, type Layouts } from "./layout-selector.ts";
 import { removeItem } from "./lookup.ts";
 import { Producer } from "./producer.ts";
 
@@ -60,8 +60,8 @@ export interface QueueOptions<T> {
    */
   readonly idRetention?: DurationString | undefined;
   /**
-   * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. All processes must use the
-   * same value; a call with another one than the queue's fails with `CONFLICT`. Default: `"prefix"`.
+   * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. Default: the layout that
+   * the queue already has, and `"prefix"` for a new queue.
    */
   readonly keyLayout?: "prefix" | "go" | undefined;
 }
@@ -146,13 +146,12 @@ export class Queue<T = string> {
     const retryMs = (failures: number): number =>
       backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
     const sessions = sessionsOf(client, options.session);
-    const layout = new QueueLayout(name, options.keyLayout ?? "prefix", client.clock);
-    const marker = new LayoutMarker(client, name, layout);
+    const layouts = new LayoutSelector(client, name, options.keyLayout);
     const idLeases =
       idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));
-    this.#context = { name, client, sessions, layout, marker, maxAttempts, retryMs, idLeases };
+    this.#context = { name, client, sessions, layouts, maxAttempts, retryMs, idLeases };
     this.#producer = new Producer(this.#context);
-    this.#producerName = `${layout.kind} ${name}`;
+    this.#producerName = `${options.keyLayout} ${name}`;
     this.#fetcher = new Fetcher(this.#context, { isolatesSuspects: false });
     this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
   }
@@ -219,9 +218,7 @@ export class Queue<T = string> {
    */
   async cancel(id: string, options: CallOptions = {}): Promise<"canceled" | "inFlight" | "notFound"> {
     const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
-    const result = await removeItem(this.#context, query, options, async ({ record }) =>
-      this.#context.layout.forget(record),
-    );
+    const result = await removeItem(this.#context, query, options, async ({ layout, record }) => layout.forget(record));
     return result === "removed" ? "canceled" : result;
   }
 
@@ -269,21 +266,17 @@ export class Queue<T = string> {
     /** Items in the dead-letter queue. */
     readonly deadLetters: number;
   }> {
-    const { client, layout, marker } = this.#context;
-    const read = client
-      .txn()
-      .then(
-        op.count(layout.ready),
-        op.count({ prefix: layout.delayed }),
-        op.count({ prefix: layout.claimed }),
-        op.count({ prefix: layout.deadLetters }),
-      );
-    return waitForCluster(client, `queue ${this.name}`, options, async (deadline) => {
-      await marker.check(deadline);
-      const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
-      const [ready = 0, delayed = 0, claimed = 0, deadLetters = 0] = responses;
-      return { ready, delayed, claimed, deadLetters };
-    });
+    const { client, layouts } = this.#context;
+    const count = async ({ own, all }: Layouts, deadline: WaitDeadline) => {
+      const prefixes = all.flatMap(({ delayed, claimed, deadLetters }) => [delayed, claimed, deadLetters]);
+      const read = client.txn().then(op.count(own.ready), ...prefixes.map((prefix) => op.count({ prefix })));
+      const [ready = 0, ...counts] = (await retryRead(deadline, (signal) => read.commit({ signal }))).responses;
+      const total = (offset: number): number => all.reduce((sum, _, index) => sum + counts[3 * index + offset]!, 0);
+      return { ready, delayed: total(0), claimed: total(1), deadLetters: total(2) };
+    };
+    return waitForCluster(client, `queue ${this.name}`, options, (deadline) =>
+      layouts.run("read", deadline, (selected) => count(selected, deadline)),
+    );
   }
 
   #take(fetcher: Fetcher, options: CallOptions): Promise<QueueItem<T>> {

@@ -1,7 +1,6 @@
 // Lists queues with their item counts. The store has no index of queues, so their keys are found by a bounded scan.
 
 import { Queue } from "../../../../recipes/index.ts";
-import { detectLayout } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, endOfPrefix } from "../../../lib/byte-string.ts";
 import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
@@ -17,7 +16,6 @@ export interface QueueScan {
   readonly isTruncated: boolean;
 }
 
-const readTimeoutMs = 10_000;
 const maxNames = 200;
 const pageSize = 500;
 const maxPages = 200;
@@ -37,19 +35,12 @@ export async function scanQueues(client: Client, user: string, signal: AbortSign
     for (const prefix of user === "" ? [] : await readablePrefixes(client, user, signal)) await scan.read(prefix);
   }
   const read = async (name: string): Promise<readonly QueueRow[]> => {
-    const counts = await countItems(client, name, signal).catch(ignoreCodes("PERMISSION_DENIED"));
+    const counts = await new Queue(client, name).inspect({ signal }).catch(ignoreCodes("PERMISSION_DENIED"));
     return counts === undefined ? [] : [{ name, ...counts }];
   };
   const names = [...scan.names].sort();
   const queues = (await Promise.all(names.slice(0, maxNames).map(read))).flat();
   return { queues, isTruncated: scan.isTruncated || names.length > maxNames };
-}
-
-/** A queue rejects calls that assume the wrong key layout, so the layout is read first. */
-async function countItems(client: Client, name: string, signal: AbortSignal): Promise<Omit<QueueRow, "name">> {
-  const call = { signal, timeout: readTimeoutMs };
-  const layout = await detectLayout(client, name, call);
-  return new Queue(client, name, { keyLayout: layout.kind }).inspect(call);
 }
 
 class NameScan {

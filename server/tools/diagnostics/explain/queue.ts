@@ -2,8 +2,8 @@
 import { Queue } from "../../../../recipes/index.ts";
 import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
 import { readDeadLetters } from "../../../../recipes/queue/dead-letter-queue.ts";
-import { detectLayout } from "../../../../recipes/queue/layout-marker.ts";
-import { bytesCodec } from "../../../../sdk/index.ts";
+import { LayoutSelector } from "../../../../recipes/queue/layout-selector.ts";
+import { bytesCodec, type KeyValue } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
@@ -21,24 +21,17 @@ const waitMs = 10_000;
 /** `undefined` where the queue has no items. */
 export async function explainQueue(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, signal, nowMs } = context;
-  const call = { signal, timeout: waitMs };
-  const layout = await detectLayout(client, name, call);
-  const items = await new Queue(client, name, { keyLayout: layout.kind }).inspect(call);
+  const queue = new Queue(client, name);
+  const items = await queue.inspect({ signal, timeout: waitMs });
   const { ready, claimed, delayed, deadLetters } = items;
   if (ready + claimed + delayed + deadLetters === 0) return undefined;
-  const [claims, [firstDelayed], failed] = await waitForCluster(client, `queue ${name}`, call, ({ signal }) =>
-    Promise.all([
-      client.kv.list({ prefix: layout.claims }, { limit: maxListed, codec: bytesCodec, signal }),
-      client.kv.keys({ prefix: layout.delayed }, { limit: 1, signal }),
-      readDeadLetters(client, layout, maxListed, signal),
-    ]),
-  );
-  const workers = claims.items.map(({ key, leaseId, createRevision: token, value }) => {
+  const { claims, failed, dueTimes } = await readState(context);
+  const workers = claims.map(({ key, leaseId, createRevision: token, value }) => {
     // A claim's label is only a unique ID, so it is not displayed.
     const { label: _, ...info } = holderOf(value) ?? { host: undefined };
     return participantOf("present", { key, leaseId, token, info: info.host === undefined ? undefined : info });
   });
-  const dueSeconds = firstDelayed && Math.max(0, layout.dueMsOf(firstDelayed.key) - nowMs) / 1000;
+  const dueSeconds = dueTimes.length === 0 ? undefined : Math.max(0, Math.min(...dueTimes) - nowMs) / 1000;
   const findings = [
     finding("good", "queue.items", { name, ready, claimed, delayed, deadLetters }),
     ...workers.map((worker) => workerFinding(worker, nowMs)),
@@ -49,6 +42,28 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
     ),
   ];
   return { kind: "queue", name, isThere: true, findings, parties: workers, items };
+}
+
+/** Reads the claims, the dead letters and the first due time of each key layout. */
+function readState({ client, name, signal }: ExplainContext) {
+  return waitForCluster(client, `queue ${name}`, { signal, timeout: waitMs }, (deadline) =>
+    new LayoutSelector(client, name).run("read", deadline, async (layouts) => {
+      const call = { signal: deadline.signal };
+      const claims: KeyValue<Uint8Array>[] = [];
+      const dueTimes: number[] = [];
+      for (const layout of layouts.all) {
+        const { items } = await client.kv.list(
+          { prefix: layout.claims },
+          { limit: maxListed, codec: bytesCodec, ...call },
+        );
+        claims.push(...items);
+        const next = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, ...call });
+        dueTimes.push(...next.map(({ key }) => layout.dueMsOf(key)));
+      }
+      const failed = await readDeadLetters(client, layouts, maxListed, deadline.signal);
+      return { claims: claims.slice(0, maxListed), failed, dueTimes };
+    }),
+  );
 }
 
 function workerFinding({ who, since }: Participant, nowMs: number): Finding {
