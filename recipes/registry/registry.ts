@@ -26,7 +26,7 @@ export interface RegistryOptions {
    * `resolve` falls back to the cache after `timeout` (default: 5 s) and emits a process warning; `savedAt` and
    * `staleForMs()` report the age of the list.
    *
-   * Use a separate directory per cluster and namespace, and connect with `lazy: true` so that the client can start
+   * Use a separate directory per cluster, and connect with `lazy: true` so that the client can start
    * without the cluster. Default: no cache.
    */
   readonly cacheDir?: string | undefined;

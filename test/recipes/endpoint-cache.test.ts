@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { Registry, type Resolver, registerGrpcResolver } from "../../recipes/index.ts";
-import { QuorateError, TimeoutError } from "../../sdk/index.ts";
+import { connect, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
@@ -34,6 +34,22 @@ eachTarget((world) => {
     await waitFor("it is cut off", () => cut.client.state !== "connected");
     return { direct, registrations, cut };
   }
+
+  test("a resolver never uses the list of another namespace", async () => {
+    const cacheDir = folderFor();
+    const [staging, production] = [`${world.prefix()}staging/`, `${world.prefix()}production/`];
+    const registry = new Registry(await world.connect({ namespace: staging }), { cacheDir });
+    await using _ = await registry.register({ service: "billing", address: "a:1" });
+    await (await registry.resolve("billing")).close();
+    const resolveOffline = async (namespace: string) => {
+      await using client = await connect({ endpoints: "127.0.0.1:1", lazy: true, namespace });
+      await using resolver = await new Registry(client, { cacheDir }).resolve("billing", { timeout: 50 });
+      return resolver.endpoints.map(({ address }) => address);
+    };
+    await assert.rejects(resolveOffline(production), { name: "TimeoutError" });
+    await assert.rejects(resolveOffline(""), { name: "TimeoutError" });
+    assert.deepEqual(await resolveOffline(staging), ["a:1"]);
+  });
 
   test("a resolver starts from the cache during an outage, warns and catches up later", async () => {
     const cacheDir = folderFor();

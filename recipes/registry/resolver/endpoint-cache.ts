@@ -1,6 +1,6 @@
 // On-disk cache of a service's instances, for starting while the cluster is unavailable. It holds the raw records,
 // before schemas and filters, so that any resolver of the service can use it.
-//   <cacheDir>/<service prefix and name, percent-encoded>.json
+//   <cacheDir>/[<namespace>+]<service prefix and name>.json, each part percent-encoded
 //   {"version":1,"service":"services/billing","revision":"7","instances":[{"key":"services/billing/...",...}]}
 // The file's mtime is the time at which the list was last known to be up to date.
 
@@ -40,15 +40,16 @@ export class EndpointCache<M> {
   /** `keyPrefix` is the `instancePrefix` of the service. `isFresh` returns whether the list is currently up to date. */
   constructor(
     folder: string,
+    namespace: string,
     keyPrefix: string,
     isNested: boolean,
     codec: Codec<EndpointRecord<M>, never>,
     isFresh: () => boolean,
   ) {
     const service = keyPrefix.slice(0, -1);
-    const encoded = encodeURIComponent(service);
-    const name = encoded.length <= maxName ? encoded : createHash("sha256").update(service).digest("hex");
-    // A percent-encoded name never contains "@".
+    // A percent-encoded name never contains "+" or "@". The namespace is kept apart, because the stored keys lack it.
+    const encoded = (namespace === "" ? [service] : [namespace, service]).map(encodeURIComponent).join("+");
+    const name = encoded.length <= maxName ? encoded : createHash("sha256").update(encoded).digest("hex");
     this.path = join(folder, `${name}${isNested ? "@nested" : ""}.json`);
     this.#service = service;
     this.#codec = codec;

@@ -112,7 +112,7 @@ export class Resolver<M = unknown>
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
       const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
-      this.#file = new EndpointCache(cacheDir, instancePrefix(client, service), nested, codec, isFresh);
+      this.#file = new EndpointCache(cacheDir, client.prefix, instancePrefix(client, service), nested, codec, isFresh);
     }
     this.#instances = new InstanceList(client, {
       service,
