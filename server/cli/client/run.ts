@@ -15,7 +15,7 @@ import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
 import { scopeOf } from "./scope.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
-import { variableWarnings } from "./variables.ts";
+import { servicePrefixWarning, variableWarnings } from "./variables.ts";
 
 /** Resolves with the exit status. */
 export async function runClient(args: readonly string[], io: Io): Promise<number> {
@@ -40,7 +40,8 @@ async function runCommand(
   out: Output,
 ): Promise<void> {
   const globals = command.isStandalone ? [] : globalFlags.map(({ name }) => name).filter((name) => name !== "help");
-  if (!command.isStandalone && scopeOf(command.name) !== "local") {
+  const isClient = !command.isStandalone && scopeOf(command.name) !== "local";
+  if (isClient) {
     for (const warning of variableWarnings(io.environment)) io.errors.write(`${warning}\n`);
   }
   const explicit = new FlagValues(flagsOf(command), given, io.environment, globals);
@@ -54,6 +55,8 @@ async function runCommand(
     globals,
     selection?.context,
   );
+  const prefixWarning = isClient && servicePrefixWarning(io.environment, flags.string("service-prefix"));
+  if (prefixWarning) io.errors.write(`${prefixWarning}\n`);
   const namespace = selection === undefined ? "" : resolveNamespace(command.name, flags);
   const notice = selection && targetNotice(command.name, flags, selection, namespace);
   const printer = command.isStandalone

@@ -31,9 +31,21 @@ export function variableWarnings(environment: Environment): readonly string[] {
     if (name.startsWith("QUORATECTL_")) {
       const near = nearestName(name, clientVariables);
       warnings.push(`unrecognized environment variable ${name}${near === undefined ? "" : `; did you mean ${near}?`}`);
+    } else if (name === "QUORATE_CONFIG_KEYS") {
+      warnings.push(`unrecognized environment variable ${name}; did you mean QUORATECTL_ENCRYPTION_KEYS?`);
     } else if (clientVariables.includes(asClient) && !environment[asClient]) {
       warnings.push(`ignoring ${name}: only a member reads QUORATE_ variables; set ${asClient}`);
     }
   }
   return warnings;
+}
+
+/** Returns a warning if a member with this environment has another service prefix than the command, which has `used`. */
+export function servicePrefixWarning(environment: Environment, used: string): string | undefined {
+  const ofMember = environment["QUORATE_SERVICE_PREFIX"];
+  if (!ofMember || ofMember === used) return undefined;
+  return (
+    `ignoring QUORATE_SERVICE_PREFIX=${ofMember}: only a member reads it, and this command uses ${used}; ` +
+    "set QUORATECTL_SERVICE_PREFIX"
+  );
 }

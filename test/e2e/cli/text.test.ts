@@ -301,6 +301,15 @@ test("a command warns about a client variable that is unknown or has a member's 
   assert.deepEqual(variableWarnings(Object.fromEntries(ofMember)), []);
 });
 
+test("a command warns if it does not use the service prefix in a member's variable", async () => {
+  const stderrOf = async (env: { readonly [name: string]: string }) => (await runInProcess(["get"], { env })).stderr;
+  const env = { QUORATE_SERVICE_PREFIX: "none" };
+  assert.match(await stderrOf(env), /ignoring QUORATE_SERVICE_PREFIX=none: .* uses services\/; set QUORATECTL_/);
+  assert.doesNotMatch(await stderrOf({ ...env, QUORATECTL_SERVICE_PREFIX: "none" }), /ignoring/);
+  assert.doesNotMatch(await stderrOf({ QUORATE_SERVICE_PREFIX: "services/" }), /ignoring/);
+  assert.match(await stderrOf({ QUORATE_CONFIG_KEYS: "key" }), /did you mean QUORATECTL_ENCRYPTION_KEYS/);
+});
+
 test("a mistyped flag is rejected with a suggestion", async () => {
   await assert.rejects(parseCommand(["get", "--prefx"], commandTable), /unknown flag: --prefx\n.*\t--prefix\n/s);
 });
