@@ -31,6 +31,24 @@ const dnsPort = 53;
 /** Resolvers treat larger TTLs as 0 (RFC 2181, section 8). */
 const maxTtlSeconds = 2 ** 31 - 1;
 
+/** Each of `names` takes effect only with at least one flag of `anyOf`. */
+const requirements = [
+  {
+    names: ["domain", "dns-ttl", "max-udp-payload-bytes", "upstream", "skydns-prefix", "skydns-domain"],
+    anyOf: ["dns-addr"],
+  },
+  { names: ["skydns-domain"], anyOf: ["skydns-prefix"] },
+  {
+    names: ["allowed-hosts", "cors", "consul-register", "consul-advertise-addr", "consul-kv-prefix"],
+    anyOf: ["http-addr"],
+  },
+  { names: ["cert-file", "key-file"], anyOf: ["http-addr", "xds-addr"] },
+  { names: ["datacenter"], anyOf: ["dns-addr", "http-addr"] },
+  { names: ["self-preservation-period", "self-preservation-threshold"], anyOf: ["dns-addr", "http-addr", "xds-addr"] },
+  { names: ["check-max-concurrency", "check-min-interval"], anyOf: ["check-allow"] },
+  { names: ["consul-id-scope", "consul-max-registrations", "consul-deregister-after"], anyOf: ["consul-register"] },
+];
+
 export const commands: readonly Command[] = [
   {
     name: "registry serve",
@@ -115,12 +133,10 @@ async function run(context: CommandContext): Promise<void> {
       "registry serve requires --dns-addr, --http-addr, --xds-addr or --check-allow, such as --dns-addr 127.0.0.1:8600",
     );
   }
+  checkRequirements(flags);
   const registration = readRegistration(flags);
   const kvPrefixes = flags.list("consul-kv-prefix").map((prefix) => (prefix === "*" ? "" : prefix));
-  if (http === undefined && (registration !== undefined || kvPrefixes.length > 0)) {
-    throw badArguments("--consul-register and --consul-kv-prefix require --http-addr");
-  }
-  const advertised = readAdvertisedAddress(flags, http);
+  const advertised = readAdvertisedAddress(flags);
   const threshold = flags.string("self-preservation-threshold");
   const share = Number(threshold);
   if (threshold.trim() === "" || !(share >= 0 && share <= 1)) {
@@ -183,6 +199,16 @@ async function run(context: CommandContext): Promise<void> {
   });
 }
 
+/** Rejects a flag that would have no effect. */
+function checkRequirements(flags: FlagValues): void {
+  const isOn = (name: string): boolean =>
+    name === "consul-register" ? flags.boolean(name) : flags.string(name) !== "";
+  for (const { names, anyOf } of requirements) {
+    const given = names.find((name) => flags.isTyped(name) && isOn(name));
+    if (given !== undefined && !anyOf.some(isOn)) throw badArguments(`--${given} requires --${anyOf.join(" or --")}`);
+  }
+}
+
 async function readChecker(flags: FlagValues): Promise<CheckerSettings | undefined> {
   if (flags.list("check-allow").length === 0) return undefined;
   const allow = flags.list("check-allow").filter((rule) => rule !== "none");
@@ -214,10 +240,9 @@ function readRegistration(flags: FlagValues): RegistrationOptions | undefined {
   return { idScope, maxRegistrations, deregisterAfterMs: flags.durationMs("consul-deregister-after") };
 }
 
-function readAdvertisedAddress(flags: FlagValues, http: HttpOptions | undefined): string | undefined {
+function readAdvertisedAddress(flags: FlagValues): string | undefined {
   const address = flags.string("consul-advertise-addr");
   if (address === "") return undefined;
-  if (http === undefined) throw badArguments("--consul-advertise-addr requires --http-addr");
   if (isIP(address) !== 0 && !/^[0.:]+$/.test(address)) return address;
   throw badArguments(`invalid --consul-advertise-addr: expected an IP address of this host, got "${address}"`);
 }

@@ -103,6 +103,15 @@ export async function checkSidecars(table: SettingsTable, environment: Environme
       expected,
       suggestion: `--${name}=${example}`,
     }));
+  for (const name of ["registry-domain", "registry-max-udp-payload-bytes"]) {
+    if (table.setting(name) === undefined || table.string("registry-dns-addr") !== "") continue;
+    missing.push({
+      label: table.label(name),
+      found: "set, but DNS is not served",
+      expected: "an address for it",
+      suggestion: "--registry-dns-addr=127.0.0.1:8600",
+    });
+  }
   const served = table.setting("registry-namespace");
   if (served !== undefined && !hasRegistry(table)) {
     const suggestion = "--registry-dns-addr=127.0.0.1:8600";
@@ -226,7 +235,7 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   // Unset flags are omitted, so that the sidecar's own environment variables apply.
   const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
-  const listeners = ["xds-addr", "cert-file", "key-file", "max-udp-payload-bytes"];
+  const listeners = ["xds-addr", "cert-file", "key-file", "domain", "max-udp-payload-bytes"];
   const forwarded = ["namespace", ...listeners, "check-allow", ...consul].flatMap((name) => {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
@@ -236,11 +245,11 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
     ["cors", "cors"],
     ["host-whitelist", "allowed-hosts"],
   ] as const) {
-    if (table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
+    if (http !== "" && table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
   }
   const registry: Sidecar = {
     name: "registry",
-    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`, ...forwarded],
+    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, ...forwarded],
   };
   return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasRegistry(table) ? [registry] : [])];
 }

@@ -73,6 +73,24 @@ test("Consul registration requires an HTTP address and a valid allow list", asyn
   }
 });
 
+test("a DNS flag requires a DNS address, and the registry sidecar gets no flag that it would reject", async () => {
+  const xds = "--registry-xds-addr=127.0.0.1:8502";
+  for (const flag of ["--registry-domain=shop", "--registry-max-udp-payload-bytes=8192"]) {
+    const rejected = await resolveConfig([xds, flag], {});
+    assert(rejected.kind === "problems");
+    assert.deepEqual(
+      rejected.problems.map(({ found }) => found),
+      ["set, but DNS is not served"],
+    );
+    const accepted = await resolveConfig(["--registry-dns-addr=127.0.0.1:8600", flag], {});
+    assert(accepted.kind === "config");
+    assert(accepted.config.sidecars[0]!.flags.includes(flag.replace("registry-", "")));
+  }
+  const resolved = await resolveConfig([xds, "--cors=http://a.example", "--host-whitelist=a.example"], {});
+  assert(resolved.kind === "config");
+  assert.deepEqual(resolved.config.sidecars[0]!.flags, ["--dns-addr=", "--http-addr=", "--xds-addr=127.0.0.1:8502"]);
+});
+
 test("an invalid sidecar address or domain prevents startup", async () => {
   const resolved = await resolveConfig(
     ["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500", "--registry-domain=a..b"],

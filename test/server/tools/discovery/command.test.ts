@@ -19,7 +19,7 @@ test("`registry serve` rejects invalid flags before it starts", async () => {
     [["--check-allow=10.0.0.0/8"], /invalid --check-allow/],
     [["--consul-register"], /--consul-register requires --check-allow/],
     [["--consul-register", "--check-allow=none", "--consul-id-scope=host"], /expected address or global/],
-    [["--consul-kv-prefix=config/", "--http-addr="], /require --http-addr/],
+    [["--consul-kv-prefix=config/", "--http-addr="], /--consul-kv-prefix requires --http-addr/],
     [["--consul-advertise-addr=0.0.0.0"], /expected an IP address of this host/],
     [["--domain="], /--domain: .* got ""/],
     [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
@@ -28,6 +28,29 @@ test("`registry serve` rejects invalid flags before it starts", async () => {
     assert.notEqual(status, 0);
     assert.match(stderr, words);
     assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
+  }
+});
+
+test("`registry serve` rejects every flag that would have no effect", async () => {
+  const dnsFlags = "domain=a dns-ttl=1s max-udp-payload-bytes=512 upstream=10.0.0.1 skydns-prefix=/a skydns-domain=a";
+  for (const [served, flags, required] of [
+    ["--http-addr=127.0.0.1:0", dnsFlags, "dns-addr"],
+    ["--dns-addr=127.0.0.1:0 --skydns-prefix=", "skydns-domain=a", "skydns-prefix"],
+    ["--xds-addr=127.0.0.1:0", "cors=* allowed-hosts=a consul-register consul-advertise-addr=10.0.0.1", "http-addr"],
+    ["--dns-addr=127.0.0.1:0", "cert-file=a key-file=a", "http-addr or --xds-addr"],
+    ["--check-allow=none", "datacenter=a self-preservation-period=1s self-preservation-threshold=1", "dns-addr or"],
+    ["--dns-addr=127.0.0.1:0", "check-max-concurrency=1 check-min-interval=1s", "check-allow"],
+    [
+      "--http-addr=127.0.0.1:0",
+      "consul-id-scope=global consul-max-registrations=1 consul-deregister-after=1s",
+      "consul-register",
+    ],
+  ] as const) {
+    for (const flag of flags.split(" ")) {
+      // Without endpoints, a command that accepts the flag exits with another error instead of running forever.
+      const { stderr } = await runInProcess(["registry", "serve", "--endpoints=", ...served.split(" "), `--${flag}`]);
+      assert.match(stderr, new RegExp(`--${flag.split("=")[0]} requires --${required}`));
+    }
   }
 });
 

@@ -37,7 +37,7 @@ test("the sidecar runs checks as its own user, and Consul requests as the caller
   await using server = await targets()[0]!.start({
     env: { QUORATECTL_USER: "root:root" },
     args: [
-      ...["--bcrypt-cost=4", `--registry-http-addr=127.0.0.1:${port}`, "--registry-max-udp-payload-bytes=8192"],
+      ...["--bcrypt-cost=4", `--registry-http-addr=127.0.0.1:${port}`],
       "--registry-consul-advertise-addr=10.1.2.3",
       ...["--registry-consul-register", "--registry-consul-kv-prefix=*", `--registry-check-allow=127.0.0.1:${port}`],
     ],
