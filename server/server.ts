@@ -48,6 +48,7 @@ import { MemberMemory } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import {
   adoptPeerUrls,
+  checkDerivedPeerUrls,
   checkOwnMove,
   joinOverNetwork,
   memberListFetcher,
@@ -419,6 +420,7 @@ async function prepareData(
 ): Promise<RestoreFence | undefined> {
   const { memberId, machine, maintenance } = replica;
   checkOwnMove(config, memberId);
+  checkDerivedPeerUrls(config, replica);
   await env.removeObsoleteStores?.(dirs.dir, logger.child("storage"));
   for (const warning of ignoredBootstrapFlags(config, machine.members.get(memberId), machine.members.list()))
     logger.log("warn", warning, { "local-member-id": memberId.toString(16) });

@@ -11,7 +11,11 @@ import { otherPeerUrls } from "../datadir/identity.ts";
  * and no peer depends on the old one.
  */
 export function shouldAdoptPeerUrls(
-  { initialAdvertisePeerUrls: flagUrls, pki }: Pick<MemberConfig, "initialAdvertisePeerUrls" | "pki">,
+  {
+    initialAdvertisePeerUrls: flagUrls,
+    hasDerivedPeerUrls,
+    pki,
+  }: Pick<MemberConfig, "initialAdvertisePeerUrls" | "hasDerivedPeerUrls" | "pki">,
   members: readonly Member[],
 ): boolean {
   const [own, ...others] = members;
@@ -19,6 +23,8 @@ export function shouldAdoptPeerUrls(
   const current = [...own.peerUrls].sort().join();
   if (current === [...flagUrls].sort().join()) return false;
   if (pki !== undefined && !own.peerUrls.every((url) => url.startsWith("https:"))) return true;
+  // A development member on another port no longer listens on its registered URL, so it could not grow.
+  if (hasDerivedPeerUrls && areLoopback(own.peerUrls)) return true;
   // A loopback URL other than the default may come from `member update`, which an unchanged flag must not revert.
   return current === defaultPeerUrls || (areLoopback(own.peerUrls) && !areLoopback(flagUrls));
 }
@@ -30,7 +36,10 @@ export function shouldAdoptPeerUrls(
  * @param members The stored member list.
  */
 export function ignoredBootstrapFlags(
-  config: Pick<MemberConfig, "name" | "initialCluster" | "initialAdvertisePeerUrls" | "pki" | "movedMembers">,
+  config: Pick<
+    MemberConfig,
+    "name" | "initialCluster" | "initialAdvertisePeerUrls" | "hasDerivedPeerUrls" | "pki" | "movedMembers"
+  >,
   own: Member | undefined,
   members: readonly Member[],
 ): readonly string[] {

@@ -229,6 +229,21 @@ export function checkOwnMove(
   );
 }
 
+/** @throws StartError if the member has peers, and they dial it at other URLs than the derived ones. */
+export function checkDerivedPeerUrls(
+  { hasDerivedPeerUrls, initialAdvertisePeerUrls: derived, listenClientUrls }: MemberConfig,
+  { memberId, machine }: Replica,
+): void {
+  const registered = machine.members.get(memberId)?.peerUrls;
+  if (!hasDerivedPeerUrls || registered === undefined || machine.members.list().length === 1) return;
+  if (areSameUrls(registered, derived)) return;
+  throw new StartError(
+    `failed to derive the peer URL from the listen URLs: the other members of the cluster dial this one at ` +
+      `${registered.join()}, not at ${derived.join()}. Set --listen-peer-urls=${registered.join()} and ` +
+      `--advertise-client-urls=${listenClientUrls.join()}`,
+  );
+}
+
 /** Registers the advertised peer URLs if `--moved-members` names this member, or if {@link shouldAdoptPeerUrls}. */
 export async function adoptPeerUrls({ env, config, logger }: MemberContext, replica: Replica): Promise<void> {
   const { memberId: id, machine } = replica;

@@ -81,14 +81,18 @@ export async function resolveConfig(
   );
   const dropped = plaintextImageDefaults(mergeSettings(settings).table);
   const kept = settings.filter((setting) => !dropped.includes(setting));
-  const merged = mergeSettings([...kept, ...developmentUrls(mergeSettings(kept).table)]);
+  const derived = developmentUrls(mergeSettings(kept).table);
+  const merged = mergeSettings([...kept, ...derived]);
   const problems = [...all.flatMap((part) => part.problems), ...pkiProblems, ...merged.problems];
   const warnings = [...all.flatMap((part) => part.warnings), ...merged.warnings, ...tlsWarnings(merged.table)];
   for (const { label, text, flag } of dropped) {
     warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
   }
   const discovery = resolveDiscovery(merged.table, problems);
-  const member = resolveMember(merged.table, environment, problems, warnings);
+  const member = {
+    ...resolveMember(merged.table, environment, problems, warnings),
+    ...(derived.length > 0 && { hasDerivedPeerUrls: true }),
+  };
   const log = resolveLog(merged.table, problems);
   problems.push(...(await checkSidecars(merged.table, environment)));
   if (problems.length > 0) return { kind: "problems", problems };

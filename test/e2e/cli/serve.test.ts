@@ -117,6 +117,32 @@ test("--listen-client-urls alone starts a member on other ports, which another m
   assert.deepEqual([members.length, first?.clientUrls, first?.peerUrls], [2, [url], [peerUrl]]);
 });
 
+test("--listen-client-urls alone moves a single member, but never cuts a member off from its peers", async (t) => {
+  const freeUrls = async () => {
+    const ports = await freePorts(3);
+    const port = ports.find((one) => ports.includes(one + 1))!;
+    return { url: `http://127.0.0.1:${port}`, peerUrl: `http://localhost:${port + 1}` };
+  };
+  const [before, after] = [await freeUrls(), await freeUrls()];
+  const state = { XDG_STATE_HOME: scratch(t) };
+  const env = { ...state, QUORATE_DATA_DIR: join(scratch(t), "d") };
+  const start = ({ url }: typeof before) => startWith(t, url, [`--listen-client-urls=${url}`], env);
+  await (await start(before)).child.kill("SIGKILL");
+  const moved = await start(after);
+  await using client = await connect(after.url);
+  await waitFor("the new peer URL is registered", async () => {
+    return (await client.cluster.list()).members[0]?.peerUrls.join() === after.peerUrl;
+  });
+  await startMember(t, join(scratch(t), "d"), ["--name=second", `--join=${after.peerUrl}`], state);
+  await moved.child.kill("SIGKILL");
+  await assert.rejects(
+    start(before),
+    new RegExp(`failed to derive the peer URL.*Set --listen-peer-urls=${after.peerUrl} `),
+  );
+  await start(after);
+  await client.kv.put("key", "value");
+});
+
 test("logs are JSON on stderr, and readiness is logged once", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"), ["--name=a"]);
   await using client = await connect(member.url);
