@@ -312,11 +312,15 @@ export class Client
    * @example await using member = client.clone({ endpoints: "http://10.0.0.2:2379" });
    */
   clone(options: Partial<ClientOptions> = {}): Client {
-    if (options.endpoints !== undefined) return new Client({ ...this.#options, followMembership: false, ...options });
     const { endpoints, fallbacks, isOnFallback } = this.#pool;
-    const clone = new Client({ ...this.#options, endpoints: endpoints.map(({ address }) => address.url), ...options });
+    const isSameCluster = options.endpoints === undefined;
+    const defaults = isSameCluster
+      ? { endpoints: endpoints.map(({ address }) => address.url) }
+      : { followMembership: false };
+    const clone = new Client({ ...this.#options, ...defaults, ...options });
+    clone.work.join(this.work.group);
     // The configured endpoints may be gone, so the clone could not read the member list itself.
-    if (isOnFallback && options.followMembership !== false) {
+    if (isSameCluster && isOnFallback && options.followMembership !== false) {
       clone.#guard.inherit(this.#guard);
       clone.#pool.setAdvertised(fallbacks.map(({ address }) => address));
     }
@@ -422,11 +426,19 @@ export class Client
     const stopping: Promise<unknown>[] = [...work.jobs].map((job) => job.stop(AbortSignal.abort()));
     // Callers stop using the instance while its callbacks finish.
     if (revokeLeases) stopping.push(...[...work.registrations].map((one) => this.#deregister(one, timeoutMs)));
-    if (work.callbacks().length > 0) await work.interrupt(new ClosedError("the client is closing"));
-    const limit = timeoutSignal(this.clock, timeoutMs);
+    const reason = new ClosedError("the client is closing");
+    if (work.callbacks().length > 0) await work.interrupt(reason);
+    let limit = timeoutSignal(this.clock, timeoutMs);
     // What is still unconfirmed at the limit expires with its lease.
     if (revokeLeases && stopping.length > 0) await raceAbort(Promise.all(stopping), limit).catch(() => undefined);
+    // An interrupted queue handler may have started a callback since. None starts once `isClosing` is set, so nothing
+    // may be awaited between the last check and that assignment.
+    while (work.callbacks().length > 0) {
+      await work.interrupt(reason);
+      limit = timeoutSignal(this.clock, timeoutMs);
+    }
     this.#isClosing = true;
+    work.group.members.delete(work);
     for (const watch of [...this.#watches]) watch.endWith(undefined);
     if (revokeLeases) await this.#revokeLeases(limit);
     if (this.#renewer !== undefined) await this.#renewer.close(timeoutMs);

@@ -32,7 +32,10 @@ export async function runOnce(
   client: Client,
   name: string,
   body: (context: {
-    /** Aborts when the lock is lost and another instance may start the task. */
+    /**
+     * Aborts when the lock is lost and another instance may start the task, or when a shutdown tells the task to stop.
+     * A task that uses the signal may then return early, so it counts as completed only if it calls `done`.
+     */
     readonly signal: AbortSignal;
     /** The lock held while the task runs. Use it to guard intermediate writes. */
     readonly lock: HeldLock;
@@ -52,8 +55,7 @@ export async function runOnce(
   if (await isDone(client, name, waitOptions)) return false;
   const lock = await new Mutex(client, name, { session, label }).acquire(waitOptions);
   return runOwning(lock, async () => {
-    const { signal } = lock;
-    if (await isDone(client, name, { signal })) return false;
+    if (await isDone(client, name, { signal: lock.endSignal })) return false;
     let isFinished = false;
     const done = async (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<void> => {
       if (isFinished)
@@ -64,8 +66,16 @@ export async function runOnce(
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };
-    await body({ signal, lock, done });
-    if (!isFinished) await done(client.txn());
+    await body({
+      get signal() {
+        return lock.signal;
+      },
+      lock,
+      done,
+    });
+    if (isFinished) return true;
+    lock.throwIfToldToStop();
+    await done(client.txn());
     return true;
   });
 }
@@ -91,7 +101,7 @@ async function commitOnce(
   for (let attempt = 1; ; attempt++) {
     lock.throwIfLost();
     try {
-      const result = await guarded.commit({ signal: lock.signal });
+      const result = await guarded.commit({ signal: lock.endSignal });
       if (result.succeeded) {
         if (result.responses[0].succeeded) return;
         throw new QuorateError(
@@ -104,7 +114,7 @@ async function commitOnce(
       throw lock.markNotFound();
     } catch (error) {
       if (!isRetryable(error)) throw error;
-      await backoff(client, attempt, lock.signal);
+      await backoff(client, attempt, lock.endSignal);
     }
   }
 }

@@ -7,11 +7,20 @@ import { QuorateError } from "../everything.ts";
 /** The protected members that HTTP applications, microservices and standalone applications share. */
 interface Application {
   readonly container: { getModules(): ModulesContainer };
+  callInitHook(): Promise<void>;
   callBootstrapHook(): Promise<void>;
   close(signal?: string): Promise<void>;
 }
 
-const applications = new WeakMap<ModulesContainer, Application>();
+/** An application whose startup hooks have begun. */
+interface Started {
+  readonly application: Pick<Application, "close">;
+  /** Resolves when those hooks have finished, or one has failed. */
+  readonly hooksEnded: Promise<void>;
+  endHooks(): void;
+}
+
+const applications = new WeakMap<ModulesContainer, Started>();
 let isRecording = false;
 
 /** Records each application that starts from now on. Idempotent. */
@@ -19,17 +28,30 @@ export function recordApplications(): void {
   if (isRecording) return;
   isRecording = true;
   const prototype = NestApplicationContext.prototype as unknown as Application;
-  const { callBootstrapHook } = prototype;
+  const { callInitHook, callBootstrapHook } = prototype;
+  prototype.callInitHook = function (this: Application) {
+    let endHooks!: () => void;
+    const hooksEnded = new Promise<void>((resolve) => (endHooks = resolve));
+    applications.set(this.container.getModules(), { application: this, hooksEnded, endHooks });
+    const called = callInitHook.call(this);
+    called.catch(endHooks);
+    return called;
+  };
   prototype.callBootstrapHook = function (this: Application) {
-    applications.set(this.container.getModules(), this);
-    return callBootstrapHook.call(this);
+    return callBootstrapHook.call(this).finally(applications.get(this.container.getModules())?.endHooks);
   };
 }
 
-/** Returns the application whose bootstrap hooks are running. */
-export function applicationOf(modules: ModulesContainer): Pick<Application, "close"> {
-  const application = applications.get(modules);
-  if (application !== undefined) return application;
+/** Returns the application once its startup hooks have ended, or `undefined` at once if they have not begun. */
+export async function startedApplication(modules: ModulesContainer): Promise<Started["application"] | undefined> {
+  const started = applications.get(modules);
+  await started?.hooksEnded;
+  return started?.application;
+}
+
+/** Checks that the application whose bootstrap hooks are running has been recorded. */
+export function checkRecorded(modules: ModulesContainer): void {
+  if (applications.has(modules)) return;
   throw new QuorateError(
     "UNIMPLEMENTED",
     "failed to find the NestJS application: this version of NestJS is not supported, or @nestjs/core is installed twice",

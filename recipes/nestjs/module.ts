@@ -1,7 +1,6 @@
 // The NestJS module: providers for injection, and hooks that drive the lifecycle of the service.
 
 import { Server } from "node:net";
-import { constants } from "node:os";
 import {
   type DynamicModule,
   type FactoryProvider,
@@ -25,7 +24,7 @@ import {
   type ServiceOptions,
   startSchedule,
 } from "../everything.ts";
-import { applicationOf, recordApplications } from "./application.ts";
+import { checkRecorded, recordApplications, startedApplication } from "./application.ts";
 import { type CronJob, cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
 
 /** Options of {@link QuorateModule.forRootAsync}. */
@@ -104,6 +103,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     this.#options = options;
     this.#host = host;
     this.#discovery = discovery;
+    service.attachApplication((signal) => this.#closeApplication(signal));
   }
 
   async onApplicationBootstrap(): Promise<void> {
@@ -128,9 +128,8 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     if (this.#host.httpAdapter) this.#attachToHttpServer();
     else if (transport !== undefined) this.#attachToMicroservice(transport);
     else this.#rejectName();
-    const { signals, gracePeriod } = this.#options;
-    const hasServer = Boolean(this.#host.httpAdapter) || transport !== undefined;
-    this.#closeOnSignal(!hasServer && jobs.size === 0 && signals === undefined && gracePeriod === undefined);
+    checkRecorded(this.#modules);
+    if (this.#service.state !== "running") return;
     for (const [name, { pattern, run, options }] of jobs) {
       const job = startSchedule(this.#service.client, name, pattern, run, options);
       job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
@@ -151,7 +150,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
       await beforeClose?.();
     };
     // Not the server's `listening` event, which test clients such as supertest also cause.
-    this.#host.listen$.subscribe(() => this.#service.registerInBackground(adapter.getHttpServer()));
+    this.#host.listen$.subscribe(() => this.#service.serveInBackground(adapter.getHttpServer()));
   }
 
   /** A microservice has no hook after it listens, and closes its transport before any shutdown hook. */
@@ -186,17 +185,13 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     );
   }
 
-  /** Makes a signal close the application, so that its hooks run without `enableShutdownHooks`. */
-  #closeOnSignal(isScript: boolean): void {
-    const app = applicationOf(this.#modules);
-    this.#service.attachApplication(async (signal) => {
-      // `enableShutdownHooks` or the application's own handler is closing it, and ends the process after the last hook.
-      // Before NestJS 12, a second `close` would run the hooks again.
-      if (this.#isClosing) return new Promise(() => undefined);
-      await app.close(signal);
-      // A script that is interrupted must not exit with 0.
-      return isScript ? 128 + constants.signals[signal] : undefined;
-    });
+  /** Closes the application on a signal, so that its hooks run without `enableShutdownHooks`. */
+  async #closeApplication(signal: NodeJS.Signals): Promise<void> {
+    const app = await startedApplication(this.#modules);
+    // `enableShutdownHooks` or the application's own handler is closing it, and ends the process after the last hook.
+    // Before NestJS 12, a second `close` would run the hooks again.
+    if (this.#isClosing) return new Promise(() => undefined);
+    await app?.close(signal);
   }
 
   /** Returns the jobs by name. */

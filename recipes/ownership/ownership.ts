@@ -50,7 +50,7 @@ export abstract class Ownership implements AsyncDisposable {
   #deadlineSignal: DeadlineSignal | undefined;
   readonly #sinceMs: number;
   readonly #onSessionLost = (): void => this.#check();
-  #watching: AbortController | undefined;
+  #ended: AbortController | undefined;
   readonly #removeLocalHolder: () => void;
   readonly #watchTimer: Timer;
   #lost: OwnershipLostError | undefined;
@@ -85,6 +85,18 @@ export abstract class Ownership implements AsyncDisposable {
       if (reason !== undefined) this.#deadlineSignal.abort(reason);
     }
     return this.#deadlineSignal.signal;
+  }
+
+  /** @internal Aborts when ownership ends, but not on an interruption. For writes that record finished work. */
+  get endSignal(): AbortSignal {
+    this.#ended ??= new AbortController();
+    if (this.#lost !== undefined) this.#ended.abort(this.#lost);
+    return this.#ended.signal;
+  }
+
+  /** @internal Throws the reason of an interruption, if anyone has read {@link signal} and could have noticed it. */
+  throwIfToldToStop(): void {
+    if (this.#interruption !== undefined && this.#deadlineSignal !== undefined) throw this.#interruption;
   }
 
   /**
@@ -160,9 +172,13 @@ export abstract class Ownership implements AsyncDisposable {
    */
   async runGuarded<T>(body: () => Promise<T>, as: Partial<Pick<Callback, "label" | "interrupt">> = {}): Promise<T> {
     const { label = `${this.#kind} ${this.name}`, interrupt = (reason) => this.#interrupt(reason) } = as;
-    if (this.session.isClosing)
-      throw new ClosedError(`failed to start the callback of ${label}: the session is closing`);
-    return this.client.work.run({ label, leaseId: this.session.id, interrupt }, body);
+    // These checks and the start of the callback are one synchronous step, so no revocation can begin between them.
+    if (this.session.isClosing || this.client.isClosing) {
+      const subject = this.client.isClosing ? "client" : "session";
+      throw new ClosedError(`failed to start the callback of ${label}: the ${subject} is closing`);
+    }
+    const isLeadership = this.#kind === "election";
+    return this.client.work.run({ label, leaseId: this.session.id, isLeadership, interrupt }, body);
   }
 
   #interrupt(reason: Error): void {
@@ -189,7 +205,7 @@ export abstract class Ownership implements AsyncDisposable {
     this.session.signal.removeEventListener("abort", this.#onSessionLost);
     this.#deadlineSignal?.abort(lost);
     this.#watchTimer?.cancel();
-    this.#watching?.abort(lost);
+    this.#ended?.abort(lost);
     if (reason === "deleted") void this.session.verifyLease();
     if (reason !== "released") void this.#deleteAfterLoss();
     this.#publish(reason === "released" ? "released" : "lost");
@@ -230,8 +246,7 @@ export abstract class Ownership implements AsyncDisposable {
    */
   async #watchKey(startRevision: bigint): Promise<void> {
     const own = { range: this.key, ahead: new Set([this.key]), count: 1 };
-    this.#watching = new AbortController();
-    const { signal } = this.#watching;
+    const signal = this.endSignal;
     let revision = startRevision;
     for (let attempt = 1; !signal.aborted; attempt++) {
       try {

@@ -210,7 +210,7 @@ export class Consumer<T = string>
 
   async #handle(item: QueueItem<T>): Promise<void> {
     try {
-      await this.#source.work.within(() => this.#body(item));
+      await this.#source.work.within(`the handler of item ${item.id} of queue ${this.name}`, () => this.#body(item));
       if (!item.isSettled && !this.#isInterrupted) await item.done(whileSessionLives);
     } catch (error) {
       if (this.#isInterrupted) return;

@@ -16,6 +16,7 @@ import {
   QuorateError,
   type SessionOptions,
 } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
@@ -30,9 +31,10 @@ import { checkedService } from "../registry/records/endpoint-record.ts";
 import type { RegisterOptions, Registration } from "../registry/registration/registration.ts";
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import { configuredAddress, detectAddress, isComplete, remoteHosts } from "./detect-address.ts";
+import { processGuard } from "./process-guard.ts";
 import { deregister, Shutdown, toDrainDelayMs } from "./shutdown.ts";
 import { SignalHandler, type StopApplication } from "./signal-handler.ts";
-import { Connections, ShutdownStep, type Stoppable } from "./stoppable.ts";
+import { Connections, closeAhead, ShutdownStep, type Stoppable } from "./stoppable.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
 export interface ServiceOptions<T = unknown>
@@ -66,7 +68,7 @@ export interface ServiceOptions<T = unknown>
   /**
    * Time limit of the whole shutdown. When a fifth of it is left, or 5 s if that is less, the remaining connections are
    * closed and the signals of running callbacks abort; the exit code is then 1. Default: `"25s"`, below the 30 s after
-   * which Kubernetes sends SIGKILL.
+   * which Kubernetes sends SIGKILL. `Infinity` sets no limit.
    */
   readonly gracePeriod?: Duration | undefined;
   /**
@@ -125,16 +127,16 @@ export class QuorateService<T = unknown>
   readonly #signalHandler: SignalHandler;
   #state: ServiceState = "running";
   readonly #stopping = new AbortController();
-  /** Aborts when the instance must no longer be registered. */
-  readonly #leaving = new AbortController();
-  #settle!: () => void;
-  /** Resolves when the registration has been stored, has failed or was abandoned. */
-  readonly #settled = new Promise<void>((resolve) => (this.#settle = resolve));
+  /** Aborts when the instance must no longer be registered. Replaced when its server listens again. */
+  #leaving = new AbortController();
+  /** Resolves when the registration has been stored, has failed or was abandoned. Replaced with `#leaving`. */
+  #settled = createDeferred<void>();
   #failure: unknown;
   readonly #reminder: Timer | undefined;
   #hasServer = false;
   #workerCount = 0;
   #registering: Promise<unknown> | undefined;
+  #deregistering: Promise<void> | undefined;
   #registration: Registration | undefined;
 
   /** The class is exported for `instanceof` and dependency injection. To get an instance, use {@link connectService}. */
@@ -163,7 +165,7 @@ export class QuorateService<T = unknown>
       },
       onState: (state) => this.#setState(state),
     });
-    this.#signalHandler = new SignalHandler(client, this.#shutdown, signals);
+    this.#signalHandler = new SignalHandler(this.#shutdown, signals, () => this.#isScript());
     if (name === undefined) return;
     const text = `${name} is not registered yet, because no server is listening; call serve(), or the framework's listen()`;
     this.#reminder = this.client.clock.setTimer(reminderDelayMs, () =>
@@ -210,7 +212,7 @@ export class QuorateService<T = unknown>
   async waitForRegistration(options: CallOptions = {}): Promise<Registration> {
     const { name } = this.#options;
     if (name === undefined) throw new InvalidArgumentError("failed to register: the `name` option is not set");
-    await waitForCompletion(this.client, `the registration of ${name}`, options, this.#settled);
+    await waitForCompletion(this.client, `the registration of ${name}`, options, this.#settled.promise);
     if (this.#registration !== undefined) return this.#registration;
     throw this.#failure ?? new ClosedError(`failed to register ${name}: the service is shutting down`);
   }
@@ -244,7 +246,7 @@ export class QuorateService<T = unknown>
   /**
    * Registers a server, and includes it in the shutdown. The NestJS module and the Fastify plugin do this by themselves.
    *
-   * - A Node.js server is registered once it listens, and deregistered when it is closed.
+   * - A Node.js server is registered once it listens, and deregistered while it is closed.
    * - `{ port, server }` is for any other server that already listens, such as that of grpc-js or `Bun.serve`.
    * - `{ port }` is for a host that stops its own server on a signal and then calls `process.exit`, such as Next.js. Its
    *   signal listeners are called after the drain, and its exit is delayed until the shutdown has ended.
@@ -265,9 +267,14 @@ export class QuorateService<T = unknown>
     if (typeof server.address !== "function") throw invalidServerError();
     this.#claimServer();
     this.#shutdown.workers.push(new ShutdownStep(server, "the server"));
-    this.#deregisterOnClose(server);
-    if (!server.listening) await once(server, "listening", { signal: this.#leaving.signal }).catch(this.#unlessLeaving);
-    await this.#register(server.address() ?? undefined);
+    this.#followServer(server, (error) => server.emit("error", error));
+    const { signal } = this.#leaving;
+    try {
+      if (!server.listening) await once(server, "listening", { signal });
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+    if (!signal.aborted) await this.#register(server.address() ?? undefined);
   }
 
   async #servePort(target: { readonly port: number; readonly server?: Stoppable | undefined }): Promise<void> {
@@ -286,15 +293,15 @@ export class QuorateService<T = unknown>
   }
 
   /**
-   * Runs the shutdown without exiting the process, within `gracePeriod`. It does not stop the server of a framework or
-   * host. It waits for the server's requests, so a request handler must not await it. Called from a lock's callback, a
+   * Runs the shutdown without exiting the process, within `gracePeriod`. It runs no hooks of a framework, and
+   * does not stop a host. It waits for the server's requests, so a request handler must not await it. Called from a lock's callback, a
    * job, a worker or a resource, it resolves at once, and the shutdown waits for the caller. Idempotent.
    *
    * @throws {QuorateError} `SHUTDOWN_INCOMPLETE` if a step failed or work was cut off. Everything else is closed
    *   nevertheless, except that a callback that ignores its signal keeps its lock and the client until it returns.
    */
   async close(): Promise<void> {
-    const isInside = this.client.work.isInside();
+    const isInside = this.client.work.group.isInside();
     const closed = this.#shutdown.close();
     if (isInside) return;
     await closed;
@@ -320,9 +327,18 @@ export class QuorateService<T = unknown>
     this.#claimServer();
     if (server !== undefined) {
       this.#shutdown.connections = new Connections(server);
-      this.#deregisterOnClose(server);
+      this.#followServer(server, onError);
     }
     this.#register(server?.address() ?? undefined).catch((error: unknown) => safeEmit(() => onError(error)));
+  }
+
+  /**
+   * @internal Like {@link registerInBackground}, for an HTTP server. It stops listening before `signal` aborts, although
+   * its framework closes it only after the jobs and callbacks have finished.
+   */
+  serveInBackground(server: Server): void {
+    this.registerInBackground(server);
+    this.#shutdown.closeServer = () => closeAhead(server);
   }
 
   /** @internal Whether an address is configured that can be registered without a server. */
@@ -344,10 +360,18 @@ export class QuorateService<T = unknown>
   #setState(state: ServiceState): void {
     const previous = this.#state;
     this.#state = state;
+    if (state === "draining") processGuard().watch(this.#shutdown);
     if (state === "stopping") this.#stopping.abort();
     if (state === "closed") this.#signalHandler.remove();
     safeEmit(() => this.emit("state", state, previous));
     if (state === "closed") safeEmit(() => this.emit("close", this.#shutdownError()));
+  }
+
+  /** Whether nothing shows that the process is meant to run until it gets a signal. */
+  #isScript(): boolean {
+    const { name, signals, gracePeriod } = this.#options;
+    const takesWork = this.#hasServer || this.#workerCount > 0 || this.client.work.group.jobs().length > 0;
+    return !takesWork && name === undefined && signals === undefined && gracePeriod === undefined;
   }
 
   #shutdownError(): QuorateError | undefined {
@@ -364,17 +388,22 @@ export class QuorateService<T = unknown>
     this.#reminder?.cancel();
   }
 
-  /**
-   * The server refuses connections from the call of `close`, but emits its event only after the last one has ended. In
-   * `node:cluster`, `worker.disconnect()` calls this method too.
-   */
-  #deregisterOnClose(server: Server): void {
+  /** Deregisters the instance when the server is closed, and registers it when the server listens again. */
+  #followServer(server: Server, onError: (error: unknown) => unknown): void {
+    // The server refuses connections from the call of `close`, but emits its event only after the last one has ended. In
+    // `node:cluster`, `worker.disconnect()` calls this method too.
     const close = server.close.bind(server);
     server.close = (callback) => {
-      const deregistered = this.#state === "running" ? this.#deregister() : Promise.resolve();
+      const deregistered = this.#state === "running" ? (this.#deregistering = this.#deregister()) : Promise.resolve();
       // The callback may exit the process.
       return close(callback && ((error) => void deregistered.then(() => safeEmit(() => callback(error)))));
     };
+    server.prependListener("listening", () => {
+      if (this.#state !== "running" || !this.#leaving.signal.aborted) return;
+      this.#leaving = new AbortController();
+      this.#settled = createDeferred<void>();
+      this.#register(server.address() ?? undefined).catch((error: unknown) => safeEmit(() => onError(error)));
+    });
   }
 
   async #deregister(): Promise<void> {
@@ -383,29 +412,32 @@ export class QuorateService<T = unknown>
   }
 
   async #abandonRegistration(): Promise<void> {
+    const settled = this.#settled;
     this.#leaving.abort();
     this.#reminder?.cancel();
     await this.#registering;
-    this.#settle();
+    settled.resolve();
   }
-
-  readonly #unlessLeaving = (error: unknown): void => {
-    if (!this.#leaving.signal.aborted) throw error;
-  };
 
   /** Without `bound`, the option `address` must include the port. */
   async #register(bound: AddressInfo | string | undefined): Promise<void> {
     const { name } = this.#options;
-    if (name === undefined || this.#leaving.signal.aborted) return;
-    this.#registering = this.#store(name, bound).catch((error: unknown) => {
-      if (!this.#leaving.signal.aborted) this.#failure = error;
+    const [{ signal }, settled] = [this.#leaving, this.#settled];
+    if (name === undefined || signal.aborted) return;
+    this.#registering = this.#store(name, bound, signal).catch((error: unknown) => {
+      if (!signal.aborted) this.#failure = error;
     });
     await this.#registering;
-    this.#settle();
+    settled.resolve();
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  async #store(service: string, bound: AddressInfo | string | undefined): Promise<void> {
+  async #store(service: string, bound: AddressInfo | string | undefined, signal: AbortSignal): Promise<void> {
+    // The previous registration may have the same key.
+    await this.#deregistering;
+    this.#registration = undefined;
+    this.#failure = undefined;
+    signal.throwIfAborted();
     const { metadata, zone, weight, id, check, logger } = this.#options;
     const configured = configuredAddress(this.#options.address);
     const clusterHosts = remoteHosts(this.client.inspect().endpoints.map(({ url }) => url));
@@ -417,7 +449,7 @@ export class QuorateService<T = unknown>
       ...(id === undefined ? {} : { id }),
       ...(check === undefined ? {} : { check }),
       timeout: Number.POSITIVE_INFINITY,
-      signal: this.#leaving.signal,
+      signal,
     });
     this.#registration = registration;
     const { address } = registration;

@@ -4,7 +4,7 @@
 import { type Client, ClosedError, type Duration } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
-import type { Job, Registered } from "../../sdk/internal/guarded-work.ts";
+import type { Job, Registered, WorkGroup } from "../../sdk/internal/guarded-work.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { cleanupTimeoutMs } from "../internal/waiting.ts";
@@ -48,8 +48,8 @@ export interface ShutdownPlan {
 /**
  * The sequence has three parts, and each runs once:
  * 1. Deregister, and keep serving for the drain delay.
- * 2. Stop the server, the workers and the jobs, and wait for the running callbacks. New callbacks may still start,
- *    because requests in flight need locks. A framework stops its own server and runs its hooks after this part.
+ * 2. Stop the server, the workers and the jobs, and wait for the running callbacks. New lock callbacks may still start,
+ *    because requests in flight need them. A framework finishes its requests and runs its hooks after this part.
  * 3. Refuse new callbacks and wait for the last ones. Close the resources and the client.
  *
  * At the cutoff, shortly before the grace period ends, connections are closed and callbacks are interrupted. From then
@@ -62,29 +62,36 @@ export class Shutdown {
   readonly resources: ShutdownStep[] = [];
   /** The connections of a server that a framework stops. */
   connections: Connections | undefined;
+  /** Makes that server refuse new connections, and resolves when the open ones have ended. */
+  closeServer: (() => Promise<void>) | undefined;
   /** What failed or was cut off. Each entry has been emitted as a process warning. */
   readonly failures: string[] = [];
   /** Once this is set, a new resource would not be closed. */
   isClosingResources = false;
+  hasEnded = false;
   readonly #plan: ShutdownPlan;
+  readonly #work: WorkGroup;
   readonly #pending = new Set<{ readonly label: string }>();
   /** The jobs and callbacks that have had their step. One that outlasted it does not get another. */
   readonly #awaited = new WeakSet<object>();
   readonly #cutoff = new AbortController();
   readonly #deregistered = createDeferred<void>();
   #timers: readonly Timer[] = [];
+  #reserveMs = 0;
   #cutoffAtMs = 0;
   #deadlineAtMs = 0;
   #drained: Promise<void> | undefined;
+  #serverClosed: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(plan: ShutdownPlan) {
     this.#plan = plan;
+    this.#work = plan.client.work.group;
   }
 
   /** Runs parts 1 and 2. A caller for which part 2 waits is resumed after part 1. Never rejects. */
   drain(): Promise<void> {
-    const isInside = this.#plan.client.work.isInside();
+    const isInside = this.#work.isInside();
     // Deferred, so that a listener that calls `close()` finds the promise.
     this.#drained ??= Promise.resolve().then(() => this.#drain());
     return isInside ? this.#deregistered.promise : this.#drained;
@@ -99,9 +106,9 @@ export class Shutdown {
   /** Runs `work` within its share of the grace period, and records its failure. Only valid after {@link drain}. */
   async step(label: string, work: () => Promise<unknown>): Promise<void> {
     const nowMs = systemClock.nowMs();
-    const fromMs = Math.max(nowMs, this.#cutoffAtMs);
+    const shareMs = Math.max(0, Math.min(this.#reserveMs, this.#deadlineAtMs - nowMs)) / 2;
     const limit = new AbortController();
-    const timer = systemClock.setTimer(fromMs + Math.max(0, this.#deadlineAtMs - fromMs) / 2 - nowMs, () =>
+    const timer = systemClock.setTimer(Math.max(0, this.#cutoffAtMs - nowMs) + shareMs, () =>
       limit.abort(new Error(`it did not finish within the grace period of ${this.#plan.gracePeriodMs} ms`)),
     );
     const step = { label };
@@ -109,7 +116,7 @@ export class Shutdown {
     try {
       await raceAbort(work(), limit.signal);
     } catch (error) {
-      this.#fail(`failed to stop ${label}: ${reasonOf(error)}`);
+      this.fail(`failed to stop ${label}: ${reasonOf(error)}`);
     } finally {
       this.#pending.delete(step);
       timer.cancel();
@@ -125,7 +132,10 @@ export class Shutdown {
     await this.step("the registration", () => this.#deregister());
     this.#deregistered.resolve();
     // The server stops listening before the service's signal ends the streams, so their clients cannot reconnect to it.
+    this.#serverClosed = this.closeServer?.();
     const stopping = this.workers.map((worker) => this.#stop(worker));
+    // A new leader would miss the abort of the signal, and keep the other candidates waiting.
+    this.#work.refuses = "leaderships";
     this.#plan.onState("stopping");
     await Promise.all([...stopping, this.#finishGuardedWork()]);
     // Requests and workers may have started more.
@@ -133,35 +143,50 @@ export class Shutdown {
   }
 
   async #deregister(): Promise<void> {
-    const { client, drainDelayMs, isAlwaysDelayed } = this.#plan;
+    const { drainDelayMs, isAlwaysDelayed } = this.#plan;
     await this.#plan.abandonRegistration();
-    const registrations = [...client.work.registrations];
+    const registrations = this.#work.registrations();
     await Promise.all(registrations.map(deregister));
     if (registrations.length > 0 || isAlwaysDelayed) await sleep(systemClock, drainDelayMs, this.#cutoff.signal);
   }
 
   async #close(): Promise<void> {
     const { client } = this.#plan;
-    client.work.seal();
-    await this.#finishGuardedWork();
+    // The framework has waited for its requests, unless the application closes the service directly.
+    await this.step("the server", async () => this.#serverClosed);
+    this.#work.refuses = "all";
+    await this.#finishAllWork();
     this.isClosingResources = true;
     for (const resource of this.resources) await this.#stop(resource);
+    // A resource may have started more.
+    await this.#finishAllWork();
     await this.step("the service's recipes", () => this.#plan.closeRecipes());
     // A callback that outlasted its step keeps its lock, and therefore the client, until it returns or the process exits.
     if (client.work.callbacks().length > 0) client.close().catch((error: unknown) => warnOfShutdown(reasonOf(error)));
     else await this.step("the client", () => client.close());
     for (const timer of this.#timers) timer.cancel();
+    this.hasEnded = true;
     this.#plan.onState("closed");
   }
 
   #stop(target: ShutdownStep): Promise<void> {
-    return this.step(target.label, () => this.#plan.client.work.within(() => target.stop()));
+    return this.step(target.label, () => this.#plan.client.work.within(target.label, () => target.stop()));
+  }
+
+  /** Also waits for what the running work starts meanwhile. Only valid once new callbacks are refused. */
+  async #finishAllWork(): Promise<void> {
+    do await this.#finishGuardedWork();
+    while (systemClock.nowMs() < this.#deadlineAtMs && this.#hasNewWork());
+  }
+
+  #hasNewWork(): boolean {
+    return [...this.#work.jobs(), ...this.#work.callbacks()].some((item) => !this.#awaited.has(item));
   }
 
   /** Stops the jobs, and waits for them and for the callbacks that are running now. */
   async #finishGuardedWork(): Promise<void> {
-    const { work } = this.#plan.client;
-    const jobs = [...work.jobs].filter((job) => !this.#awaited.has(job));
+    const work = this.#work;
+    const jobs = work.jobs().filter((job) => !this.#awaited.has(job));
     const callbacks = work.callbacks().filter((callback) => !this.#awaited.has(callback));
     for (const item of [...jobs, ...callbacks]) this.#awaited.add(item);
     if (this.#cutoff.signal.aborted) this.#interruptCallbacks();
@@ -177,7 +202,8 @@ export class Shutdown {
 
   #startTimers(): void {
     const { gracePeriodMs } = this.#plan;
-    const cutoffMs = gracePeriodMs - Math.min(gracePeriodMs * reserve.share, reserve.maxMs);
+    this.#reserveMs = Math.min(gracePeriodMs * reserve.share, reserve.maxMs);
+    const cutoffMs = gracePeriodMs - this.#reserveMs;
     const nowMs = systemClock.nowMs();
     this.#cutoffAtMs = nowMs + cutoffMs;
     this.#deadlineAtMs = nowMs + gracePeriodMs;
@@ -187,14 +213,14 @@ export class Shutdown {
     const advice = isKilledFirst ? `. ${pm2Advice(killTimeoutMs)}` : "";
     this.#timers = [
       keepProcessAlive(),
-      systemClock.setTimer(progressMs, () => warnOfShutdown(`shutdown is ${this.#describePending()}${advice}`)),
+      systemClock.setTimer(progressMs, () => warnOfShutdown(`shutdown is ${this.describePending()}${advice}`)),
       systemClock.setTimer(cutoffMs, () => this.#cutOff()),
     ];
   }
 
   #cutOff(): void {
-    this.#fail(
-      `failed to shut down in time: the grace period of ${this.#plan.gracePeriodMs} ms is ending, ${this.#describePending()}. ` +
+    this.fail(
+      `failed to shut down in time: the grace period of ${this.#plan.gracePeriodMs} ms is ending, ${this.describePending()}. ` +
         "Connections are closed and callbacks are interrupted; raise gracePeriod, or end long-running work when the service's signal aborts",
     );
     this.#cutoff.abort();
@@ -205,16 +231,17 @@ export class Shutdown {
 
   #interruptCallbacks(): void {
     const reason = new ClosedError("the grace period of the shutdown is ending");
-    for (const callback of this.#plan.client.work.callbacks()) callback.interrupt(reason);
+    for (const callback of this.#work.callbacks()) callback.interrupt(reason);
   }
 
-  #describePending(): string {
+  describePending(): string {
     const labels = new Set([...this.#pending].map(({ label }) => label));
     // Between parts 2 and 3, only a framework is at work.
     return `still waiting for ${labels.size === 0 ? "the application" : [...labels].join(", ")}`;
   }
 
-  #fail(message: string): void {
+  /** Reports a failure, which makes the shutdown incomplete. */
+  fail(message: string): void {
     this.failures.push(message);
     warnOfShutdown(message);
   }

@@ -1,47 +1,36 @@
 // Starts the shutdown on a signal, shares it with the framework or host that owns the server, and exits the process.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-import { writeSync } from "node:fs";
-import { type Client, ClosedError, InvalidArgumentError } from "../../sdk/index.ts";
+import { constants } from "node:os";
+import { InvalidArgumentError } from "../../sdk/index.ts";
 import { nextTurn, systemClock } from "../../sdk/internal/clock.ts";
-import { sharedState } from "../../sdk/internal/copies.ts";
-import { SessionLostError } from "../errors.ts";
+import { runningWork } from "../../sdk/internal/guarded-work.ts";
 import { pm2SendsMessage } from "./pm2.ts";
-import { type Shutdown, warnOfShutdown } from "./shutdown.ts";
+import { processGuard } from "./process-guard.ts";
+import type { Shutdown } from "./shutdown.ts";
 
 /** npm forwards a signal that its child has also received from a terminal or a process manager. */
 const repeatedSignalMs = 500;
 
-/** Stops the application after the drain, and may resolve with its exit code. */
+/** Stops the application after the drain. */
 export type StopApplication = (signal: NodeJS.Signals) => Promise<unknown>;
-
-/** The state of the process, which can have several services, also from different copies of this package. */
-interface ProcessState {
-  /** The signal listeners of all services. */
-  readonly listeners: WeakSet<object>;
-  /** The number of shutdowns in progress. The last one exits. */
-  running: number;
-  hasFailed: boolean;
-}
-
-const processState = (): ProcessState =>
-  sharedState(globalThis, "shutdown", () => ({ listeners: new WeakSet(), running: 0, hasFailed: false }));
 
 export class SignalHandler {
   /** Set by a framework's adapter, or by {@link takeOverHost}. */
   stopApplication: StopApplication | undefined;
-  readonly #client: Client;
+  readonly #isScript: () => boolean;
   readonly #shutdown: Shutdown;
   readonly #signals: readonly NodeJS.Signals[];
   readonly #hostListeners = new Map<NodeJS.Signals, readonly NodeJS.SignalsListener[]>();
   #received: { readonly signal: NodeJS.Signals; readonly atMs: number } | undefined;
 
-  constructor(client: Client, shutdown: Shutdown, signals: readonly NodeJS.Signals[]) {
-    this.#client = client;
+  /** `isScript` tells whether a signal interrupts the process, instead of being its regular end. */
+  constructor(shutdown: Shutdown, signals: readonly NodeJS.Signals[], isScript: () => boolean) {
     this.#shutdown = shutdown;
     this.#signals = signals;
-    processState().listeners.add(this.#onSignal);
-    for (const signal of signals) process.on(signal, this.#onSignal);
+    this.#isScript = isScript;
+    processGuard().listeners.add(this.#onSignal);
+    // An earlier listener could exit before the shutdown is watched.
+    for (const signal of signals) process.prependListener(signal, this.#onSignal);
     if (signals.length > 0 && pm2SendsMessage()) process.on("message", this.#onMessage);
   }
 
@@ -51,9 +40,11 @@ export class SignalHandler {
     for (const signal of this.#signals) process.off(signal, this.#onSignal);
     if (this.#received !== undefined) {
       // `enableShutdownHooks` of NestJS ends the process by raising the signal again, which would hide a failure.
-      if (this.#shutdown.failures.length > 0) process.once(this.#received.signal, () => process.exit(1));
+      if (this.#shutdown.failures.length > 0 || runningWork().length > 0)
+        process.once(this.#received.signal, () => processGuard().exit(1));
       return;
     }
+    processGuard().unwatch(this.#shutdown);
     for (const [signal, listeners] of this.#hostListeners)
       for (const listener of listeners) process.on(signal, listener);
   }
@@ -65,7 +56,7 @@ export class SignalHandler {
    * @throws {InvalidArgumentError} Nothing else listens for a signal, so nothing would finish the requests.
    */
   takeOverHost(): () => Promise<unknown> {
-    const { listeners: own } = processState();
+    const { listeners: own } = processGuard();
     const othersOf = (signal: NodeJS.Signals) => process.listeners(signal).filter((listener) => !own.has(listener));
     const unhandled = this.#signals.find((signal) => othersOf(signal).length === 0);
     if (unhandled !== undefined) {
@@ -80,10 +71,12 @@ export class SignalHandler {
       for (const listener of listeners) process.off(signal, listener);
     }
     let stopping: Promise<unknown> | undefined;
-    const stop: StopApplication = (signal) =>
-      (stopping ??= untilExit(() => {
-        for (const listener of this.#hostListeners.get(signal)!) listener(signal);
-      }));
+    const stopHost: StopApplication = async (signal) => {
+      const exited = processGuard().deferExit();
+      for (const listener of this.#hostListeners.get(signal)!) listener(signal);
+      await exited;
+    };
+    const stop: StopApplication = (signal) => (stopping ??= stopHost(signal));
     this.stopApplication = stop;
     return async () => this.#received && stop(this.#received.signal);
   }
@@ -96,71 +89,20 @@ export class SignalHandler {
     if (this.#received === undefined) {
       this.#received = { signal, atMs: systemClock.nowMs() };
       void this.#shutDownAndExit(signal);
-    } else if (systemClock.nowMs() - this.#received.atMs > repeatedSignalMs) process.exit(1);
+    } else if (systemClock.nowMs() - this.#received.atMs > repeatedSignalMs) processGuard().exit(1);
   };
 
   async #shutDownAndExit(signal: NodeJS.Signals): Promise<void> {
-    // The host may fail to finish, and then `untilExit` leaves its replacement in place.
-    const { exit } = process;
-    const state = processState();
-    state.running += 1;
-    process.once("exit", (code) => this.#onExit(code));
-    if (state.running === 1) process.on("uncaughtException", surviveClosedErrors);
-    let applicationCode: unknown;
+    const guard = processGuard();
+    guard.watch(this.#shutdown);
+    guard.signaledCount += 1;
+    if (this.#isScript()) guard.interruptedCode ??= 128 + constants.signals[signal];
+    else guard.interruptedCode = 0;
     await this.#shutdown.drain();
-    await this.#shutdown.step("the application", async () => {
-      applicationCode = await this.stopApplication?.(signal);
-    });
+    await this.#shutdown.step("the application", async () => this.stopApplication?.(signal));
     await this.#shutdown.close();
     // Node.js prints warnings on a later tick, so exiting now would discard them.
     await nextTurn(systemClock);
-    state.hasFailed ||= this.#shutdown.failures.length > 0;
-    if (--state.running > 0) return;
-    const successCode = typeof applicationCode === "number" ? applicationCode : process.exitCode;
-    exit.call(process, state.hasFailed ? 1 : successCode);
+    if (--guard.signaledCount === 0) guard.exit(process.exitCode);
   }
-
-  /** Another handler, or a second signal, can end the process first. That must not hide work that is cut off. */
-  #onExit(code: number): void {
-    const labels = this.#client.work.callbacks().map(({ label }) => label);
-    if (labels.length > 0) {
-      // A process warning would not be printed any more.
-      const text = `the process exits during the callback of ${labels.join(", ")}, which stays held until its session ends`;
-      writeSync(process.stderr.fd, `QuorateShutdownWarning: ${text}\n`);
-    }
-    if (code === 0 && (labels.length > 0 || this.#shutdown.failures.length > 0)) process.exitCode = 1;
-  }
-}
-
-/**
- * The shutdown rejects the calls that still wait, such as the `lead` of a standby instance. If the application does not
- * catch that, the crash would cut off the callbacks that are still running, and leave the session open.
- */
-function surviveClosedErrors(error: unknown): void {
-  if (error instanceof ClosedError || (error instanceof SessionLostError && error.reason === "released")) {
-    warnOfShutdown(`the shutdown ended a pending call: ${error.message}`);
-    return;
-  }
-  if (process.listenerCount("uncaughtException") > 1) return;
-  process.off("uncaughtException", surviveClosedErrors);
-  process.nextTick(() => {
-    throw error;
-  });
-}
-
-/**
- * Runs a host's shutdown, and resolves with the code that it passes to `process.exit`, in place of exiting. Next.js has
- * no hook between its last request and that call. Calls from other code exit as usual.
- */
-function untilExit(shutDownHost: () => void): Promise<unknown> {
-  const isHost = new AsyncLocalStorage<true>();
-  const { exit } = process;
-  return new Promise((resolve) => {
-    process.exit = ((code) => {
-      if (isHost.getStore() === undefined) return exit.call(process, code);
-      process.exit = exit;
-      return resolve(code);
-    }) as typeof process.exit;
-    isHost.run(true, shutDownHost);
-  });
 }

@@ -135,6 +135,18 @@ export class Connections {
   }
 }
 
+/** Closes a server ahead of its owner, and resolves when its connections have ended. The owner's `close` only waits too. */
+export async function closeAhead(server: NetServer): Promise<void> {
+  if (!server.listening) return;
+  const closed = new Promise((resolve) => server.close(resolve));
+  // A second call would fail with `ERR_SERVER_NOT_RUNNING`, and emit `close` again.
+  server.close = (callback) => {
+    void closed.then(() => callback?.());
+    return server;
+  };
+  await closed;
+}
+
 /** Returns the Node.js server that `target` is or wraps: Fastify has `server`, and NestJS `getHttpServer()`. */
 function serverOf(target: Stoppable): NetServer | undefined {
   const app = target as { readonly server?: unknown; getHttpServer?(): unknown };

@@ -79,6 +79,7 @@ export class Session
   #lost: SessionLostError | undefined;
   #reported: SessionState = "held";
   #isVerifying = false;
+  #isClosing = false;
   #closing: Promise<void> | undefined;
   readonly #retained = new Set<Promise<void>>();
 
@@ -134,9 +135,9 @@ export class Session
     if (this.#lost !== undefined) throw this.#lost;
   }
 
-  /** @internal Whether `close()` is waiting for callbacks. No new one may start. */
+  /** @internal Whether `close()` has been called. No new one may start. */
   get isClosing(): boolean {
-    return this.#closing !== undefined;
+    return this.#isClosing;
   }
 
   /**
@@ -151,6 +152,7 @@ export class Session
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames, "close");
     const { work } = this.client;
+    this.#isClosing = true;
     // A lost session guards nothing any more.
     if (this.lost !== undefined || work.callbacks(this.id).length === 0) return this.#lease.close(options);
     if (this.#closing === undefined) {

@@ -8,6 +8,7 @@ import { AbortError, ClosedError, TimeoutError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeferred, raceAbort } from "./abort.ts";
 import { sleep } from "./clock.ts";
+import { sharedState } from "./copies.ts";
 
 /** A callback that runs under a lock or leadership. */
 export interface Callback {
@@ -15,6 +16,7 @@ export interface Callback {
   readonly label: string;
   /** The lease that must outlive the callback. */
   readonly leaseId: bigint;
+  readonly isLeadership: boolean;
   /** Aborts the callback's signal. The lock stays held. */
   interrupt(reason: Error): void;
 }
@@ -35,7 +37,12 @@ export interface Registered {
 
 /** Application code that a shutdown waits for. It follows the asynchronous calls of that code. */
 interface Scope {
+  /** For messages, such as `the callback of lock locks/report`. */
+  readonly label: string;
+  readonly work: GuardedWork;
   readonly leaseId: bigint | undefined;
+  /** Whether it is a callback that started after the seal. */
+  readonly isLate: boolean;
   readonly parent: Scope | undefined;
   isRunning: boolean;
 }
@@ -43,18 +50,85 @@ interface Scope {
 /** How long closing a session or a client waits for callbacks by default. */
 export const callbackTimeoutMs = 30_000;
 
+const runningScopes = (): Set<Scope> => sharedState(globalThis, "running work", () => new Set<Scope>());
+
+/** Describes what an exit would cut off, on all clients of the process. */
+export const runningWork = (): readonly string[] => [...runningScopes()].map(({ label }) => label);
+
+/** The work of a client and of its open clones, which the shutdown of a service treats as one. */
+export class WorkGroup {
+  readonly members = new Set<GuardedWork>();
+  /** Which callbacks are refused, unless running work needs them in order to finish. */
+  refuses: "none" | "leaderships" | "all" = "none";
+  readonly #scope = new AsyncLocalStorage<Scope>();
+  #scopeCount = 0;
+
+  jobs(): readonly Job[] {
+    return [...this.members].flatMap((work) => [...work.jobs]);
+  }
+
+  registrations(): readonly Registered[] {
+    return [...this.members].flatMap((work) => [...work.registrations]);
+  }
+
+  callbacks(): readonly Callback[] {
+    return [...this.members].flatMap((work) => work.callbacks());
+  }
+
+  async untilReturned(callback: Callback): Promise<void> {
+    await Promise.all([...this.members].map((work) => work.untilReturned(callback)));
+  }
+
+  /** Whether the caller is part of running work, and would deadlock by waiting for it. */
+  isInside(): boolean {
+    return this.enclosingScope(() => true) !== undefined;
+  }
+
+  /** Returns the innermost running scope of the caller that matches. */
+  enclosingScope(matches: (scope: Scope) => boolean): Scope | undefined {
+    for (let scope = this.#scope.getStore(); scope !== undefined; scope = scope.parent) {
+      if (scope.isRunning && matches(scope)) return scope;
+    }
+    return undefined;
+  }
+
+  async enter<T>(fields: Omit<Scope, "parent" | "isRunning">, body: () => Promise<T> | T): Promise<T> {
+    const scope = { ...fields, parent: this.enclosingScope(() => true), isRunning: true };
+    this.#scopeCount += 1;
+    runningScopes().add(scope);
+    try {
+      return await this.#scope.run(scope, body);
+    } finally {
+      scope.isRunning = false;
+      runningScopes().delete(scope);
+      // Before Node.js 24, an enabled storage slows down every promise of the process.
+      if (--this.#scopeCount === 0) this.#scope.disable();
+    }
+  }
+}
+
 export class GuardedWork {
   readonly jobs = new Set<Job>();
   readonly registrations = new Set<Registered>();
   readonly #clock: Clock;
   /** Each running callback, with a promise that resolves when it has returned. */
   readonly #callbacks = new Map<Callback, Promise<void>>();
-  readonly #scope = new AsyncLocalStorage<Scope>();
-  #scopeCount = 0;
+  #group = new WorkGroup();
   #isSealed = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.#group.members.add(this);
+  }
+
+  get group(): WorkGroup {
+    return this.#group;
+  }
+
+  /** Moves the work of a new clone to the group of its origin. */
+  join(group: WorkGroup): void {
+    this.#group = group;
+    group.members.add(this);
   }
 
   /** Returns the running callbacks: all, or those of one lease. */
@@ -70,45 +144,42 @@ export class GuardedWork {
   /**
    * Runs `body` as `callback`.
    *
-   * @throws {ClosedError} The work is sealed. `body` was not called.
+   * @throws {ClosedError} The work or its group refuses the callback. `body` was not called.
    */
   async run<T>(callback: Callback, body: () => Promise<T> | T): Promise<T> {
-    if (this.#isSealed && !this.isInside()) {
-      throw new ClosedError(`failed to start the callback of ${callback.label}: the client is closing`);
+    const { label, leaseId, isLeadership } = callback;
+    const { refuses } = this.#group;
+    const isLate = this.#isSealed || refuses === "all" || (refuses === "leaderships" && isLeadership);
+    if (isLate && !this.#isNeededToFinish()) {
+      throw new ClosedError(`failed to start the callback of ${label}: the client is closing`);
     }
     const returned = createDeferred<void>();
     this.#callbacks.set(callback, returned.promise);
     try {
-      return await this.within(body, callback.leaseId);
+      return await this.#group.enter({ label: `the callback of ${label}`, work: this, leaseId, isLate }, body);
     } finally {
       this.#callbacks.delete(callback);
       returned.resolve();
     }
   }
 
+  /** A late callback justifies no others by itself. Otherwise a chain in which each starts the next would never end. */
+  #isNeededToFinish(): boolean {
+    const group = this.#group;
+    const isAwaited = ({ work, isLate }: Scope): boolean => !isLate && (work === this || group.refuses !== "none");
+    return group.enclosingScope(isAwaited) !== undefined;
+  }
+
   /** Runs application code that a shutdown waits for, such that {@link isInside} is true for its calls. */
-  async within<T>(body: () => Promise<T> | T, leaseId?: bigint): Promise<T> {
-    const scope = { leaseId, parent: this.#enclosingScope(undefined), isRunning: true };
-    this.#scopeCount += 1;
-    try {
-      return await this.#scope.run(scope, body);
-    } finally {
-      scope.isRunning = false;
-      // Before Node.js 24, an enabled storage slows down every promise of the process.
-      if (--this.#scopeCount === 0) this.#scope.disable();
-    }
+  within<T>(label: string, body: () => Promise<T> | T): Promise<T> {
+    return this.#group.enter({ label, work: this, leaseId: undefined, isLate: false }, body);
   }
 
-  /** Whether the caller is part of running work (under `leaseId`, if given), and would deadlock by waiting for it. */
+  /** Whether the caller is part of this client's running work (under `leaseId`, if given). */
   isInside(leaseId?: bigint): boolean {
-    return this.#enclosingScope(leaseId) !== undefined;
-  }
-
-  #enclosingScope(leaseId: bigint | undefined): Scope | undefined {
-    for (let scope = this.#scope.getStore(); scope !== undefined; scope = scope.parent) {
-      if (scope.isRunning && (leaseId === undefined || scope.leaseId === leaseId)) return scope;
-    }
-    return undefined;
+    const matches = (scope: Scope): boolean =>
+      scope.work === this && (leaseId === undefined || scope.leaseId === leaseId);
+    return this.#group.enclosingScope(matches) !== undefined;
   }
 
   /** Resolves when `callback` has returned. */

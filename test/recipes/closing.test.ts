@@ -3,7 +3,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { test } from "node:test";
+import { fastify } from "fastify";
+import { fastifyQuorate } from "../../recipes/fastify/index.ts";
 import {
   connectService,
   defaultSession,
@@ -120,6 +123,131 @@ eachTarget((world) => {
       assert.equal(hasRun, false);
     });
   }
+
+  test("a lock that an interrupted queue handler takes is kept until its callback has returned", async () => {
+    const [client, observer, prefix] = [await world.connect(), await world.connect(), world.prefix()];
+    const queue = new Queue(client, `${prefix}mails`);
+    await queue.add("mail");
+    const [handling, callback] = [createDeferred<void>(), heldCallback()];
+    queue.consume(async ({ signal }) => {
+      handling.resolve();
+      await untilAborted(signal);
+      await new Mutex(client, `${prefix}lock`).runExclusive(callback.body);
+    });
+    await handling.promise;
+    // Closing waits for this job after it has first checked for callbacks.
+    client.work.jobs.add({ label: "slow job", stop: () => callback.started.then(() => true) });
+    const closing = client.close({ stepTimeout: "10m" });
+    try {
+      await untilAborted(await callback.started);
+      assert.equal(await new Mutex(observer, `${prefix}lock`).tryAcquire(), undefined);
+      assert.equal(await isSettled(closing), false);
+    } finally {
+      callback.finish();
+    }
+    await closing;
+  });
+
+  test("no callback starts under a session whose revocation has begun", async () => {
+    const client = await world.connect();
+    const session = await openSession(client);
+    const lock = await new Mutex(client, `${world.prefix()}lock`, { session }).acquire();
+    const closing = session.close();
+    await assert.rejects(
+      lock.runGuarded(async () => undefined),
+      /the session is closing/,
+    );
+    await closing;
+  });
+
+  for (const kind of ["cannot have noticed", "calls done"] as const) {
+    test(`runOnce completes while the client closes if its task ${kind}`, async () => {
+      const [client, observer, name] = [await world.connect(), await world.connect(), `${world.prefix()}once`];
+      let closing: Promise<void> | undefined;
+      const hasRun = await runOnce(client, name, async (context) => {
+        closing = client.close();
+        if (kind === "calls done" && context.signal.aborted) await context.done(client.txn());
+      });
+      await closing;
+      assert.deepEqual([hasRun, await runOnce(observer, name, () => undefined)], [true, false]);
+    });
+  }
+
+  test("a chain of callbacks in which each starts the next ends before the resources close", async () => {
+    const prefix = world.prefix();
+    const quorate = await service({ gracePeriod: "10m" });
+    const started = createDeferred<void>();
+    let [count, running, runningAtClose] = [0, 0, -1];
+    const link = (onStart: () => void): Promise<unknown> =>
+      new Mutex(quorate.client, `${prefix}${count++}`).runExclusive(async () => {
+        running += 1;
+        onStart();
+        await new Promise<void>((resolve) => link(resolve).catch(() => resolve()));
+        running -= 1;
+      });
+    quorate.addResource(() => (runningAtClose = running));
+    const first = link(started.resolve);
+    await started.promise;
+    await Promise.all([first, quorate.close()]);
+    assert.deepEqual([runningAtClose, quorate.client.state], [0, "closed"]);
+  });
+
+  test("a shutdown without a time limit waits for a clone's callback, which may take further locks", async () => {
+    const prefix = world.prefix();
+    const quorate = await service({ gracePeriod: Number.POSITIVE_INFINITY });
+    await using clone = quorate.client.clone({ namespace: prefix });
+    const callback = heldCallback();
+    const running = new Mutex(clone, "lock").runExclusive(async (lock) => {
+      await callback.body(lock);
+      return new Mutex(quorate.client, `${prefix}nested`).runExclusive(() => "nested");
+    });
+    await callback.started;
+    quorate.addWorker(() => clone.kv.put("data", "written"));
+    const closing = quorate.close();
+    try {
+      await untilAborted(quorate.signal);
+      for (let count = 0; count < 5; count++) await clone.kv.put("data", "written");
+      assert.equal(await isSettled(closing), false);
+    } finally {
+      callback.finish();
+    }
+    assert.deepEqual(await Promise.all([running, closing]), ["nested", undefined]);
+  });
+
+  test("a standby does not lead once the service is stopping", async () => {
+    const name = `${world.prefix()}election`;
+    const leader = await new Election(await world.connect(), name).campaign("old");
+    const quorate = await service({ gracePeriod: "10m" });
+    const leading = new Election(quorate.client, name).lead("standby", () => undefined);
+    quorate.addWorker(() => Promise.allSettled([leader.resign(), leading]));
+    await Promise.all([assert.rejects(leading, /failed to start the callback of election/), quorate.close()]);
+  });
+
+  test("a server that listens again is registered again", async () => {
+    const name = `${world.prefix()}web`;
+    await using quorate = await service({ name, drainDelay: 0 });
+    const server = createServer();
+    await quorate.serve(server.listen(0, "127.0.0.1"));
+    for (let count = 0; count < 2; count++) await once(server.close().listen(0, "127.0.0.1"), "listening");
+    const { address } = await quorate.waitForRegistration();
+    assert.equal(address, `127.0.0.1:${(server.address() as AddressInfo).port}`);
+    assert.deepEqual(
+      (await quorate.registry.inspect(name)).map((instance) => instance.address),
+      [address],
+    );
+  });
+
+  test("Fastify serves during the drain, stops listening before the signal aborts, and closes once", async () => {
+    const app = fastify();
+    await app.register(fastifyQuorate, { connection: { endpoints: world.server.endpoint }, signals: [] });
+    await app.listen({ port: 0, host: "127.0.0.1" });
+    const seen: unknown[] = [];
+    app.quorate.once("state", (state) => seen.push([state, app.server.listening]));
+    app.quorate.signal.addEventListener("abort", () => seen.push(["abort", app.server.listening]));
+    app.server.on("close", () => seen.push("close"));
+    await app.close();
+    assert.deepEqual(seen, [["draining", true], ["abort", false], "close"]);
+  });
 
   test("a callback that ignores its signal keeps its lock beyond the timeout and the grace period", async () => {
     const [observer, name] = [await world.connect(), `${world.prefix()}lock`];

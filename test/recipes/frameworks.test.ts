@@ -55,13 +55,9 @@ testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
       app.signal("SIGTERM");
       await app.waitForOutput("worker stopping");
       assert.equal(await client.kv.count({ prefix: `services/${name}/` }), 0);
-      // A framework stops its server after the workers.
-      if (kind !== "express") {
-        const late = await fetch(`http://${address}/`);
-        assert.deepEqual([late.status, await late.text(), late.headers.get("connection")], [200, "ok", "close"]);
-      }
+      assert(await isRefused(port!));
       app.child.send("worker");
-      await waitFor("it stops listening", () => isRefused(port!));
+      if (runsHooks) await app.waitForOutput("application hook");
       app.child.send("request");
 
       assert.equal(await held, "finished");

@@ -25,7 +25,8 @@ eachTarget((world) => {
       import { once } from "node:events";
       import { createServer } from "node:http";
       import { createRequire } from "node:module";
-      import { connectService, Election, Mutex, runOnce } from ${urlOf("dist/recipes/index.js")};
+      import { setTimeout as sleep } from "node:timers/promises";
+      import { connectService, Election, Mutex, Queue, runOnce } from ${urlOf("dist/recipes/index.js")};
       const require = createRequire(${urlOf("package.json")});
       const connection = { endpoints: ${JSON.stringify(world.server.endpoint)}, connectTimeout: "60s" };
       const connect = (options) => connectService({ connection, gracePeriod: "10m", ...options });
@@ -170,6 +171,91 @@ eachTarget((world) => {
     assert.deepEqual(await app.closed, [143, null], app.output);
     assert.match(app.stdout, /ready\nhost exits on SIGTERM while closed\ncallback returns\nresource closed\n$/);
   });
+
+  test("a host's exit from the callback of server.close() waits for workers and resources", async (t) => {
+    await using app = start(
+      t,
+      `const quorate = await connect({ signals: ["SIGTERM"] });
+      const server = createServer().listen(0, "127.0.0.1");
+      await once(server, "listening");
+      process.on("SIGTERM", () => server.close(() => process.exit(0)));
+      await quorate.serve({ port: server.address().port });
+      quorate.addWorker(() => once(server, "close").then(() => sleep(50)).then(() => console.log("worker finished")));
+      quorate.addResource(() => console.log("resource closed"));
+      fetch("http://127.0.0.1:" + server.address().port, { headers: { connection: "close" } });
+      const [, response] = await once(server, "request");
+      process.emit("SIGTERM", "SIGTERM");
+      while (server.listening) await sleep(5);
+      response.end();`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "worker finished\nresource closed\n"], app.output);
+  });
+
+  for (const trigger of ['process.emit("SIGTERM", "SIGTERM")', "quorate.close().catch(() => undefined)"]) {
+    test(`an uncaught error after ${trigger} is reported, and the shutdown continues`, async (t) => {
+      await using app = start(
+        t,
+        `const quorate = await connect();
+        const mutex = new Mutex(quorate.client, "${world.prefix()}lock");
+        quorate.addWorker(() => sleep(200).then(() => console.log("worker finished")));
+        quorate.addResource(() => console.log("resource closed"));
+        await mutex.runExclusive(() => (${trigger}, sleep(600_000, null, { signal: quorate.signal })));`,
+      );
+      assert.deepEqual([await app.closed, app.stdout], [[1, null], "worker finished\nresource closed\n"], app.output);
+      assert.match(app.stderr, /failed to handle an error during the shutdown: AbortError/);
+    });
+  }
+
+  test("an exit during a callback of another client is reported", async (t) => {
+    await using app = start(
+      t,
+      `await connect();
+      const { client } = await connect({ signals: [] });
+      new Mutex(client, "${world.prefix()}lock").runExclusive(() => (process.emit("SIGTERM", "SIGTERM"), told()));`,
+    );
+    assert.deepEqual(await app.closed, [1, null], app.output);
+    assert.match(app.stderr, /exits during the callback of lock/);
+  });
+
+  test("an earlier signal handler that exits during a queue handler is reported", async (t) => {
+    await using app = start(
+      t,
+      `process.on("SIGTERM", () => process.exit(0));
+      const queue = new Queue((await connect()).client, "${world.prefix()}mails");
+      await queue.add("mail");
+      queue.consume(() => (process.kill(process.pid, "SIGTERM"), told()));`,
+    );
+    assert.deepEqual(await app.closed, [1, null], app.output);
+    assert.match(app.stderr, /exits during the handler of item .* of queue/);
+  });
+
+  test("an interrupted script does not report success", async (t) => {
+    await using app = start(
+      t,
+      'await connectService({ connection }); process.kill(process.pid, "SIGINT"); await told();',
+    );
+    assert.deepEqual(await app.closed, [130, null], app.output);
+  });
+
+  for (const [create, code] of [
+    ["createApplicationContext", 143],
+    ["create", 0],
+  ] as const) {
+    test(`a signal during the startup hooks of NestFactory.${create} waits for them, and runs the shutdown hooks`, async (t) => {
+      await using app = start(
+        t,
+        `const { NestFactory } = await import(require.resolve("@nestjs/core"));
+        const { QuorateModule } = await import(${urlOf("dist/recipes/nestjs/index.js")});
+        class AppModule {
+          async onModuleInit() { process.emit("SIGTERM", "SIGTERM"); await sleep(200); console.log("migrated"); }
+          onModuleDestroy() { console.log("hook"); }
+        }
+        const imports = [QuorateModule.forRoot({ connection, name: ${create === "create" ? `"${world.prefix()}web"` : undefined} })];
+        await (await NestFactory.${create}({ module: AppModule, imports }, { logger: false })).init();`,
+      );
+      assert.deepEqual([await app.closed, app.stdout], [[code, null], "migrated\nhook\n"], app.output);
+    });
+  }
 
   test("worker.disconnect() under node:cluster deregisters the worker", async (t) => {
     const name = `${world.prefix()}cluster`;

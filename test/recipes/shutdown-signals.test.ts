@@ -18,9 +18,9 @@ function start(body: string, env: object = {}) {
 
 test("a signal that npm repeats at once does not abort the shutdown", async () => {
   await using app = start(
-    'await quorate.connectService({ connection: { lazy: true } }); process.emit("SIGINT"); process.emit("SIGINT")',
+    'await quorate.connectService({ connection: { lazy: true } }); process.emit("SIGINT", "SIGINT"); process.emit("SIGINT", "SIGINT")',
   );
-  assert.deepEqual(await app.closed, [0, null]);
+  assert.deepEqual(await app.closed, [130, null]);
 });
 
 eachTarget((world) => {

@@ -51,7 +51,8 @@ export class Terminal {
     const wasRunning = this.isRunning;
     const [exitCode, signalCode] = await this.#child.stop();
     if (this.#child.spawnError !== undefined) throw this.#child.spawnError;
-    if (exitCode === 0 || (wasRunning && signalCode === "SIGTERM")) return undefined;
+    // An interrupted script exits with 128 plus the number of the signal.
+    if (exitCode === 0 || (wasRunning && (signalCode === "SIGTERM" || exitCode === 143))) return undefined;
     return `exited with ${signalCode ?? `status ${exitCode}`}`;
   }
 }
