@@ -487,8 +487,9 @@ test("client commands load no server modules, and a member loads no unused modul
   assert.doesNotMatch(client, inServer);
   const member = await modulesOf(flags, dir, readyText);
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
+  // A member shares a few helpers with the SDK. The check of --service-prefix needs its errors, but no client.
   assert.doesNotMatch(
     member,
-    /loads .*(\/yaml\/|\/dist\/sdk\/(?!internal\/(backoff|heap|renewable-certificate)\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yaml\/|\/dist\/sdk\/(?!(errors|version|internal\/(backoff|copies|heap|loopback|renewable-certificate|service-prefix))\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
   );
 });
