@@ -67,7 +67,7 @@ export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";
 export type { Catalog, CatalogChange, CatalogOptions } from "./registry/catalog/catalog.ts";
 export type { InstanceRef, InstanceRequestResult } from "./registry/catalog/drain.ts";
-export type { Endpoint } from "./registry/catalog/endpoint.ts";
+export type { ServiceEndpoint } from "./registry/catalog/endpoint.ts";
 export type { CheckState, ServiceInstance } from "./registry/catalog/service-instance.ts";
 export {
   type GrpcResolverOptions,

@@ -277,6 +277,11 @@ export class Client
    * @experimental
    */
   watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> & WithCodec<T>): Collection<T>;
+  /**
+   * Like the other overload, for string values.
+   *
+   * @experimental
+   */
   watchCollection(keys: KeyRange, options?: Pick<WatchOptions<string>, "codec" | "signal">): Collection<string>;
   watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
     return this.#root.watchCollection(keys, options);

@@ -70,7 +70,7 @@ export type ErrorCode =
   /** The key, user, role, member or configuration release does not exist. */
   | "NOT_FOUND"
   /** The service has no usable instance. */
-  | "NO_ENDPOINTS"
+  | "NO_INSTANCES"
   /** The store's quota is exceeded or its disk is full. */
   | "NO_SPACE"
   /** The user lacks the required permission. */
@@ -115,7 +115,7 @@ export type ErrorCode =
 /** The codes that are retryable by default. */
 const transientCodes: ReadonlySet<ErrorCode> = new Set([
   "CONTENTION",
-  "NO_ENDPOINTS",
+  "NO_INSTANCES",
   "RATE_LIMITED",
   "REMOVED",
   "STALE",

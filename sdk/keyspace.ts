@@ -65,6 +65,11 @@ export class Keyspace {
    * @experimental
    */
   watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> & WithCodec<T>): Collection<T>;
+  /**
+   * Like the other overload, for string values.
+   *
+   * @experimental
+   */
   watchCollection(keys: KeyRange, options?: Pick<WatchOptions<string>, "codec" | "signal">): Collection<string>;
   /** @internal For callers that pass on an optional codec. */
   watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal">): Collection<T>;

@@ -37,7 +37,7 @@ async function failureOf(response: Promise<unknown>): Promise<string> {
   const error = await rejection(response);
   assert(error instanceof QuorateError && error instanceof TypeError, String(error));
   if (error.outcome === "unknown") assert(!error.retryable, "a request that was sent is not safe to repeat");
-  else if (["NO_ENDPOINTS", "CONNECTION_FAILED"].includes(error.code)) assert(error.retryable);
+  else if (["NO_INSTANCES", "CONNECTION_FAILED"].includes(error.code)) assert(error.retryable);
   return `${error.code} ${error.outcome}`;
 }
 
@@ -142,7 +142,7 @@ eachTarget((world) => {
     const { fetch, registry, prefix } = await setUp([service.address]);
     await registerAll(registry, `${prefix}Shop/v2`, service.address);
     await registerAll(registry, `${prefix}localhost`, service.address);
-    assert.equal(await failureOf(fetch("http://missing/")), "NO_ENDPOINTS notApplied");
+    assert.equal(await failureOf(fetch("http://missing/")), "NO_INSTANCES notApplied");
     for (const host of ["billing.v2", "billing.", "billing:8080", "localhost", "[::1]", external.address]) {
       assert.equal(await failureOf(fetch(`http://${host}/`)), "HOST_NOT_ALLOWED notApplied");
     }
@@ -443,7 +443,7 @@ eachTarget((world) => {
   test("a service that is deployed later is found, and a rolling deploy fails no POST", async () => {
     const { fetch, registry, prefix } = await setUp([]);
     const service = `${prefix}billing`;
-    assert.equal(await failureOf(fetch("http://billing/")), "NO_ENDPOINTS notApplied");
+    assert.equal(await failureOf(fetch("http://billing/")), "NO_INSTANCES notApplied");
     using old = await respondWith("old");
     using next = await respondWith("next");
     const registration = await registry.register({ service, address: old.address });
@@ -465,7 +465,7 @@ eachTarget((world) => {
     const { fetch, registry, prefix } = await setUp([server.address], { maxServices: 2 });
     const watches = (): number => registry.client.inspect().watches.filter(({ keys }) => keys.endsWith("*")).length;
     const failures = await Promise.all([..."abcde"].map((name) => failureOf(fetch(`http://${name}/`))));
-    assert.deepEqual(new Set(failures), new Set(["NO_ENDPOINTS notApplied"]));
+    assert.deepEqual(new Set(failures), new Set(["NO_INSTANCES notApplied"]));
     const slow = bodyOf(fetch("http://billing/slow"));
     await waitFor("two watches remain", () => finish !== undefined && watches() === 2);
     await fetch.close();

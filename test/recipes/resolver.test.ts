@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Endpoint, openSession, type Registration, Registry, type Resolver } from "../../recipes/index.ts";
+import { openSession, type Registration, Registry, type Resolver, type ServiceEndpoint } from "../../recipes/index.ts";
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";
@@ -11,7 +11,7 @@ import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
-const addresses = (list: readonly Endpoint[]): string => list.map(({ address }) => address).join(" ");
+const addresses = (list: readonly ServiceEndpoint[]): string => list.map(({ address }) => address).join(" ");
 const goValue = (address: string, metadata: unknown = null): string =>
   JSON.stringify({ Op: 0, Addr: address, Metadata: metadata });
 
@@ -179,7 +179,7 @@ eachTarget((world) => {
     await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && keeping.staleForMs() > 0);
     assert.equal(addresses(keeping.endpoints), "a:1");
     assert.equal(keeping.pick().endpoint.address, "a:1");
-    const isNobody = (error: unknown): boolean => error instanceof QuorateError && error.code === "NO_ENDPOINTS";
+    const isNobody = (error: unknown): boolean => error instanceof QuorateError && error.code === "NO_INSTANCES";
     assert.throws(() => trusting.pick(), isNobody);
     // It returns within keepLast, so the list is never empty.
     const seen = record(keeping);
@@ -229,7 +229,7 @@ eachTarget((world) => {
       ejection: { duration: 60_000, maxDuration: 60_000 },
     });
     const called: string[] = [];
-    const call = async ({ address }: Endpoint): Promise<string> => {
+    const call = async ({ address }: ServiceEndpoint): Promise<string> => {
       called.push(address);
       if (address === "a:1") throw new Error("down");
       return address;

@@ -232,7 +232,7 @@ eachTarget(
       channel.close();
       for (const line of [
         'quorate_service_requests_total{protocol="http",code="404"} 1',
-        'quorate_service_requests_total{protocol="http",code="NO_ENDPOINTS"} 1',
+        'quorate_service_requests_total{protocol="http",code="NO_INSTANCES"} 1',
         'quorate_service_requests_total{protocol="grpc",code="OK"} 1',
         'quorate_service_request_duration_seconds_count{protocol="http"} 2',
         'quorate_service_request_retries_total{protocol="http"} 1',
@@ -245,7 +245,7 @@ eachTarget(
         spans.map(({ name, attributes }) => [name, attributes["error.type"], attributes["quorate.instance"]]),
         [
           [`GET ${prefix}web`, "404", http.address],
-          [`GET ${prefix}missing`, "NO_ENDPOINTS", undefined],
+          [`GET ${prefix}missing`, "NO_INSTANCES", undefined],
           ["test.Ledger/Get", undefined, server.address],
         ],
       );

@@ -3,7 +3,7 @@
 // is safe for any method. A short connect timeout would instead make a slow link unusable.
 
 import { repeat, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import type { Verdict } from "../resolver/outlier-detection.ts";
 
@@ -63,7 +63,7 @@ export interface Call<A extends Attempt> {
   readonly signal: AbortSignal | undefined;
   /** For a call that keeps waiting: after how long without a response its instance is suspected of being frozen. */
   readonly suspectAfterMs?: number | undefined;
-  attempt(endpoint: Endpoint, gate: ConnectionGate): Promise<A>;
+  attempt(endpoint: ServiceEndpoint, gate: ConnectionGate): Promise<A>;
 }
 
 export interface RaceOptions {

@@ -1,10 +1,10 @@
 // Where a client connects to reach an endpoint with a given protocol.
 
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import type { Destination } from "./transport.ts";
 
 /** Uses the port named `portName` if the endpoint has one, and otherwise its registered port. */
-export function destinationOf({ address, host, port, ports }: Endpoint, portName: string): Destination {
+export function destinationOf({ address, host, port, ports }: ServiceEndpoint, portName: string): Destination {
   if (address.startsWith("unix:")) return { path: address.replace(/^unix:(\/\/)?/, "") };
   return { host, port: ports.get(portName) ?? port };
 }

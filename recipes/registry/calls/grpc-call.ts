@@ -6,7 +6,7 @@ import { maxTimerMs, systemClock, type Timer } from "../../../sdk/internal/clock
 import { requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { backoff, systemTiming } from "../../internal/waiting.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { grpcStatus, grpcVerdict } from "../resolver/outlier-detection.ts";
 import { type Attempt, type AttemptEnd, type ConnectionGate, isUnconnected } from "./connection-race.ts";
 import type { MethodTraits } from "./grpc-methods.ts";
@@ -18,7 +18,7 @@ export interface CallContext {
   readonly policy: CallPolicy;
   readonly isClosed: () => boolean;
   /** Returns the channel of an instance, which stays open until it is released. */
-  readonly acquire: (endpoint: Endpoint) => InstanceChannel;
+  readonly acquire: (endpoint: ServiceEndpoint) => InstanceChannel;
   readonly createMetadata: () => GrpcMetadata;
 }
 
@@ -119,7 +119,7 @@ export class BalancedCall implements GrpcCall {
   async #run(metadata: GrpcMetadata): Promise<void> {
     const { signal } = this.#canceled;
     const { isIdempotent, requestStream } = this.#target;
-    const attempt = (endpoint: Endpoint, gate: ConnectionGate) => this.#attempt(endpoint, gate, metadata);
+    const attempt = (endpoint: ServiceEndpoint, gate: ConnectionGate) => this.#attempt(endpoint, gate, metadata);
     const { attemptTimeoutMs } = this.#context.policy;
     const suspectAfterMs = this.#isUnary && this.#timeoutMs > attemptTimeoutMs ? attemptTimeoutMs : undefined;
     for (let round = 1; ; round++) {
@@ -134,7 +134,7 @@ export class BalancedCall implements GrpcCall {
     }
   }
 
-  async #attempt(endpoint: Endpoint, gate: ConnectionGate, metadata: GrpcMetadata): Promise<GrpcAttempt> {
+  async #attempt(endpoint: ServiceEndpoint, gate: ConnectionGate, metadata: GrpcMetadata): Promise<GrpcAttempt> {
     const { signal } = this.#canceled;
     if (signal.aborted) return { end: "canceled", status: signal.reason };
     const { attemptTimeoutMs, connectTimeoutMs } = this.#context.policy;

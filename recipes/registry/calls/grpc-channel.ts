@@ -3,7 +3,7 @@
 
 import { maxTimerMs, systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
 import { destinationOf, formatDestination } from "./destination.ts";
@@ -215,15 +215,15 @@ class BalancedChannel implements GrpcChannel {
     for (const check of [...this.#watchers]) check();
   }
 
-  #addressOf(endpoint: Endpoint): string {
+  #addressOf(endpoint: ServiceEndpoint): string {
     return formatDestination(destinationOf(endpoint, this.#portName));
   }
 
-  #keyOf(endpoint: Endpoint): string {
+  #keyOf(endpoint: ServiceEndpoint): string {
     return `${endpoint.incarnation} ${this.#addressOf(endpoint)}`;
   }
 
-  #onList(endpoints: readonly Endpoint[]): void {
+  #onList(endpoints: readonly ServiceEndpoint[]): void {
     this.#setState(endpoints.length > 0 ? connectivityState.ready : connectivityState.transientFailure);
     this.#listed = new Set(this.#context.isClosed() ? [] : endpoints.map((endpoint) => this.#keyOf(endpoint)));
     for (const [key, instance] of this.#instances) {
@@ -233,7 +233,7 @@ class BalancedChannel implements GrpcChannel {
     }
   }
 
-  #acquire(endpoint: Endpoint): InstanceChannel {
+  #acquire(endpoint: ServiceEndpoint): InstanceChannel {
     const key = this.#keyOf(endpoint);
     let instance = this.#instances.get(key);
     if (instance === undefined) {

@@ -264,7 +264,7 @@ class FetchClient {
       const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
       throw new FetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
-      const hasOwnCode = cause instanceof QuorateError && (cause.code === "NO_ENDPOINTS" || cause.code === "STALE");
+      const hasOwnCode = cause instanceof QuorateError && (cause.code === "NO_INSTANCES" || cause.code === "STALE");
       const code = hasOwnCode ? cause.code : "RESOLVE_FAILED";
       const failure = attempts > 0 ? cause : new FetchError(code, url, reasonOf(cause), isSent, cause);
       const error = signal?.aborted ? signal.reason : failure;

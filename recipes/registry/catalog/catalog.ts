@@ -4,7 +4,7 @@ import { bytesCodec, type CallOptions, type Client, type QuorateError, type Watc
 import { ListWatch } from "../../internal/list-watch.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
-import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
+import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 import {
   isOnlyExpired,
@@ -61,7 +61,7 @@ export class Catalog
   readonly #range: ListWatch<Uint8Array>;
   readonly #instances: InstancesByService;
   /** Cache of endpoints by service, filled on demand. */
-  readonly #endpoints = new Map<string, readonly Endpoint[]>();
+  readonly #endpoints = new Map<string, readonly ServiceEndpoint[]>();
   readonly #merged = new Map<string, readonly MergedInstance[]>();
   #revision = 0n;
   #isClosed = false;
@@ -98,7 +98,7 @@ export class Catalog
   }
 
   /** @internal Returns the endpoints of a service that receive traffic, sorted by key. Empty for an unknown service. */
-  endpoints(service: string): readonly Endpoint[] {
+  endpoints(service: string): readonly ServiceEndpoint[] {
     const known = this.#endpoints.get(service);
     if (known !== undefined) return known;
     const stored = this.#instances.endpointsOf(service);
@@ -156,7 +156,7 @@ export class Catalog
   }
 
   /** @internal Returns whether one of `services` has an instance that has not expired on a port of `endpoint`. */
-  isAddressUsed(endpoint: Pick<Endpoint, "host" | "port" | "ports">, services: readonly string[]): boolean {
+  isAddressUsed(endpoint: Pick<ServiceEndpoint, "host" | "port" | "ports">, services: readonly string[]): boolean {
     const addresses = addressesOf(endpoint);
     return services.some((service) => {
       const used = registeredAddresses(this.mergedInstances(service));

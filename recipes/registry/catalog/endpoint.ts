@@ -4,7 +4,7 @@ import { instancePrefix, placeKeyOf, type RegistryScope } from "../records/endpo
 import type { StoredInstance } from "./instance-list.ts";
 
 /** A destination of calls: one instance of a service, or several processes that share an address. */
-export interface Endpoint<M = unknown> {
+export interface ServiceEndpoint<M = unknown> {
   /** @internal `services/<service>/<id>` by default. The stored keys of processes that share an address have an additional `#` suffix. */
   readonly key: string;
   /** The registered ID, or the address if no ID was given. */
@@ -32,7 +32,11 @@ export interface Endpoint<M = unknown> {
 }
 
 /** Returns an opaque string for each port of an endpoint. Two endpoints that share one reach the same listener. */
-export const addressesOf = ({ host, port, ports }: Pick<Endpoint, "host" | "port" | "ports">): readonly string[] =>
+export const addressesOf = ({
+  host,
+  port,
+  ports,
+}: Pick<ServiceEndpoint, "host" | "port" | "ports">): readonly string[] =>
   [port, ...ports.values()].map((each) => `${host.toLowerCase()} ${each}`);
 
 /** Groups instances into endpoints, sorted by key. */
@@ -40,7 +44,7 @@ export function toEndpoints<M>(
   scope: RegistryScope,
   service: string,
   instances: readonly StoredInstance<M>[],
-): readonly Endpoint<M>[] {
+): readonly ServiceEndpoint<M>[] {
   const places = new Map<string, StoredInstance<M>[]>();
   for (const kv of instances) {
     const key = placeKeyOf(kv.key, kv.value);
@@ -53,16 +57,17 @@ export function toEndpoints<M>(
 }
 
 /** Caches single-process endpoints by record, because most entries of a long list are unchanged between updates. */
-const known = new WeakMap<StoredInstance<unknown>, Endpoint<unknown>>();
+const known = new WeakMap<StoredInstance<unknown>, ServiceEndpoint<unknown>>();
 
 function toEndpoint<M>(
   scope: RegistryScope,
   service: string,
   key: string,
   members: readonly StoredInstance<M>[],
-): Endpoint<M> {
+): ServiceEndpoint<M> {
   const [only] = members.length === 1 ? members : [];
-  const endpoint = (only && (known.get(only) as Endpoint<M> | undefined)) ?? madeEndpoint(scope, service, key, members);
+  const endpoint =
+    (only && (known.get(only) as ServiceEndpoint<M> | undefined)) ?? madeEndpoint(scope, service, key, members);
   if (only !== undefined) known.set(only, endpoint);
   return endpoint;
 }
@@ -72,7 +77,7 @@ function madeEndpoint<M>(
   service: string,
   key: string,
   members: readonly StoredInstance<M>[],
-): Endpoint<M> {
+): ServiceEndpoint<M> {
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
   const { address, metadata, zone, ports, instance } = oldest.value;

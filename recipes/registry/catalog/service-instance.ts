@@ -18,7 +18,7 @@ import {
   resultsOf,
   type StatusRecord,
 } from "../records/state-record.ts";
-import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
+import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
 /** The current result of a health check. */
@@ -41,7 +41,7 @@ export interface CheckState {
  * A registered process or a persistent instance, whether or not it receives traffic. Processes that share an address are
  * separate instances with the same `id`, each with its own weight and metadata.
  */
-export interface ServiceInstance extends Endpoint {
+export interface ServiceInstance extends ServiceEndpoint {
   /** The service name. */
   readonly service: string;
   /** The key in the store. It does not exist while the instance is unhealthy or drained. */
@@ -88,7 +88,7 @@ type InstanceHealth = Pick<
 >;
 
 /** The instances that share an address, as one. It is `listed` as long as one of them is. */
-export interface MergedInstance extends Endpoint, InstanceHealth {}
+export interface MergedInstance extends ServiceEndpoint, InstanceHealth {}
 
 /** A process or persistent instance. `stored` is its endpoint key, or the one that it would have if it were listed. */
 export interface Member {

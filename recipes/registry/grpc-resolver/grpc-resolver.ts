@@ -12,7 +12,7 @@ import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf } from "../calls/destination.ts";
 import { authorityOf } from "../calls/grpc-channel.ts";
 import type { GrpcStatus } from "../calls/grpc-pool.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { describeAbsence } from "../records/endpoint-record.ts";
 import type { Registry } from "../registry.ts";
 import { byLocality } from "../resolver/locality.ts";
@@ -287,7 +287,7 @@ interface LocatedEntry {
 }
 
 /** Converts an endpoint. TCP addresses without a port are unusable and omitted. */
-function toGrpcEndpoint(endpoint: Endpoint, portName: string | undefined): LocatedEntry[] {
+function toGrpcEndpoint(endpoint: ServiceEndpoint, portName: string | undefined): LocatedEntry[] {
   if (portName !== undefined && !endpoint.ports.has(portName)) return [];
   const destination = destinationOf(endpoint, portName ?? "grpc");
   if ("port" in destination && destination.port === undefined) return [];

@@ -106,8 +106,7 @@ interface Content {
  * plus the server's allowance for clock drift. If the session is lost while the process is alive, the instance
  * registers again with a new session.
  *
- * Close the registration before its client, as `await using` does. Closing the client first looks like a crash, so
- * resolvers may keep the service's last instance for a minute.
+ * Closing the client also closes the registration.
  */
 export class Registration
   extends EventEmitter<{

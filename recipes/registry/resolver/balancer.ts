@@ -1,14 +1,14 @@
 // Chooses the endpoint of each call from weights, zones, ejections and a strategy.
 
 import type { Timing } from "../../internal/waiting.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { nearest } from "./locality.ts";
 import { type EjectionOptions, OutlierDetector, type Verdict } from "./outlier-detection.ts";
 import { createPicker, type LoadBalancingStrategy, type PickCandidate, type Picker } from "./pick.ts";
 
 /** A call in flight. */
 export interface ActivePick<M = unknown> {
-  readonly endpoint: Endpoint<M>;
+  readonly endpoint: ServiceEndpoint<M>;
   /** Ends the call. Only the first invocation counts. Without a verdict, the failure history is unchanged. */
   end(verdict?: Verdict): void;
   /** Records a verdict that is known only after the end, because it depends on the response body. */
@@ -27,14 +27,14 @@ interface BalancerOptions {
 
 /** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
 class Tracked<M> implements PickCandidate {
-  readonly endpoint: Endpoint<M>;
+  readonly endpoint: ServiceEndpoint<M>;
   readonly key: string;
   readonly incarnation: string;
   readonly zone: string | undefined;
   readonly weight: number;
   readonly calls: { pending: number; lastSuccessMs: number; isExpired: boolean };
 
-  constructor(endpoint: Endpoint<M>, previous: Tracked<M> | undefined) {
+  constructor(endpoint: ServiceEndpoint<M>, previous: Tracked<M> | undefined) {
     this.endpoint = endpoint;
     this.key = endpoint.key;
     this.incarnation = endpoint.incarnation;
@@ -68,7 +68,7 @@ export class Balancer<M> {
     this.#onEvent = onEvent;
   }
 
-  update(endpoints: readonly Endpoint<M>[]): void {
+  update(endpoints: readonly ServiceEndpoint<M>[]): void {
     const all = endpoints.map((endpoint) => new Tracked(endpoint, this.#tracked.get(endpoint.key)));
     this.#tracked = new Map(all.map((each) => [each.key, each]));
     // Weight 0 takes an instance out of service, so neither an ejection nor a retry may send calls to it.

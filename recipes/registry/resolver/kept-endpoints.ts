@@ -7,7 +7,7 @@ import { onAbort } from "../../../sdk/internal/abort.ts";
 import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 
 /** Delay before the other services are read. A live process usually registers again sooner, which saves the read. */
 const watchAfterMs = 200;
@@ -23,16 +23,16 @@ const unwatchedKeepMs = 5000;
 export class KeptEndpoints<M> {
   readonly sinceMs: number;
   readonly #clock: Clock;
-  #endpoints: readonly Endpoint<M>[];
-  readonly #onChange: (endpoints: readonly Endpoint<M>[]) => void;
+  #endpoints: readonly ServiceEndpoint<M>[];
+  readonly #onChange: (endpoints: readonly ServiceEndpoint<M>[]) => void;
   readonly #ending = new AbortController();
 
   /** `onChange` receives the remaining endpoints. Its last call has none, unless `close` is called first. */
   constructor(
     client: Client,
-    endpoints: readonly Endpoint<M>[],
+    endpoints: readonly ServiceEndpoint<M>[],
     keepMs: number,
-    onChange: (endpoints: readonly Endpoint<M>[]) => void,
+    onChange: (endpoints: readonly ServiceEndpoint<M>[]) => void,
   ) {
     this.#clock = client.clock;
     this.sinceMs = client.clock.nowMs();
@@ -42,7 +42,7 @@ export class KeptEndpoints<M> {
     void this.#watchAddresses(client);
   }
 
-  drop(isGone: (endpoint: Endpoint<M>) => boolean): void {
+  drop(isGone: (endpoint: ServiceEndpoint<M>) => boolean): void {
     const remaining = this.#endpoints.filter((endpoint) => !isGone(endpoint));
     if (this.#ending.signal.aborted || remaining.length === this.#endpoints.length) return;
     this.#endpoints = remaining;

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkChoice } from "../../../sdk/internal/options.ts";
 import type { Random } from "../../../sdk/internal/random.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 
 /**
  * How the endpoint of a call is picked. Endpoints of weight 0 are candidates only if all have weight 0.
@@ -21,7 +21,7 @@ export type LoadBalancingStrategy =
   | "consistentHash"
   | "roundRobin"
   | "random"
-  | (<C extends { readonly endpoint: Endpoint; readonly pending: number }>(
+  | (<C extends { readonly endpoint: ServiceEndpoint; readonly pending: number }>(
       candidates: readonly C[],
       affinity: string | undefined,
     ) => C);
@@ -50,7 +50,7 @@ const builtInStrategies = {
   random: randomStrategy,
 };
 
-export type Picker = <C extends PickCandidate & { readonly endpoint: Endpoint }>(
+export type Picker = <C extends PickCandidate & { readonly endpoint: ServiceEndpoint }>(
   candidates: readonly C[],
   affinity: string | undefined,
 ) => C;

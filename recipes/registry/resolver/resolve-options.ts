@@ -1,14 +1,14 @@
 // The options that decide which endpoints of a service are called. Resolvers and calls by name share them.
 import { type CallOptions, type Duration, InvalidArgumentError, type StandardSchema } from "../../../sdk/index.ts";
 import { toMs } from "../../../sdk/internal.ts";
-import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import type { EjectionOptions } from "./outlier-detection.ts";
 import type { LoadBalancingStrategy } from "./pick.ts";
 
 /** Which endpoints of a service are listed, and how calls are spread over them. `M` is the type of their metadata. */
 export interface LoadBalancingOptions<M = unknown> {
   /** Only endpoints for which this returns `true` are listed and called. Evaluated again on every change. */
-  filter?(endpoint: Endpoint<M>): boolean;
+  filter?(endpoint: ServiceEndpoint<M>): boolean;
   /**
    * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both
    * `billing/eu/10.0.0.7:80` and the instances of `billing/admin`. Default: `false`.

@@ -17,7 +17,7 @@ import { reasonOf } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
-import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
+import { type ServiceEndpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
 import {
   checkedService,
@@ -37,17 +37,17 @@ export interface ResolverChange<M = unknown> {
   /** The store revision that this reflects. */
   readonly revision: bigint;
   /** All endpoints after the change, sorted by ID. */
-  readonly endpoints: readonly Endpoint<M>[];
+  readonly endpoints: readonly ServiceEndpoint<M>[];
   /** Entries added by this change. */
-  readonly added: readonly Endpoint<M>[];
+  readonly added: readonly ServiceEndpoint<M>[];
   /** Entries removed by this change. */
-  readonly removed: readonly Endpoint<M>[];
+  readonly removed: readonly ServiceEndpoint<M>[];
   /** Entries modified by this change. */
-  readonly updated: readonly Endpoint<M>[];
+  readonly updated: readonly ServiceEndpoint<M>[];
 }
 
 /** The revision alone is not enough: it may stay the same when one of several processes at an address leaves. */
-const isSame = (a: Endpoint, b: Endpoint): boolean =>
+const isSame = (a: ServiceEndpoint, b: ServiceEndpoint): boolean =>
   a.revision === b.revision && a.weight === b.weight && a.incarnation === b.incarnation;
 
 /** How long to wait for the cluster before falling back to the endpoint cache. */
@@ -83,8 +83,8 @@ export class Resolver<M = unknown>
   readonly #maxStaleMs: number;
   readonly #balancer: Balancer<M>;
   readonly #classify: (error: unknown) => Verdict | undefined;
-  readonly #filter: ((endpoint: Endpoint<M>) => boolean) | undefined;
-  readonly #list = new LiveValue<readonly Endpoint<M>[]>([]);
+  readonly #filter: ((endpoint: ServiceEndpoint<M>) => boolean) | undefined;
+  readonly #list = new LiveValue<readonly ServiceEndpoint<M>[]>([]);
   #revision = 0n;
   /** Number of endpoints excluded by `filter`. */
   #excluded = 0;
@@ -161,7 +161,7 @@ export class Resolver<M = unknown>
   }
 
   /** The endpoints that receive traffic, sorted by ID. */
-  get endpoints(): readonly Endpoint<M>[] {
+  get endpoints(): readonly ServiceEndpoint<M>[] {
     return this.#list.current;
   }
 
@@ -216,11 +216,11 @@ export class Resolver<M = unknown>
    * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do.
    *
    * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
-   * @throws {QuorateError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
+   * @throws {QuorateError} `NO_INSTANCES` if there is no endpoint; `STALE` if the list is older than `maxStale`.
    * @throws {TimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
    */
   async run<T>(
-    call: (endpoint: Endpoint<M>, signal: AbortSignal | undefined) => Promise<T>,
+    call: (endpoint: ServiceEndpoint<M>, signal: AbortSignal | undefined) => Promise<T>,
     options: CallOptions & {
       /** With the strategy `consistentHash`, calls with the same affinity, such as a user ID, go to the same endpoint. */
       readonly affinity?: string | undefined;
@@ -255,7 +255,7 @@ export class Resolver<M = unknown>
    * @throws {TimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    * @throws {ClosedError} The resolver was closed.
    */
-  async waitForEndpoints(options: CallOptions = {}): Promise<readonly Endpoint<M>[]> {
+  async waitForEndpoints(options: CallOptions = {}): Promise<readonly ServiceEndpoint<M>[]> {
     return waitForOthers(this.client, `an instance of ${this.service}`, options, async ({ signal }) => {
       const lists = this.#list.changes();
       try {
@@ -288,7 +288,7 @@ export class Resolver<M = unknown>
 
   #noEndpointsError(): QuorateError {
     const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
-    return new QuorateError("NO_ENDPOINTS", `${describeAbsence(this.client, this.service)}${others}`);
+    return new QuorateError("NO_INSTANCES", `${describeAbsence(this.client, this.service)}${others}`);
   }
 
   // --- list updates ---
@@ -334,7 +334,7 @@ export class Resolver<M = unknown>
     return this.#instances.range.isAfterOutage ? this.#keepLastMs : 0;
   }
 
-  #keep(expired: readonly Endpoint<M>[], keepMs: number): void {
+  #keep(expired: readonly ServiceEndpoint<M>[], keepMs: number): void {
     this.#kept = new KeptEndpoints(this.client, expired, keepMs, (remaining) => {
       if (remaining.length === 0) this.#kept = undefined;
       this.#show(remaining);
@@ -342,7 +342,7 @@ export class Resolver<M = unknown>
     this.#show(expired);
   }
 
-  #passesFilter(endpoint: Endpoint<M>): boolean {
+  #passesFilter(endpoint: ServiceEndpoint<M>): boolean {
     let passes = false;
     safeEmit(() => {
       passes = this.#filter!(endpoint);
@@ -350,10 +350,10 @@ export class Resolver<M = unknown>
     return passes;
   }
 
-  #show(endpoints: readonly Endpoint<M>[]): void {
+  #show(endpoints: readonly ServiceEndpoint<M>[]): void {
     const previous = new Map(this.endpoints.map((endpoint) => [endpoint.key, endpoint]));
-    const added: Endpoint<M>[] = [];
-    const updated: Endpoint<M>[] = [];
+    const added: ServiceEndpoint<M>[] = [];
+    const updated: ServiceEndpoint<M>[] = [];
     for (const endpoint of endpoints) {
       const old = previous.get(endpoint.key);
       previous.delete(endpoint.key);

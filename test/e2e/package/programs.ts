@@ -61,12 +61,12 @@ require("quorate-client").connect(process.env.${endpointVariable}).then(async (c
 export const typedProgram = `${importLine}
 import * as api ${from("quorate-client")};
 import type { KeyValue, WatchBatch } ${from("quorate-client")};
-import { type Endpoint, type HeldLock, Registry } ${from("quorate-client")};
+import { type ServiceEndpoint, type HeldLock, Registry } ${from("quorate-client")};
 ${program}
 export const text = (entry: KeyValue<string>): string => entry.value;
 export const revisionOf = (batch: WatchBatch<string>): bigint => batch.revision;
 export const isHeld = (lock: HeldLock): boolean => lock.signal.aborted === false;
-export const addressOf = (endpoint: Endpoint): string => endpoint.address;
+export const addressOf = (endpoint: ServiceEndpoint): string => endpoint.address;
 // @ts-expect-error A declaration that could not be found would be any, and everything would compile.
 export const wrong: number = new IndeterminateError("lost").code;
 export const classes = [Registry, api.Mutex];

@@ -1,7 +1,7 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
 
 import { z } from "zod";
-import type { Endpoint } from "../../../../recipes/index.ts";
+import type { ServiceEndpoint } from "../../../../recipes/index.ts";
 import type { LeasedInstance } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
@@ -177,7 +177,7 @@ function toServiceRow(view: ServiceView, name: string, clock: Clock): ServiceRow
 
 type Change = Pick<ServiceRow, "unchangedMs" | "changeSource">;
 
-function changeOf(view: ServiceView, name: string, endpoints: readonly Endpoint[], clock: Clock): Change {
+function changeOf(view: ServiceView, name: string, endpoints: readonly ServiceEndpoint[], clock: Clock): Change {
   const seenAtMs = view.changedAtMs(name);
   if (seenAtMs !== undefined) return { unchangedMs: clock.nowMs() - seenAtMs, changeSource: "seen" };
   const newestMs = endpoints.reduce((newest, { registeredAt }) => Math.max(newest, registeredAt?.getTime() ?? 0), 0);

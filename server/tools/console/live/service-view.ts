@@ -4,10 +4,10 @@
 import {
   type Catalog,
   type CatalogChange,
-  type Endpoint,
   type InstanceRef,
   type InstanceRequestResult,
   Registry,
+  type ServiceEndpoint,
 } from "../../../../recipes/index.ts";
 import { inspectLeasedInstances, type LeasedInstance } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
@@ -19,7 +19,7 @@ import { type PooledView, ViewPool } from "./view-pool.ts";
 
 /** An instance whose removal the console observed. */
 export interface SeenDeparture {
-  readonly endpoint: Endpoint;
+  readonly endpoint: ServiceEndpoint;
   readonly isDeregistered: boolean;
   /** Monotonic time on the console's clock. */
   readonly atMs: number;
@@ -41,7 +41,7 @@ export class ServiceView implements PooledView {
   readonly #registry: Registry;
   readonly #clock: Clock;
   readonly #listeners = new Set<ChangeSet>();
-  readonly #before = new Map<string, readonly Endpoint[]>();
+  readonly #before = new Map<string, readonly ServiceEndpoint[]>();
   readonly #changedAtMs = new Map<string, number>();
   /** Ordered by the time of each service's latest departure, oldest first. */
   readonly #departures = new Map<string, SeenDeparture[]>();

@@ -64,7 +64,7 @@ export function isOutage(error: unknown): boolean {
   if (!(error instanceof QuorateError)) return false;
   const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "NO_SPACE"];
   // These are retryable, but an outage does not cause them.
-  if (["NO_ENDPOINTS", "REMOVED", "STALE", "CONFIG_UNAVAILABLE"].includes(error.code)) return false;
+  if (["NO_INSTANCES", "REMOVED", "STALE", "CONFIG_UNAVAILABLE"].includes(error.code)) return false;
   return error.retryable || error.outcome === "unknown" || codes.includes(error.code);
 }
 
