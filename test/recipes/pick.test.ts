@@ -53,7 +53,7 @@ test("weighted: in exact proportion, evenly spread, and nothing for weight 0", (
   assert.deepEqual(tally(strategy, three, 70), { a: 50, b: 10, c: 10 });
   assert.deepEqual(tally(weightedStrategy(), [candidate("a", 0), candidate("b", 2)], 5), { a: 0, b: 5 });
   assert.deepEqual(tally(weightedStrategy(), [candidate("a", 0), candidate("b", 0)], 4), { a: 2, b: 2 });
-  // ServiceEndpoint churn must not leak state or skew the shares.
+  // Endpoint churn must not leak state or skew the shares.
   for (let index = 0; index < 1000; index++)
     strategy.pick([candidate(`x${index}`), candidate("a", 5)], undefined, systemRandom);
   const counts = tally(strategy, [candidate("a", 5), candidate("b", 1)], 60);
