@@ -39,7 +39,7 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
     // own, and therefore runs before it.
     (app as unknown as BootLoader).onClose(async () => service.drain());
   });
-  app.addHook("onListen", async () => service.serveInBackground(app.server));
+  app.addHook("onListen", async () => service.serveInBackground(app.server, app));
 }
 
 /**

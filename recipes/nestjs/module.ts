@@ -150,7 +150,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
       await beforeClose?.();
     };
     // Not the server's `listening` event, which test clients such as supertest also cause.
-    this.#host.listen$.subscribe(() => this.#service.serveInBackground(adapter.getHttpServer()));
+    this.#host.listen$.subscribe(() => this.#service.serveInBackground(adapter.getHttpServer(), adapter.getInstance()));
   }
 
   /** A microservice has no hook after it listens, and closes its transport before any shutdown hook. */
@@ -242,7 +242,8 @@ Module({
       useFactory(...dependencies: ConstructorParameters<typeof Lifecycle>) {
         const [modules] = dependencies;
         // NestJS orders hooks by a module's distance from the root. Nearer than the root means last at startup and
-        // first at shutdown, so jobs and requests never see a provider that is not initialized or already destroyed.
+        // first at shutdown, so jobs never see a provider that is not initialized or already destroyed. HTTP requests
+        // can outlast `onModuleDestroy`, because an application may end its streams in that hook.
         for (const module of modules.values()) if (module.metatype === QuorateLifecycleModule) module.distance = -1;
         recordApplications();
         return new Lifecycle(...dependencies);

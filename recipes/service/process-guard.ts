@@ -70,13 +70,18 @@ class ProcessGuard {
    * If the application does not catch that, the crash would cut off the other callbacks and skip the resources.
    */
   readonly #onUncaught = (error: unknown): void => {
-    if (error instanceof ClosedError || (error instanceof SessionLostError && error.reason === "released")) {
+    if (error instanceof Error && this.#isCausedByShutdown(error)) {
       warnOfShutdown(`the shutdown ended a pending call: ${error.message}`);
       return;
     }
     process.exitCode = 1;
     [...this.#shutdowns][0]!.fail(`failed to handle an error during the shutdown: ${inspect(error)}`);
   };
+
+  #isCausedByShutdown(error: Error): boolean {
+    if (error instanceof ClosedError || (error instanceof SessionLostError && error.reason === "released")) return true;
+    return [...this.#shutdowns].some((shutdown) => shutdown.isAbort(error));
+  }
 
   /** Another handler, or a second signal, can end the process first, and other clients may still be at work. */
   readonly #onExit = (code: number): void => {

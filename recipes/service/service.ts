@@ -34,7 +34,7 @@ import { configuredAddress, detectAddress, isComplete, remoteHosts } from "./det
 import { processGuard } from "./process-guard.ts";
 import { deregister, Shutdown, toDrainDelayMs } from "./shutdown.ts";
 import { SignalHandler, type StopApplication } from "./signal-handler.ts";
-import { Connections, closeAhead, ShutdownStep, type Stoppable } from "./stoppable.ts";
+import { Connections, closeAhead, ShutdownStep, type Stoppable, secondaryServersOf } from "./stoppable.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
 export interface ServiceOptions<T = unknown>
@@ -155,6 +155,7 @@ export class QuorateService<T = unknown>
     setMaxListeners(0, this.#stopping.signal);
     this.#shutdown = new Shutdown({
       client,
+      signal: this.#stopping.signal,
       drainDelayMs: toDrainDelayMs(drainDelay),
       isAlwaysDelayed: name === undefined && drainDelay !== undefined,
       gracePeriodMs: toMs(gracePeriod, "gracePeriod"),
@@ -326,19 +327,21 @@ export class QuorateService<T = unknown>
     if (this.#state !== "running") return;
     this.#claimServer();
     if (server !== undefined) {
-      this.#shutdown.connections = new Connections(server);
+      this.#shutdown.connections.push(new Connections(server));
       this.#followServer(server, onError);
     }
     this.#register(server?.address() ?? undefined).catch((error: unknown) => safeEmit(() => onError(error)));
   }
 
   /**
-   * @internal Like {@link registerInBackground}, for an HTTP server. It stops listening before `signal` aborts, although
-   * its framework closes it only after the jobs and callbacks have finished.
+   * @internal Like {@link registerInBackground}, for the HTTP server of `app`. It stops listening before `signal` aborts,
+   * although its framework closes it only after the jobs and callbacks have finished.
    */
-  serveInBackground(server: Server): void {
+  serveInBackground(server: Server, app: object): void {
     this.registerInBackground(server);
-    this.#shutdown.closeServer = () => closeAhead(server);
+    const secondaries = secondaryServersOf(app);
+    for (const secondary of secondaries) this.#shutdown.connections.push(new Connections(secondary));
+    this.#shutdown.closeServer = () => closeAhead([server, ...secondaries]);
   }
 
   /** @internal Whether an address is configured that can be registered without a server. */

@@ -34,6 +34,8 @@ export function toDrainDelayMs(drainDelay: Duration | undefined): number {
 
 export interface ShutdownPlan {
   readonly client: Client;
+  /** The service's signal, which aborts in the state `stopping`. */
+  readonly signal: AbortSignal;
   readonly drainDelayMs: number;
   /** Whether the delay applies without a registration, because callers find the server through a load balancer. */
   readonly isAlwaysDelayed: boolean;
@@ -60,9 +62,9 @@ export class Shutdown {
   readonly workers: ShutdownStep[] = [];
   /** Closed in this order. */
   readonly resources: ShutdownStep[] = [];
-  /** The connections of a server that a framework stops. */
-  connections: Connections | undefined;
-  /** Makes that server refuse new connections, and resolves when the open ones have ended. */
+  /** The connections of each server that a framework stops. */
+  readonly connections: Connections[] = [];
+  /** Makes those servers refuse new connections, and resolves when the open ones have ended. */
   closeServer: (() => Promise<void>) | undefined;
   /** What failed or was cut off. Each entry has been emitted as a process warning. */
   readonly failures: string[] = [];
@@ -126,8 +128,10 @@ export class Shutdown {
   async #drain(): Promise<void> {
     this.#startTimers();
     this.#plan.onState("draining");
-    this.connections?.disableKeepAlive();
-    this.connections?.closeWhenIdle();
+    for (const connections of this.connections) {
+      connections.disableKeepAlive();
+      connections.closeWhenIdle();
+    }
     for (const worker of this.workers) worker.prepare();
     await this.step("the registration", () => this.#deregister());
     this.#deregistered.resolve();
@@ -224,7 +228,7 @@ export class Shutdown {
         "Connections are closed and callbacks are interrupted; raise gracePeriod, or end long-running work when the service's signal aborts",
     );
     this.#cutoff.abort();
-    this.connections?.destroy();
+    for (const connections of this.connections) connections.destroy();
     for (const worker of this.workers) worker.force();
     this.#interruptCallbacks();
   }
@@ -232,6 +236,12 @@ export class Shutdown {
   #interruptCallbacks(): void {
     const reason = new ClosedError("the grace period of the shutdown is ending");
     for (const callback of this.#work.callbacks()) callback.interrupt(reason);
+  }
+
+  /** Whether `error` only says that the service's signal has aborted. Node.js wraps the reason in an `AbortError`. */
+  isAbort(error: Error): boolean {
+    const { aborted, reason } = this.#plan.signal;
+    return aborted && (error === reason || error.cause === reason);
   }
 
   describePending(): string {

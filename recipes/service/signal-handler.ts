@@ -28,7 +28,7 @@ export class SignalHandler {
     this.#shutdown = shutdown;
     this.#signals = signals;
     this.#isScript = isScript;
-    processGuard().listeners.add(this.#onSignal);
+    processGuard().listeners.add(this.#onSignal).add(this.#standIn);
     // An earlier listener could exit before the shutdown is watched.
     for (const signal of signals) process.prependListener(signal, this.#onSignal);
     if (signals.length > 0 && pm2SendsMessage()) process.on("message", this.#onMessage);
@@ -45,8 +45,9 @@ export class SignalHandler {
       return;
     }
     processGuard().unwatch(this.#shutdown);
-    for (const [signal, listeners] of this.#hostListeners)
-      for (const listener of listeners) process.on(signal, listener);
+    for (const [signal, listeners] of this.#hostListeners) {
+      for (const listener of listeners) process.on(signal, listener).off(signal, this.#standIn);
+    }
   }
 
   /**
@@ -68,7 +69,7 @@ export class SignalHandler {
     for (const signal of this.#signals) {
       const listeners = othersOf(signal);
       this.#hostListeners.set(signal, listeners);
-      for (const listener of listeners) process.off(signal, listener);
+      for (const listener of listeners) process.off(signal, listener).on(signal, this.#standIn);
     }
     let stopping: Promise<unknown> | undefined;
     const stopHost: StopApplication = async (signal) => {
@@ -80,6 +81,9 @@ export class SignalHandler {
     this.stopApplication = stop;
     return async () => this.#received && stop(this.#received.signal);
   }
+
+  /** Replaces a listener that is held back. `signal-exit` counts listeners, and raises the signal again if it seems alone. */
+  readonly #standIn = (): void => undefined;
 
   readonly #onMessage = (message: unknown): void => {
     if (message === "shutdown" && this.#received === undefined) this.#onSignal(this.#signals[0]!);

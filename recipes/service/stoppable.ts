@@ -11,7 +11,8 @@ import { repeat, systemClock } from "../../sdk/internal/clock.ts";
  * 1. A function.
  * 2. A server from `node:http`, `node:https`, `node:http2` or `node:net`.
  * 3. An `AsyncDisposable`, such as a Fastify app.
- * 4. An object with `tryShutdown` (grpc-js), `close` (a NestJS app), `shutdown` (nice-grpc) or `stop` (`Bun.serve`).
+ * 4. An object with `tryShutdown` (grpc-js), `close` (a NestJS app), `shutdown` and `forceShutdown` (nice-grpc), or
+ *    `stop` (`Bun.serve`).
  * 5. A `Disposable`.
  *
  * A function or method that declares a parameter and is not `async` receives a Node-style callback, except `stop`. It has
@@ -23,7 +24,7 @@ export type Stoppable =
   | Disposable
   | Record<"close", (done: never) => unknown>
   | Record<"tryShutdown", (done: never) => unknown>
-  | Record<"shutdown", (done: never) => unknown>
+  | Record<"shutdown" | "forceShutdown", (done: never) => unknown>
   | Record<"stop", () => unknown>;
 
 /** Interval at which idle connections are closed once their server has stopped. */
@@ -112,6 +113,7 @@ export class Connections {
   closeWhenIdle(): void {
     const server = this.#server;
     if (this.hasClosed) return;
+    this.#spareUnsentData();
     let sweeps = 0;
     const sweep = repeat(systemClock, idleSweepMs, () => {
       // A framework may run its own hooks first. Until then, callers could not tell a closed connection from a crash.
@@ -127,6 +129,18 @@ export class Connections {
     server.once("close", () => sweep?.cancel());
   }
 
+  /**
+   * Node.js counts a connection as idle once its response has been ended, even if most of it is still to be sent. Since
+   * `server.close()` and frameworks call `closeIdleConnections` too, the method itself is made to skip such moments.
+   */
+  #spareUnsentData(): void {
+    const closeIdle = this.#server.closeIdleConnections?.bind(this.#server);
+    if (closeIdle === undefined) return;
+    this.#server.closeIdleConnections = () => {
+      if ([...this.#sockets].every((socket) => socket.writableLength === 0)) closeIdle();
+    };
+  }
+
   /** Closes all connections, including WebSockets, and later those that the server accepts until it stops listening. */
   destroy(): void {
     this.#isDestroyed = true;
@@ -135,16 +149,28 @@ export class Connections {
   }
 }
 
-/** Closes a server ahead of its owner, and resolves when its connections have ended. The owner's `close` only waits too. */
-export async function closeAhead(server: NetServer): Promise<void> {
-  if (!server.listening) return;
-  const closed = new Promise((resolve) => server.close(resolve));
-  // A second call would fail with `ERR_SERVER_NOT_RUNNING`, and emit `close` again.
-  server.close = (callback) => {
-    void closed.then(() => callback?.());
-    return server;
-  };
+/** Closes servers ahead of their owner, and resolves when all connections have ended. The owner's `close` only waits too. */
+export async function closeAhead(servers: readonly NetServer[]): Promise<void> {
+  const listening = servers.filter((server) => server.listening);
+  const closed = Promise.all(listening.map((server) => new Promise((resolve) => server.close(resolve))));
+  for (const server of listening) {
+    // A second call would fail with `ERR_SERVER_NOT_RUNNING`, and emit `close` again.
+    server.close = (callback) => {
+      void closed.then(() => callback?.());
+      return server;
+    };
+  }
   await closed;
+}
+
+/**
+ * Returns the servers that a Fastify app has opened for the other addresses of `localhost`, and none for any other app.
+ * Fastify neither waits for their requests nor exposes them, except under a symbol of the root instance.
+ */
+export function secondaryServersOf(app: object | null | undefined): readonly NetServer[] {
+  if (!app) return [];
+  const key = Object.getOwnPropertySymbols(app).find(({ description }) => description === "fastify.serverBindings");
+  return key === undefined ? secondaryServersOf(Object.getPrototypeOf(app)) : Reflect.get(app, key);
 }
 
 /** Returns the Node.js server that `target` is or wraps: Fastify has `server`, and NestJS `getHttpServer()`. */
@@ -165,12 +191,14 @@ function stopFunctionOf(target: Stoppable, position: string): () => Promise<unkn
     return () => new Promise((resolve) => target.close(resolve));
   }
   const methods = Object(target) as Record<PropertyKey, unknown>;
-  const name = methodNames.find((candidate) => typeof methods[candidate] === "function");
+  const has = (name: PropertyKey): boolean => typeof methods[name] === "function";
+  // On a Redis client, `shutdown` stops the Redis server.
+  const name = methodNames.find((candidate) => has(candidate) && (candidate !== "shutdown" || has("forceShutdown")));
   // The parameter of Bun's `stop` closes the connections at once.
   if (name === "stop") return async () => (target as Record<"stop", () => unknown>).stop();
   if (name !== undefined) return () => invoke(methods[name] as StopMethod, target);
   throw new InvalidArgumentError(
-    `invalid ${position}: expected a function, a disposable, or an object with close(), shutdown(), tryShutdown() or stop(); ` +
+    `invalid ${position}: expected a function, a disposable, a server, or an object with close() or stop(); ` +
       "wrap anything else in a function, such as () => pool.end()",
   );
 }

@@ -199,12 +199,100 @@ eachTarget((world) => {
         const mutex = new Mutex(quorate.client, "${world.prefix()}lock");
         quorate.addWorker(() => sleep(200).then(() => console.log("worker finished")));
         quorate.addResource(() => console.log("resource closed"));
-        await mutex.runExclusive(() => (${trigger}, sleep(600_000, null, { signal: quorate.signal })));`,
+        const own = new AbortController();
+        quorate.signal.addEventListener("abort", () => own.abort());
+        await mutex.runExclusive(() => (${trigger}, sleep(600_000, null, { signal: own.signal })));`,
       );
       assert.deepEqual([await app.closed, app.stdout], [[1, null], "worker finished\nresource closed\n"], app.output);
       assert.match(app.stderr, /failed to handle an error during the shutdown: AbortError/);
     });
   }
+
+  test("an uncaught abort by the service's signal does not fail the shutdown", async (t) => {
+    await using app = start(
+      t,
+      `const quorate = await connect();
+      quorate.addResource(() => console.log("resource closed"));
+      once(quorate.signal, "abort").then(() => quorate.signal.throwIfAborted());
+      const mutex = new Mutex(quorate.client, "${world.prefix()}lock");
+      await mutex.runExclusive(() => (process.emit("SIGTERM", "SIGTERM"), sleep(600_000, null, { signal: quorate.signal })));`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "resource closed\n"], app.output);
+  });
+
+  test("a Redis client is rejected as a resource, because its shutdown method stops the Redis server", async (t) => {
+    await using app = start(
+      t,
+      `const quorate = await connect();
+      quorate.addResource(new (require("ioredis"))({ lazyConnect: true, path: "/nonexistent" }));
+      process.exit(0);`,
+    );
+    assert.deepEqual(await app.closed, [1, null], app.output);
+    assert.match(app.stderr, /invalid resources\[0\]: .*wrap anything else in a function/);
+  });
+
+  test("a host's listener that counts the signal's listeners, as signal-exit does, is not left alone", async (t) => {
+    await using app = start(
+      t,
+      `const quorate = await connect({ signals: ["SIGTERM"] });
+      process.on("SIGTERM", () => console.log("listeners", process.listenerCount("SIGTERM")));
+      process.on("SIGTERM", () => process.exit(0));
+      await quorate.serve({ port: 1 });
+      await quorate.close();
+      console.log("restored", process.listenerCount("SIGTERM"));
+      await (await connect({ signals: ["SIGTERM"] })).serve({ port: 1 });
+      process.emit("SIGTERM", "SIGTERM");`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "restored 2\nlisteners 3\n"], app.output);
+  });
+
+  for (const moment of ["before", "after"]) {
+    test(`a large response that ends ${moment} the server stops listening is sent completely`, async (t) => {
+      await using app = start(
+        t,
+        `const quorate = await connect();
+        const server = createServer().listen(0, "127.0.0.1");
+        await quorate.serve(server);
+        const request = require("node:http").get({ host: "127.0.0.1", port: server.address().port });
+        const [, response] = await once(server, "request");
+        if (${moment === "before"}) response.end(Buffer.alloc(32e6));
+        const closed = quorate.close();
+        once(quorate.signal, "abort").then(() => response.writableEnded || response.end(Buffer.alloc(32e6)));
+        const [body] = await once(request, "response");
+        // Several sweeps for idle connections pass while the caller does not read.
+        await sleep(500);
+        console.log((await require("node:stream/consumers").buffer(body)).length);
+        await closed;`,
+      );
+      assert.deepEqual([await app.closed, app.stdout], [[0, null], "32000000\n"], app.output);
+    });
+  }
+
+  test("Fastify finishes a request to the second address of localhost before its onClose hooks", async (t) => {
+    await using app = start(
+      t,
+      `const dns = require("node:dns");
+      const { lookup } = dns;
+      const addresses = ["127.0.0.1", "127.0.0.2"].map((address) => ({ address, family: 4 }));
+      dns.lookup = (host, options, done) =>
+        host === "localhost" && options.all ? process.nextTick(done, null, addresses) : lookup(host, options, done);
+      const { fastifyQuorate } = await import(${urlOf("dist/recipes/fastify/index.js")});
+      const app = require("fastify")();
+      await app.register(fastifyQuorate, { connection, gracePeriod: "10m" });
+      app.addHook("onClose", async () => console.log("hook"));
+      app.get("/", async () => {
+        process.emit("SIGTERM", "SIGTERM");
+        await once(app.server, "close");
+        await sleep(200);
+        console.log("request finished");
+        return "ok";
+      });
+      await app.listen({ port: 0 });
+      const { address, port } = app.addresses().find(({ address }) => address !== app.server.address().address);
+      await fetch("http://" + address + ":" + port);`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "request finished\nhook\n"], app.output);
+  });
 
   test("an exit during a callback of another client is reported", async (t) => {
     await using app = start(
