@@ -127,7 +127,7 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
     await untilMembers(hosts);
     // A long run also outlasts three lifetimes of the certificate, in real time.
     const ttlSeconds = isLongRun ? 20 : 3600;
-    await hosts[0].must("app", "create", "app", `--ttl=${ttlSeconds}s`, `--output=${app.cwd}/app.json`);
+    await hosts[0].must("app", "create", "app", "--keys=app", `--ttl=${ttlSeconds}s`, `--output=${app.cwd}/app.json`);
     const running = app.node("--input-type=module", "-e", application);
     await running.waitForOutput("holding");
     if (isLongRun) await sleep(3 * ttlSeconds * 1000);

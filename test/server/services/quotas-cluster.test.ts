@@ -153,6 +153,6 @@ for (const target of targets().filter(({ name }) => name === "etcd")) {
       { prefix: "a/", keys: 300, bytes: 300 * 4 + 790 },
     ]);
     for (const args of ["quota list", "top --clients"])
-      assert.match((await run(server.endpoint, args)).stderr, /Quorate 0\.3 or later/);
+      assert.match((await run(server.endpoint, args)).stderr, /the server is not Quorate/);
   });
 }

@@ -114,7 +114,7 @@ test("a partition resets existing and new connections until it is healed", async
   await client.kv.put("a", "1");
   server.partition();
   await assert.rejects(client.kv.get("a", { timeout: 200 }), { code: /^(UNAVAILABLE|TIMEOUT)$/ });
-  assert.match((await rejection(connect({ endpoints: server.endpoint, connectTimeout: 200 }))).name, /Unavailable/);
+  await assert.rejects(connect({ endpoints: server.endpoint, connectTimeout: 200 }), { code: "UNAVAILABLE" });
   server.heal();
   server.heal();
   await client.waitForReady({ timeout: "30s" });
