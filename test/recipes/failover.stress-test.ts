@@ -27,7 +27,7 @@ async function connectCaller(world: World): Promise<Client> {
     await auth.users.add(name, "secret");
     if (permission !== undefined) {
       await auth.roles.add(name);
-      await auth.roles.grantPermission(name, permission, { prefix: "app/" });
+      await auth.roles.grantPermission(name, permission, { prefix: "services/app/" });
     }
     await auth.users.grantRole(name, name);
   }
