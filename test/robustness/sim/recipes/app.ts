@@ -62,7 +62,8 @@ export async function runIsolated(
 export function isOutage(error: unknown): boolean {
   if (error instanceof AggregateError) return error.errors.every(isOutage);
   if (!(error instanceof QuorateError)) return false;
-  const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "NO_SPACE"];
+  // A publisher that times out while it waits for its rollout has applied its write, and so cannot retry.
+  const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "NO_SPACE", "TIMEOUT"];
   // These are retryable, but an outage does not cause them.
   if (["NO_INSTANCES", "REMOVED", "STALE", "CONFIG_UNAVAILABLE"].includes(error.code)) return false;
   return error.retryable || error.outcome === "unknown" || codes.includes(error.code);
