@@ -26,6 +26,7 @@ import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
 import { withoutCredentials } from "../process/credentials.ts";
 import { readHostPort } from "./flag-value.ts";
+import { flagsByName } from "./flags-table.ts";
 import { formatAssignment, type Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
@@ -104,7 +105,9 @@ export async function checkSidecars(table: SettingsTable, environment: Environme
       suggestion: `--${name}=${example}`,
     }));
   for (const name of ["registry-domain", "registry-max-udp-payload-bytes"]) {
-    if (table.setting(name) === undefined || table.string("registry-dns-addr") !== "") continue;
+    // A configuration file may list every key with its default.
+    const isDefault = table.string(name) === flagsByName.get(name)!.default;
+    if (isDefault || table.string("registry-dns-addr") !== "") continue;
     missing.push({
       label: table.label(name),
       found: "set, but DNS is not served",
