@@ -12,6 +12,9 @@ import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const keepLast = "1h";
+const billingCacheFile = (cacheDir: string, namespace: string): string =>
+  join(cacheDir, `${encodeURIComponent(namespace)}+services%2Fbilling.json`);
+
 const addresses = ({ endpoints }: Resolver): string => endpoints.map(({ address }) => address).join(" ");
 
 /** Registers instances of `billing`, and returns a function that expires them. */
@@ -38,7 +41,7 @@ eachTarget((world) => {
     await waitFor("the expiry is known", () => resolver.revision > revision);
     assert.equal(addresses(resolver), "");
     await resolver.close();
-    assert.deepEqual(JSON.parse(readFileSync(join(cacheDir, "services%2Fbilling.json"), "utf8")).instances, []);
+    assert.deepEqual(JSON.parse(readFileSync(billingCacheFile(cacheDir, context.client.prefix), "utf8")).instances, []);
   });
 
   test("a kept instance is dropped when another service registers its address, or it is unreachable", async () => {
@@ -80,7 +83,7 @@ eachTarget((world) => {
     const registry = new Registry(context.client, { cacheDir });
     await (await registry.resolve("billing")).close();
     const savedAt = new Date(Date.now() - 7_200_000);
-    utimesSync(join(cacheDir, "services%2Fbilling.json"), savedAt, savedAt);
+    utimesSync(billingCacheFile(cacheDir, context.client.prefix), savedAt, savedAt);
     await context.expire();
     await context.direct.register({ service: "mailer", address: "a:1" });
     await (await registry.resolve("mailer")).close();
