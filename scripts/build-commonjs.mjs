@@ -32,17 +32,6 @@ const optionalPeers = ["@nestjs/common", "@nestjs/core", "fastify"];
 /** Loaded on demand by the configuration recipe. They are bundled because Jest cannot run an `import()`. */
 const bundled = ["@cfworker/json-schema", "jose", "yaml"];
 
-/**
- * Stubs for imports in the generated declarations that the public API does not expose. The protobuf runtime is not
- * installed with the client, and its declarations need a newer TypeScript.
- */
-const typeStubs = {
-  'import type { CallContext, CallOptions } from "nice-grpc-common";':
-    "type CallContext = unknown;\ntype CallOptions = unknown;",
-  'import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";':
-    "interface BinaryReader {\n    readonly pos: number;\n    readonly len: number;\n}\ninterface BinaryWriter {\n    finish(): Uint8Array;\n}",
-};
-
 const testingEntry = "server/testing/index";
 export const testServerBundle = join(testingDir, "testing.js");
 
@@ -144,15 +133,6 @@ function writeModuleWrapper(entryName, module) {
   writeFileSync(join(clientDir, `${entryName}.d.mts`), `export * from "./${entryName}.js";\n`);
 }
 
-function stubForeignTypes() {
-  const dir = join(dist, "proto", "gen");
-  for (const name of readdirSync(dir, { recursive: true }).filter((file) => file.endsWith(".d.ts"))) {
-    let text = readFileSync(join(dir, name), "utf8");
-    for (const [line, stub] of Object.entries(typeStubs)) text = text.replace(line, stub);
-    writeFileSync(join(dir, name), text);
-  }
-}
-
 const protobufDir = join(root, "node_modules", "@bufbuild", "protobuf");
 
 /** Returns the terms in the header of varint.js, for which @bufbuild/protobuf has no license file. */
@@ -203,7 +183,6 @@ async function buildTestServer() {
 
 export async function buildCommonjs() {
   for (const dir of [clientDir, testingDir, join(dist, "node_modules")]) rmSync(dir, { recursive: true, force: true });
-  stubForeignTypes();
   await buildClient();
   await buildTestServer();
 }
