@@ -29,7 +29,7 @@ import { eachTarget } from "./support.ts";
 
 const forever = { duration: 1e7, maxDuration: 1e7 };
 /** With these, only a parallel connection lets a call get past a stalled one. */
-const patient = {
+const noTimeoutOrRetry = {
   attemptTimeout: Number.POSITIVE_INFINITY,
   connectTimeout: Number.POSITIVE_INFINITY,
   retry: { maxAttempts: 1 },
@@ -82,7 +82,7 @@ eachTarget((world) => {
       using second = await startStalled();
       using healthy = await startSecure(received);
       const addresses = [first.address, second.address, healthy.address];
-      await using fetch = await setUpFetch(addresses, { ...patient, tls: healthy.tls });
+      await using fetch = await setUpFetch(addresses, { ...noTimeoutOrRetry, tls: healthy.tls });
       const post = (body: string) =>
         bodyOf(fetch("https://billing/", { method: "POST", body, signal: AbortSignal.timeout(30_000) }));
       assert.deepEqual([await post("one"), await post("two"), received], ["done", "done", ["one", "two"]]);
@@ -97,7 +97,7 @@ eachTarget((world) => {
       await using slow = await TcpProxy.start(healthy.port);
       using stalled = await startStalled();
       slow.blackhole();
-      const options = { ...patient, tls: healthy.tls };
+      const options = { ...noTimeoutOrRetry, tls: healthy.tls };
       await using fetch = await setUpFetch([`127.0.0.1:${slow.port}`, stalled.address], options);
       const posting = bodyOf(fetch("https://billing/", { method: "POST", body: "one" }));
       await waitFor("a second connection is started", () => stalled.sockets.length === 1);
@@ -123,7 +123,7 @@ eachTarget((world) => {
       using first = await startStalled();
       using second = await startStalled();
       using healthy = await startGrpc((_, reply) => reply(null, `call ${++calls}`));
-      using context = await setUpGrpc([first.address, second.address, healthy.address], patient);
+      using context = await setUpGrpc([first.address, second.address, healthy.address], noTimeoutOrRetry);
       const charge = () => callUnary(context.client, "charge", "x", { deadline: Date.now() + 30_000 });
       assert.deepEqual([await charge(), await charge()], ["call 1", "call 2"]);
     });
