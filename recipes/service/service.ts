@@ -267,7 +267,7 @@ export class QuorateService<T = unknown>
   async #serveNodeServer(server: Server): Promise<void> {
     if (typeof server.address !== "function") throw invalidServerError();
     this.#claimServer();
-    this.#shutdown.workers.push(new ShutdownStep(server, "the server"));
+    this.#shutdown.workers.unshift(new ShutdownStep(server, "the server"));
     this.#followServer(server, (error) => server.emit("error", error));
     const { signal } = this.#leaving;
     try {
@@ -289,7 +289,7 @@ export class QuorateService<T = unknown>
       throw new InvalidArgumentError(`invalid port: expected the port that the server listens on, got ${port}`);
     }
     this.#claimServer();
-    this.#shutdown.workers.push(new ShutdownStep(server ?? this.#signalHandler.takeOverHost(), "the server"));
+    this.#shutdown.workers.unshift(new ShutdownStep(server ?? this.#signalHandler.takeOverHost(), "the server"));
     await this.#register({ address: "0.0.0.0", family: "IPv4", port });
   }
 

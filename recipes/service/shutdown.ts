@@ -58,7 +58,10 @@ export interface ShutdownPlan {
  * on, each step gets half of the remaining time, so that one that hangs leaves time for the following ones.
  */
 export class Shutdown {
-  /** Stopped concurrently: the server, unless a framework stops it, and the workers. */
+  /**
+   * Stopped concurrently: the server, unless a framework stops it, and the workers. The server comes first, so that it
+   * no longer listens when a worker closes connections whose clients would reconnect.
+   */
   readonly workers: ShutdownStep[] = [];
   /** Closed in this order. */
   readonly resources: ShutdownStep[] = [];

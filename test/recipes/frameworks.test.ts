@@ -5,6 +5,7 @@ import { createServer } from "node:http";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { fastify } from "fastify";
 import { fastifyQuorate } from "../../recipes/fastify/index.ts";
 import { connectService, Registry } from "../../recipes/index.ts";
@@ -49,7 +50,8 @@ testEachStore("frameworks with auth enabled", async ({ endpoint }, t) => {
       await waitFor("it registers", () => instances.endpoints.length > 0 || !app.isRunning, 120_000);
       assert(app.isRunning, app.output);
       const { address, port } = instances.endpoints[0]!;
-      const held = fetch(`http://${address}/held`).then((response) => response.text());
+      // A rejection is kept as the result. Unhandled, it would hide the assertion that ended the process.
+      const held = fetch(`http://${address}/held`).then((response) => response.text(), inspect);
       await app.waitForOutput("request held");
 
       app.signal("SIGTERM");
@@ -116,6 +118,16 @@ testEachStore("a service is reachable by name, and close() stops it even if a wo
   service.addWorker(() => Promise.reject(new Error("stuck")));
   await assert.rejects(service.close(), { code: "SHUTDOWN_INCOMPLETE", message: /failed to stop workers\[0\]: stuck/ });
   assert.deepEqual([service.client.state, server.listening], ["closed", false]);
+});
+
+testEachStore("the server stops listening before a worker that was added earlier is stopped", async (store) => {
+  const service = await connectService({ connection: { endpoints: store.endpoint } });
+  const server = createServer();
+  let wasListening: boolean | undefined;
+  service.addWorker(() => void (wasListening = server.listening));
+  await service.serve(server.listen(0, "127.0.0.1"));
+  await service.close();
+  assert.equal(wasListening, false);
 });
 
 test("the address comes from QUORATECTL_ADVERTISE_ADDRESS, and the variable is rejected with a member's prefix", () => {
