@@ -32,18 +32,17 @@ import { type Random, systemRandom } from "./internal/random.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { ttlToMs } from "./internal/ttl.ts";
 import type { WithCodec } from "./keys/codec.ts";
-import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
-import type { Kv } from "./keys/kv.ts";
-import type { Txn } from "./keys/txn.ts";
+import { type KeyOrRange, type KeyRange, keyBytes, keyText } from "./keys/keys.ts";
+import { Kv } from "./keys/kv.ts";
+import { Txn } from "./keys/txn.ts";
 import { WireNamespace } from "./keys/wire-namespace.ts";
-import { Keyspace } from "./keyspace.ts";
 import { Leases } from "./lease/lease.ts";
 import { formatLeaseId } from "./lease/lease-handle.ts";
 import { childLogger, type Logger, silentLogger } from "./logger.ts";
 import type { CallOptions, ClientOptions, SessionOptions } from "./options.ts";
 import { RetryBudget } from "./retry.ts";
-import type { Collection } from "./watch/collection.ts";
-import type { Watch } from "./watch/watch.ts";
+import { Collection } from "./watch/collection.ts";
+import { Watch } from "./watch/watch.ts";
 import { WatchMux } from "./watch/watch-mux.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
 
@@ -59,12 +58,12 @@ import type { WatchOptions } from "./watch/watch-options.ts";
 export type ClientState = "connecting" | "connected" | "suspended" | "rejected" | "closed";
 
 /** Options of {@link Client.close}. */
-export interface CloseOptions {
+export interface CloseOptions extends CallOptions {
   /**
-   * Time limit of each step, not of the whole call: for running callbacks to return (default: 30 s), and then for
-   * revoking the leases (default: 2 s).
+   * Time limit of the whole call. Leases that are not revoked by then expire. Default: 30 s for running callbacks to
+   * return, and then 2 s for revoking the leases.
    */
-  readonly stepTimeout?: Duration | undefined;
+  readonly timeout?: Duration | undefined;
   /**
    * Whether to revoke the leases that the client keeps alive, newest first. With `false` they expire. Default `true`.
    */
@@ -72,6 +71,8 @@ export interface CloseOptions {
 }
 
 const empty = new Uint8Array(0);
+/** How long `close()` waits by default for the cluster to confirm deregistrations and revocations. */
+const cleanupTimeoutMs = 2000;
 
 /**
  * A client for one cluster, created by {@link connect}. It fails over between members automatically.
@@ -117,7 +118,7 @@ export class Client
   /** @internal See {@link ClientOptions.session}. */
   readonly sessionOptions: SessionOptions;
   readonly #options: ClientOptions;
-  readonly #root: Keyspace;
+  readonly #namespace: Uint8Array;
   readonly #pool: EndpointPool;
   readonly #invoker: UnaryInvoker;
   readonly #membership: Membership;
@@ -127,6 +128,7 @@ export class Client
   readonly #mux: WatchMux;
   readonly #watches = new Set<Watch<unknown>>();
   readonly #logger: Logger;
+  readonly #watchLogger: Logger;
   readonly #connectTimeoutMs: number;
   #state: ClientState = "connecting";
   /** Set between `ref()` and `unref()`. */
@@ -184,20 +186,11 @@ export class Client
       this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
     this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs);
-    this.#mux = new WatchMux(this.#invoker, childLogger(this.#logger, { part: "watch" }), settings);
-    const prefix = options.namespace === undefined ? empty : Uint8Array.from(keyBytes(options.namespace));
-    const namespace = prefix.length === 0 ? undefined : new WireNamespace(prefix);
-    this.#root = new Keyspace(
-      {
-        invoker: this.#invoker,
-        mux: this.#mux,
-        logger: childLogger(this.#logger, { part: "watch" }),
-        onWatch: (watch) => this.#onWatch(watch),
-        onWatchEnd: (watch) => this.#watches.delete(watch),
-      },
-      prefix,
-    );
-    this.kv = this.#root.kv;
+    this.#watchLogger = childLogger(this.#logger, { part: "watch" });
+    this.#mux = new WatchMux(this.#invoker, this.#watchLogger, settings);
+    this.#namespace = options.namespace === undefined ? empty : Uint8Array.from(keyBytes(options.namespace));
+    const namespace = this.#namespace.length === 0 ? undefined : new WireNamespace(this.#namespace);
+    this.kv = new Kv(this.#invoker, { namespace: this.#namespace });
     this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), {
       ...settings,
       namespace,
@@ -255,20 +248,20 @@ export class Client
   }
 
   /** The `namespace` option, decoded as UTF-8; empty if there is none. */
-  get prefix(): string {
-    return this.#root.prefix;
+  get namespace(): string {
+    return keyText(this.#namespace);
   }
 
   /** Starts a transaction. See {@link Txn}. */
   txn(): Txn {
-    return this.#root.txn();
+    return new Txn(this.#invoker, { namespace: this.#namespace });
   }
 
-  /** Watches a key or a range. See {@link Watch}. */
+  /** Watches a key or a range from now on, from an older revision, or beginning with a snapshot. See {@link Watch}. */
   watch<T>(keys: KeyOrRange, options: WatchOptions<T> & WithCodec<T>): Watch<T>;
   watch(keys: KeyOrRange, options?: WatchOptions<string>): Watch<string>;
   watch<T>(keys: KeyOrRange, options: WatchOptions<T> = {}): Watch<T> {
-    return this.#root.watch(keys, options);
+    return this.#startWatch(keys, options);
   }
 
   /**
@@ -284,12 +277,8 @@ export class Client
    */
   watchCollection(keys: KeyRange, options?: Pick<WatchOptions<string>, "codec" | "signal">): Collection<string>;
   watchCollection<T>(keys: KeyRange, options: Pick<WatchOptions<T>, "codec" | "signal"> = {}): Collection<T> {
-    return this.#root.watchCollection(keys, options);
-  }
-
-  /** Returns a view of the keys under `prefix`. See {@link Keyspace}. */
-  namespace(prefix: Key): Keyspace {
-    return this.#root.namespace(prefix);
+    checkOptions(options, ["codec", "signal"], "watchCollection");
+    return new Collection(this.#startWatch<T>(keys, { ...options, snapshot: true, ref: false }));
   }
 
   /**
@@ -404,18 +393,19 @@ export class Client
    * from such a callback, it resolves at once. Jobs and consumers are closed, and instances are deregistered. To let work
    * finish undisturbed, use `connectService`.
    *
-   * @throws {TimeoutError} A callback is still running after `stepTimeout`. It keeps its lock, and closing continues.
+   * @throws {TimeoutError} A callback is still running after `timeout`. It keeps its lock, and closing continues.
+   * @throws {AbortError} `signal` aborted. Closing continues.
    */
   close(options: CloseOptions = {}): Promise<void> {
-    checkOptions(options, ["stepTimeout", "revokeLeases"]);
-    const timeoutMs = toMs(options.stepTimeout ?? callbackTimeoutMs, "stepTimeout");
+    checkOptions(options, [...callOptionNames, "revokeLeases"]);
+    const timeoutMs = toMs(options.timeout ?? callbackTimeoutMs, "timeout");
     if (this.#closing === undefined) {
       // Closing aborts signals, whose listeners may call this method again.
       const closed = createDeferred<void>();
       this.#closing = closed.promise;
       this.#close(options).then(closed.resolve, closed.reject);
     }
-    return this.work.waitForClose("the client", this.#closing, { timeoutMs });
+    return this.work.waitForClose("the client", this.#closing, { timeoutMs, signal: options.signal });
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -424,29 +414,32 @@ export class Client
   }
 
   async #close(options: CloseOptions): Promise<void> {
-    const timeoutMs = toMs(options.stepTimeout ?? 2000, "stepTimeout");
-    const { revokeLeases = true } = options;
-    const { work } = this;
+    const { revokeLeases = true, timeout } = options;
+    const { work, clock } = this;
+    let deadlineMs = clock.nowMs() + toMs(timeout ?? cleanupTimeoutMs, "timeout");
+    const remainingMs = (): number => Math.max(0, deadlineMs - clock.nowMs());
+    const waitForCallbacks = async (): Promise<void> => {
+      await work.interrupt(new ClosedError("the client is closing"));
+      // A caller whose timeout has elapsed no longer waits, so the leases get the default time.
+      if (timeout === undefined || remainingMs() === 0) deadlineMs = clock.nowMs() + cleanupTimeoutMs;
+    };
     work.seal();
     const stopping: Promise<unknown>[] = [...work.jobs].map((job) => job.stop(AbortSignal.abort()));
     // Callers stop using the instance while its callbacks finish.
-    if (revokeLeases) stopping.push(...[...work.registrations].map((one) => this.#deregister(one, timeoutMs)));
-    const reason = new ClosedError("the client is closing");
-    if (work.callbacks().length > 0) await work.interrupt(reason);
-    let limit = timeoutSignal(this.clock, timeoutMs);
-    // What is still unconfirmed at the limit expires with its lease.
-    if (revokeLeases && stopping.length > 0) await raceAbort(Promise.all(stopping), limit).catch(() => undefined);
+    if (revokeLeases) stopping.push(...[...work.registrations].map((one) => this.#deregister(one, remainingMs())));
+    if (work.callbacks().length > 0) await waitForCallbacks();
+    if (revokeLeases && stopping.length > 0) {
+      // What is still unconfirmed at the deadline expires with its lease.
+      await raceAbort(Promise.all(stopping), timeoutSignal(clock, remainingMs())).catch(() => undefined);
+    }
     // An interrupted queue handler may have started a callback since. None starts once `isClosing` is set, so nothing
     // may be awaited between the last check and that assignment.
-    while (work.callbacks().length > 0) {
-      await work.interrupt(reason);
-      limit = timeoutSignal(this.clock, timeoutMs);
-    }
+    while (work.callbacks().length > 0) await waitForCallbacks();
     this.#isClosing = true;
     work.group.members.delete(work);
     for (const watch of [...this.#watches]) watch.endWith(undefined);
-    if (revokeLeases) await this.#revokeLeases(limit);
-    if (this.#renewer !== undefined) await this.#renewer.close(timeoutMs);
+    if (revokeLeases) await this.#revokeLeases(timeoutSignal(clock, remainingMs()));
+    if (this.#renewer !== undefined) await this.#renewer.close(remainingMs());
     this.lease.close();
     this.#mux.close();
     this.#membership.stop();
@@ -484,10 +477,19 @@ export class Client
     else this.#logger.warn({ code }, text);
   }
 
-  #onWatch(watch: Watch<unknown>): void {
+  #startWatch<T>(keys: KeyOrRange, options: WatchOptions<T>): Watch<T> {
+    const host = {
+      invoker: this.#invoker,
+      mux: this.#mux,
+      logger: this.#watchLogger,
+      context: { namespace: this.#namespace },
+      onEnd: (ended: Watch<unknown>) => this.#watches.delete(ended),
+    };
+    const watch = new Watch<T>(host, keys, options);
     // A watch whose signal was already aborted has ended in its constructor.
-    if (!watch.isEnded) this.#watches.add(watch);
+    if (!watch.isEnded) this.#watches.add(watch as Watch<unknown>);
     if (this.isClosing) watch.endWith(closedError("the client"));
+    return watch;
   }
 
   #shouldFollow(mismatch: StoreMismatchError, isMajority: boolean): boolean {

@@ -61,8 +61,6 @@ export type ErrorCode =
   | "LEADERSHIP_LOST"
   /** A lease with the requested ID already exists. */
   | "LEASE_EXISTS"
-  /** A lease that the client kept alive has expired, or must be assumed to have. */
-  | "LEASE_LOST"
   /** The lease does not exist. */
   | "LEASE_NOT_FOUND"
   /** The lock, permit, barrier handle or queue item is no longer held. */
@@ -393,7 +391,7 @@ export class LeaseLostError extends QuorateError {
     message: string,
     details: ErrorDetails & { readonly stalledMs?: number } = {},
   ) {
-    super("LEASE_LOST", message, details);
+    super("SESSION_LOST", message, details);
     this.stalledMs = details.stalledMs ?? 0;
     this.leaseId = leaseId;
     this.reason = reason;

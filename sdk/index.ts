@@ -53,7 +53,6 @@ export {
   type PutResult,
 } from "./keys/op.ts";
 export type { OpResults, Txn, TxnResult } from "./keys/txn.ts";
-export type { Keyspace } from "./keyspace.ts";
 export type { GrantOptions, Leases } from "./lease/lease.ts";
 export type { Logger } from "./logger.ts";
 export type { CallOptions, ClientOptions, RetryOptions, SessionOptions, TlsOptions } from "./options.ts";

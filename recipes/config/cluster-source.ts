@@ -14,7 +14,6 @@ import {
   type FollowOptions,
   type LiveConfigSource,
   type LiveFeed,
-  namespaceOf,
   type SourceImplementation,
   type SourceProblem,
   treeOf,
@@ -57,7 +56,7 @@ export function clusterSource(
     watch: ({ onState, ...listener }) =>
       new ClusterFeed([location], { ...listener, onStates: ([state]) => onState(state!) }),
     location,
-    namespace: namespaceOf(client),
+    namespace: client.namespace,
   };
   return asConfigSource(source);
 }

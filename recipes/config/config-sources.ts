@@ -228,6 +228,3 @@ function place(tree: Record<string, unknown>, path: Path, value: unknown): boole
   current[last] = value;
   return true;
 }
-
-/** Returns the prefix of all keys of `client`. */
-export const namespaceOf = (client: Client): string => client.namespace("/").prefix.slice(0, -1);

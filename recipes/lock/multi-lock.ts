@@ -58,7 +58,7 @@ export class HeldLocks implements AsyncDisposable {
     if (lost !== undefined) throw lost;
   }
 
-  /** Returns transaction conditions that hold only while all locks are held. */
+  /** @internal Returns transaction conditions that hold only while all locks are held. */
   ifOwner(): readonly Compare[] {
     return this.locks.map((lock) => lock.ifOwner());
   }

@@ -127,10 +127,7 @@ export abstract class Ownership implements AsyncDisposable {
     if (lost !== undefined) throw lost;
   }
 
-  /**
-   * Returns a condition that holds only while ownership is held, for a transaction that another object commits, such as
-   * a queue item or a second lock.
-   */
+  /** @internal Returns a transaction condition that holds only while ownership is held. */
   ifOwner(): Compare {
     return compare(this.key).createRevision("==", this.token);
   }

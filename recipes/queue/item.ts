@@ -196,7 +196,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     if (!this.#isSettled) await this.release();
   }
 
-  /** Returns a transaction condition that holds only while this delivery's claim exists. */
+  /** @internal Returns a transaction condition that holds only while this delivery's claim exists. */
   ifOwner(): Compare {
     return compare(this.#claimKey).createRevision("==", this.token);
   }

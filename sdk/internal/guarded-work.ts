@@ -207,23 +207,29 @@ export class GuardedWork {
     { leaseId, timeoutMs, signal }: { leaseId?: bigint; timeoutMs: number; signal?: AbortSignal | undefined },
   ): Promise<void> {
     if (this.isInside(leaseId)) return;
-    if (this.callbacks(leaseId).length === 0) return closing;
+    if (this.callbacks(leaseId).length === 0) return untilAborted(closing, signal);
     const finished = new AbortController();
     try {
-      await raceAbort(Promise.race([closing, sleep(this.#clock, timeoutMs, finished.signal)]), signal);
-    } catch (error) {
-      throw signal?.aborted
-        ? new AbortError("aborted by the caller", { cause: signal.reason, outcome: "unknown" })
-        : error;
+      await untilAborted(Promise.race([closing, sleep(this.#clock, timeoutMs, finished.signal)]), signal);
     } finally {
       finished.abort();
     }
     const labels = this.callbacks(leaseId).map(({ label }) => label);
-    if (labels.length === 0) return closing;
+    if (labels.length === 0) return untilAborted(closing, signal);
     throw new TimeoutError(
       `failed to close ${subject} within ${timeoutMs} ms: the callback of ${labels.join(", ")} is still running. ` +
         "It keeps its lock, and closing continues when it returns; make it stop when its signal aborts",
       { outcome: "unknown" },
     );
+  }
+}
+
+/** Waits for `closing`, which continues if `signal` aborts. */
+async function untilAborted(closing: Promise<unknown>, signal: AbortSignal | undefined): Promise<void> {
+  try {
+    await raceAbort(closing, signal);
+  } catch (error) {
+    if (!signal?.aborted) throw error;
+    throw new AbortError("aborted by the caller", { cause: signal.reason, outcome: "unknown" });
   }
 }

@@ -137,7 +137,7 @@ eachTarget((world) => {
     await handling.promise;
     // Closing waits for this job after it has first checked for callbacks.
     client.work.jobs.add({ label: "slow job", stop: () => callback.started.then(() => true) });
-    const closing = client.close({ stepTimeout: "10m" });
+    const closing = client.close({ timeout: "10m" });
     try {
       await untilAborted(await callback.started);
       assert.equal(await new Mutex(observer, `${prefix}lock`).tryAcquire(), undefined);
@@ -261,7 +261,8 @@ eachTarget((world) => {
     try {
       await assert.rejects(quorate.close(), { code: "SHUTDOWN_INCOMPLETE", message: new RegExp(`lock ${name}`) });
       assert.deepEqual([signal.aborted, isResourceClosed], [true, true]);
-      await assert.rejects(client.close({ stepTimeout: 1 }), { code: "TIMEOUT", message: /is still running/ });
+      await assert.rejects(client.close({ timeout: 1 }), { code: "TIMEOUT", message: /is still running/ });
+      await assert.rejects(client.close({ signal: AbortSignal.abort() }), { code: "ABORTED" });
       await assert.rejects((await defaultSession(client)).close({ timeout: 1 }), { code: "TIMEOUT" });
       assert.equal(await new Mutex(observer, name).tryAcquire(), undefined);
     } finally {

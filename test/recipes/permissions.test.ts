@@ -85,7 +85,8 @@ eachTarget((world) => {
         return true;
       };
     await assert.rejects(client.kv.get("a"), needs('read permission on key "a"'));
-    await assert.rejects(client.namespace("n/").kv.put("a", ""), needs('write permission on key "n/a"'));
+    await using namespaced = client.clone({ namespace: "n/" });
+    await assert.rejects(namespaced.kv.put("a", ""), needs('write permission on key "n/a"'));
     await assert.rejects(client.kv.delete({ from: "a", to: "c" }), needs('write permission on range ["a", "c")'));
     await assert.rejects(client.kv.list({ prefix: "" }), needs("read permission on all keys"));
     await assert.rejects(client.watch({ prefix: "a/" }).ready, needs('read permission on prefix "a/"'));

@@ -106,6 +106,10 @@ eachTarget((world) => {
       metadata: { zone: "a" },
       weight: 3,
     });
+    await assert.rejects(registry.register({ service, address: "a:1", zone: "b", metadata: { zone: "a" } }), {
+      code: "INVALID_ARGUMENT",
+      message: /"a" differs from the option zone, "b"/,
+    });
     assert.equal(registration.key, `services/${service}/10.0.0.7:8443#${registration.registrationId.slice(0, 8)}`);
     const kv = await client.kv.get(registration.key);
     assert.equal(kv?.leaseId, session.id);

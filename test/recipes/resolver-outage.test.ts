@@ -41,7 +41,10 @@ eachTarget((world) => {
     await waitFor("the expiry is known", () => resolver.revision > revision);
     assert.equal(addresses(resolver), "");
     await resolver.close();
-    assert.deepEqual(JSON.parse(readFileSync(billingCacheFile(cacheDir, context.client.prefix), "utf8")).instances, []);
+    assert.deepEqual(
+      JSON.parse(readFileSync(billingCacheFile(cacheDir, context.client.namespace), "utf8")).instances,
+      [],
+    );
   });
 
   test("a kept instance is dropped when another service registers its address, or it is unreachable", async () => {
@@ -83,7 +86,7 @@ eachTarget((world) => {
     const registry = new Registry(context.client, { cacheDir });
     await (await registry.resolve("billing")).close();
     const savedAt = new Date(Date.now() - 7_200_000);
-    utimesSync(billingCacheFile(cacheDir, context.client.prefix), savedAt, savedAt);
+    utimesSync(billingCacheFile(cacheDir, context.client.namespace), savedAt, savedAt);
     await context.expire();
     await context.direct.register({ service: "mailer", address: "a:1" });
     await (await registry.resolve("mailer")).close();

@@ -356,7 +356,7 @@ eachTarget((world) => {
   test("a namespace isolates its keys and strips the prefix", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    const inside = client.namespace(prefix).namespace("deep/");
+    await using inside = client.clone({ namespace: `${prefix}deep/` });
     await client.kv.put(`${prefix}deepx`, "outside");
     await inside.kv.put("a", "1");
     await inside.kv.put("b", "2");
@@ -373,7 +373,7 @@ eachTarget((world) => {
     const result = await inside.txn().if(compare("a").exists()).then(op.get("a"), op.delete("b")).commit();
     assert(result.succeeded);
     assert.equal(result.responses[0]?.key, "a");
-    assert.equal(inside.prefix, `${prefix}deep/`);
+    assert.equal(inside.namespace, `${prefix}deep/`);
     assert.equal((await inside.kv.delete({ prefix: "" })).deleted, 1);
     assert.equal((await client.kv.get(`${prefix}deepx`))?.value, "outside");
     const named = await world.connect({ namespace: prefix });

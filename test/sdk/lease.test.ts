@@ -50,7 +50,7 @@ function againstServers(world: World): void {
     const leases = await Promise.all(Array.from({ length: 50 }, () => other.lease.open({ ttl: "12s" })));
     await Promise.all(leases.map(untilRenewed));
     assert.equal(proxy.connections, 1);
-    await other.close({ stepTimeout: "60s" });
+    await other.close({ timeout: "60s" });
     const left = new Set(await client.lease.list());
     assert(leases.every((lease) => !left.has(lease.id)));
   });
@@ -95,7 +95,7 @@ simulate("an open lease outlives its TTL many times over; closing the client rev
   assert.deepEqual([lease.signal.aborted, lease.lost], [false, undefined]);
   assert(lease.remainingMs() <= 6750 && lease.remainingMs() > 0);
   assert.equal((await observer.kv.get(key))?.leaseId, lease.id);
-  await client.close({ stepTimeout: "60s" });
+  await client.close({ timeout: "60s" });
   assert.equal(await observer.kv.get(key), undefined);
   assert.deepEqual([lease.state, lease.lost?.reason, lease.remainingMs()], ["closed", "released", 0]);
 });
@@ -113,7 +113,7 @@ simulate(
     await client.lease.revoke(lease.id);
     const reason = await aborted;
     assert(reason instanceof LeaseLostError);
-    assert.deepEqual([reason.reason, reason.leaseId, reason.code], ["notFound", lease.id, "LEASE_LOST"]);
+    assert.deepEqual([reason.reason, reason.leaseId, reason.code], ["notFound", lease.id, "SESSION_LOST"]);
     assert.throws(
       () => lease.throwIfLost(),
       (error) => error === reason,

@@ -115,7 +115,7 @@ eachTarget((world) => {
            const lease = await client.lease.open({ ttl: "60s" });
            console.log(lease.id.toString());
          } finally {
-           await client.close({ stepTimeout: "60s" });
+           await client.close({ timeout: "60s" });
          }
        })();`,
       world.server.endpoint,

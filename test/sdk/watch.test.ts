@@ -406,8 +406,7 @@ eachTarget((world) => {
   });
 
   test("a namespace's watch shows its own keys, without the prefix", async () => {
-    const client = await world.connect();
-    const space = client.namespace(world.prefix());
+    const space = await world.connect({ namespace: world.prefix() });
     await using watch = space.watch({ prefix: "" }, { snapshot: true });
     await take(watch);
     await watch.ready;

@@ -88,7 +88,7 @@ export class Keyring {
 
   /** Without `keys`, those of the environment apply. An empty array means none. */
   constructor(client: Client, name: string, keys: readonly string[] | undefined) {
-    this.absoluteName = client.namespace(name).prefix;
+    this.absoluteName = client.namespace + name;
     this.#keys =
       keys === undefined
         ? parseKeys(splitKeys(process.env[encryptionKeysVariable] ?? ""), encryptionKeysVariable)

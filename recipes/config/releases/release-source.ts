@@ -15,7 +15,6 @@ import {
   type FollowOptions,
   type LiveConfigSource,
   type LiveFeed,
-  namespaceOf,
 } from "../config-sources.ts";
 import { type ConfigTree, isTree, valueAt } from "../config-tree.ts";
 import {
@@ -179,7 +178,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     watch,
     restore: ({ version, values }, revision) => decode(Number(version), isTree(values) ? values : {}, revision),
     reserved: { client, prefix: keys.prefix },
-    namespace: namespaceOf(client),
+    namespace: client.namespace,
   };
   return asConfigSource(source);
 }

@@ -68,8 +68,8 @@ export interface RegistryScope {
 export const instancePrefix = (scope: RegistryScope, service: string): string => `${scope.servicePrefix}${service}/`;
 
 /** Names the keys that were searched, since the instances may be in another namespace or under another service prefix. */
-export const describeAbsence = (client: RegistryScope & { readonly prefix: string }, service: string): string =>
-  `${service} has no instances under ${JSON.stringify(client.prefix + instancePrefix(client, service))}`;
+export const describeAbsence = (client: RegistryScope & { readonly namespace: string }, service: string): string =>
+  `${service} has no instances under ${JSON.stringify(client.namespace + instancePrefix(client, service))}`;
 
 /** The path segment below a service that holds its health and its persistent instances; see `state-record.ts`. */
 export const stateSegment = ".registry";
@@ -161,7 +161,13 @@ export function metadataWithZone(metadata: unknown, zone: string | undefined): u
       'invalid zone: expected a name such as "eu-1", got ""; omit the option if there is no zone',
     );
   if (metadata === undefined || metadata === null) return { zone };
-  if (typeof metadata === "object" && !Array.isArray(metadata)) return { ...metadata, zone };
+  if (typeof metadata === "object" && !Array.isArray(metadata)) {
+    const { zone: stored = zone } = metadata as { readonly zone?: unknown };
+    if (stored === zone) return { ...metadata, zone };
+    throw new InvalidArgumentError(
+      `invalid metadata.zone: ${JSON.stringify(stored)} differs from the option zone, ${JSON.stringify(zone)}; remove it from the metadata`,
+    );
+  }
   const found = JSON.stringify(metadata);
   throw new InvalidArgumentError(
     `invalid metadata: expected an object, because zone is stored as \`metadata.zone\`, got ${found}`,

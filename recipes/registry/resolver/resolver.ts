@@ -112,7 +112,14 @@ export class Resolver<M = unknown>
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
       const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
-      this.#file = new EndpointCache(cacheDir, client.prefix, instancePrefix(client, service), nested, codec, isFresh);
+      this.#file = new EndpointCache(
+        cacheDir,
+        client.namespace,
+        instancePrefix(client, service),
+        nested,
+        codec,
+        isFresh,
+      );
     }
     this.#instances = new InstanceList(client, {
       service,

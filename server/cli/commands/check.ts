@@ -158,7 +158,7 @@ const longCall = { timeout: 600_000 } as const;
 async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<void> {
   if ((await client.kv.count({ prefix })) === 0) return;
   const shown = Buffer.from(prefix).toString();
-  const where = client.prefix === "" ? "" : ` --namespace ${client.prefix}`;
+  const where = client.namespace === "" ? "" : ` --namespace ${client.namespace}`;
   const text = `prefix ${goQuote(prefix)} has keys. Delete with quorate del --prefix ${shown}${where} first`;
   throw new CommandError(text, exitStatus.invalidInput);
 }

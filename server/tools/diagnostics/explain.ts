@@ -55,7 +55,7 @@ export async function explain(
   } catch (error) {
     if (!isDenied(error)) throw error;
     const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
-    const root = client.prefix + (kind === "service" ? client.servicePrefix : "");
+    const root = client.namespace + (kind === "service" ? client.servicePrefix : "");
     return { ...nothing, findings: [denial(`${root}${name}/`, role)] };
   }
 }
@@ -76,7 +76,7 @@ async function attribute({ client, signal }: ExplainContext, explanation: Explan
 
 function absence({ client, name }: ExplainContext, kind: Kind): Finding {
   if (kind === "service") {
-    return finding("warning", "service.none", { name, prefix: `${client.prefix}${client.servicePrefix}${name}/` });
+    return finding("warning", "service.none", { name, prefix: `${client.namespace}${client.servicePrefix}${name}/` });
   }
   if (kind === "lease") return finding("warning", "lease.none", { lease: name });
   return finding(kind === "lock" ? "good" : "warning", `${kind}.none`, { name });

@@ -55,9 +55,9 @@ export async function readLease(client: Client, id: bigint, signal?: AbortSignal
  * @throws QuorateError `FAILED_PRECONDITION` if the lease has keys outside the client's namespace.
  */
 export async function checkLeaseNamespace(client: Client, id: bigint, signal?: AbortSignal): Promise<void> {
-  if (client.prefix === "") return;
+  if (client.namespace === "") return;
   if (!(await client.lease.timeToLive(id, { keys: true, signal }))?.outsideKeyCount) return;
-  throw new QuorateError("FAILED_PRECONDITION", `the lease has keys outside the namespace ${client.prefix}`);
+  throw new QuorateError("FAILED_PRECONDITION", `the lease has keys outside the namespace ${client.namespace}`);
 }
 
 export type VisibleLease = LeaseInfo & { readonly areKeysHidden?: true };

@@ -102,8 +102,6 @@ export async function typeArguments(client: api.Client, codec: api.Codec<number>
   // @ts-expect-error
   client.watch<number>("k", {});
   // @ts-expect-error
-  client.namespace("n/").watch<number>("k", {});
-  // @ts-expect-error
   client.watchCollection<number>({ prefix: "k" }, {});
   // @ts-expect-error
   api.op.get<number>("k", {});

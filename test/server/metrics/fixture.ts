@@ -137,7 +137,7 @@ export const clientOptions = { requestTimeout: "60s", liveness: { probeAfter: "6
 export async function startFixture(t: TestContext, ...flags: string[]): Promise<Fixture> {
   let client: Client | undefined;
   t.after(async () => {
-    await client?.close({ stepTimeout: 0 });
+    await client?.close({ timeout: 0 });
     await Promise.all([m1.stop(), m2.stop()]);
   });
   const [first, second] = await planMembers(tempDir(t), 2);

@@ -167,7 +167,7 @@ test("a short-lived client renews certificate files, and receives the extended C
   await cluster.advance(8.5 * 365 * dayMs);
   const tls = { caFile: files.cacert, certFile: files.cert, keyFile: files.key };
   await (await connect({ endpoints: founder.clientUrl, tls, ...controlled(cluster).options })).close({
-    stepTimeout: "1m",
+    timeout: "1m",
   });
   assert.deepEqual(
     expiries().map((expiry, index) => expiry > before[index]!),
@@ -192,7 +192,7 @@ test("a renewal that cannot be stored is used, and doctor names the client", asy
   const second = JSON.parse(
     await asRoot(founder, "app", "create", "shop", `--output=${cluster.dir}/second.json`),
   ).context;
-  await (await connect({ ...optionsOf(second), ...controlled(cluster).options })).close({ stepTimeout: "1m" });
+  await (await connect({ ...optionsOf(second), ...controlled(cluster).options })).close({ timeout: "1m" });
   assert(storedExpiryMs(second) > storedExpiryMs(path) + 69 * dayMs);
   assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
   const { stdout } = await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor", "-w", "simple"]);
@@ -211,7 +211,7 @@ test("root stores no renewal under a directory of another user", {
   chownSync(join(cluster.dir, "other"), 65_534, 65_534);
   const [before, { options, warnings }] = [storedExpiryMs(path), controlled(cluster)];
   await cluster.advance(46 * dayMs);
-  await (await connect({ ...optionsOf(path), ...options })).close({ stepTimeout: "1m" });
+  await (await connect({ ...optionsOf(path), ...options })).close({ timeout: "1m" });
   assert.match(warnings.join(), /belongs to another user/);
   assert.equal(storedExpiryMs(path), before);
 });

@@ -147,7 +147,8 @@ test("range deletes are audited by default with their author, however they arriv
     .txn()
     .then(op.put("a", ""), op.delete("single"), op.list({ prefix: "a" }))
     .commit();
-  await root.namespace("app/").kv.delete({ prefix: "sdk/" });
+  await using namespaced = root.clone({ namespace: "app/" });
+  await namespaced.kv.delete({ prefix: "sdk/" });
   const puts = Array.from({ length: 20 }, (_, i) => op.put(`padding/${i}`, ""));
   await root
     .txn()

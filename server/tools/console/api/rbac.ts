@@ -65,8 +65,8 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
       return roles.delete(request.role, { signal });
     case "grant": {
       const { role, access, scope, path } = request;
-      if (!(scope === "all" ? "" : path).startsWith(client.prefix)) {
-        const cause = `permissions name absolute keys, and this console manages the namespace ${client.prefix}`;
+      if (!(scope === "all" ? "" : path).startsWith(client.namespace)) {
+        const cause = `permissions name absolute keys, and this console manages the namespace ${client.namespace}`;
         throw new ApiError("INVALID", `failed to grant the permission: ${cause}; start the key with that prefix`);
       }
       const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;

@@ -286,7 +286,7 @@ async function withReadablePrefixes(error: unknown, { client, user, signal }: Re
   const prefixes = (await readablePrefixes(client, user, signal))
     .filter((prefix) => prefix.startsWith(servicePrefix))
     .map((prefix) => prefix.slice(servicePrefix.length));
-  const root = client.prefix + servicePrefix;
+  const root = client.namespace + servicePrefix;
   const keys = root === "" ? "all keys" : `the prefix ${root}`;
   return new ApiError("FORBIDDEN", `permission denied: listing all services requires read access to ${keys}`, {
     prefixes,

@@ -22,7 +22,7 @@ export const spanOfRoot = ({ key, isPrefix }: Root): KeySpan =>
  */
 export async function readableRoots(client: Client, user: string, signal: AbortSignal): Promise<readonly Root[]> {
   const { roles } = await readRbacState(client, user, signal);
-  const namespace = byteStringFrom(Buffer.from(client.prefix));
+  const namespace = byteStringFrom(Buffer.from(client.namespace));
   const roots = roles
     .flatMap(({ permissions }) => permissions)
     .filter(({ access }) => access !== "write")

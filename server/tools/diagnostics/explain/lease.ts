@@ -42,7 +42,7 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
     ...(lease.keys.length + lease.outsideKeyCount === 0 ? [finding("note", "lease.empty", {})] : listed),
     ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${typable} --keys`)] : []),
     lease.outsideKeyCount > 0
-      ? finding("note", "lease.outside", { namespace: client.prefix })
+      ? finding("note", "lease.outside", { namespace: client.namespace })
       : finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
   ]);
 }

@@ -41,7 +41,9 @@ export async function explainService(context: ExplainContext): Promise<Explanati
     .filter(({ participant }) => !instances.some(({ address }) => address === participant.who))
     .map(({ history }) => history);
   const findings = [
-    ...(instances.length === 0 ? [finding("problem", "service.none", { name, prefix: client.prefix + prefix })] : []),
+    ...(instances.length === 0
+      ? [finding("problem", "service.none", { name, prefix: client.namespace + prefix })]
+      : []),
     ...(instances.some(({ isCheckerMissing }) => isCheckerMissing)
       ? [finding("warning", "service.noChecker", { name }, "quorate registry serve --check-allow NETWORK:PORT")]
       : []),
