@@ -62,7 +62,13 @@ interface Transport {
   listen(callback: (error?: unknown, ...results: unknown[]) => void): unknown;
   close(): unknown;
   unwrap?(): unknown;
+  /** A number for the transports of NestJS, and usually a symbol for custom ones. */
+  readonly transportId?: number | symbol;
+  options?: object;
 }
+
+/** The longest delay of a Node.js timer. */
+const maxTimerMs = 2 ** 31 - 1;
 
 /** Returns the Node.js server of the TCP transport. The others have none, and gRPC's `unwrap` throws. */
 function netServerOf(transport: Transport): Server | undefined {
@@ -119,11 +125,12 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
   #start(): void {
     const jobs = this.#findCronJobs();
     let transport: Transport | undefined;
-    // The registry replays its entries. It was added in the course of NestJS 11.
-    this.#modules
-      .getRpcTargetRegistry?.<Transport>()
-      .subscribe((target) => (transport ??= target))
-      .unsubscribe();
+    // The registry replays its entries, and then reports those of `connectMicroservice`. It was added in the course of
+    // NestJS 11.
+    this.#modules.getRpcTargetRegistry?.<Transport>().subscribe((target) => {
+      transport ??= target;
+      this.#closeGracefully(target);
+    });
     // A hybrid application registers its HTTP server.
     if (this.#host.httpAdapter) this.#attachToHttpServer();
     else if (transport !== undefined) this.#attachToMicroservice(transport);
@@ -153,7 +160,25 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     this.#host.listen$.subscribe(() => this.#service.serveInBackground(adapter.getHttpServer(), adapter.getInstance()));
   }
 
-  /** A microservice has no hook after it listens, and closes its transport before any shutdown hook. */
+  /**
+   * A microservice closes its transport before any shutdown hook, so the drain must precede that. By default, the
+   * transports of NestJS also cut off their running handlers.
+   */
+  #closeGracefully(transport: Transport): void {
+    const close = transport.close.bind(transport);
+    transport.close = async () => {
+      await this.onModuleDestroy();
+      await this.#service.finishRequests("the microservice", (gracePeriodMs) => {
+        if (typeof transport.transportId === "number") {
+          const gracePeriod = Math.min(gracePeriodMs, maxTimerMs);
+          transport.options = { gracefulShutdown: true, gracePeriod, ...transport.options };
+        }
+        return close();
+      });
+    };
+  }
+
+  /** A microservice has no hook after it listens. */
   #attachToMicroservice(transport: Transport): void {
     const { name } = this.#options;
     const server = netServerOf(transport);
@@ -162,8 +187,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
         `failed to register ${name}: only the TCP transport reports its port; set the option address to host:port`,
       );
     }
-    const [listen, close] = [transport.listen.bind(transport), transport.close.bind(transport)];
-    transport.close = () => this.onModuleDestroy().then(close);
+    const listen = transport.listen.bind(transport);
     transport.listen = (callback) =>
       listen((error, ...results) => {
         if (!error) {

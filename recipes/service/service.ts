@@ -360,6 +360,16 @@ export class QuorateService<T = unknown>
     return this.#shutdown.drain();
   }
 
+  /**
+   * @internal Lets a framework's server finish its requests after {@link drain}, and fails the shutdown if the grace period
+   * ends first. `stop` gets the length of that period, after which it should close the connections.
+   */
+  async finishRequests(label: string, stop: (gracePeriodMs: number) => unknown): Promise<void> {
+    const shutdown = this.#shutdown;
+    const work = async (): Promise<unknown> => stop(shutdown.gracePeriodMs);
+    await (shutdown.hasEnded ? work() : shutdown.step(label, work));
+  }
+
   #setState(state: ServiceState): void {
     const previous = this.#state;
     this.#state = state;

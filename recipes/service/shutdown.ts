@@ -94,6 +94,10 @@ export class Shutdown {
     this.#work = plan.client.work.group;
   }
 
+  get gracePeriodMs(): number {
+    return this.#plan.gracePeriodMs;
+  }
+
   /** Runs parts 1 and 2. A caller for which part 2 waits is resumed after part 1. Never rejects. */
   drain(): Promise<void> {
     const isInside = this.#work.isInside();

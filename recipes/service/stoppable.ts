@@ -3,6 +3,8 @@
 import type { Server as HttpServer, ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
 import { Server as NetServer, type Socket } from "node:net";
+import { Writable } from "node:stream";
+import { finished } from "node:stream/promises";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { repeat, systemClock } from "../../sdk/internal/clock.ts";
 
@@ -10,10 +12,11 @@ import { repeat, systemClock } from "../../sdk/internal/clock.ts";
  * Something that the shutdown of a {@link QuorateService} can stop. The first form that matches is used:
  * 1. A function.
  * 2. A server from `node:http`, `node:https`, `node:http2` or `node:net`.
- * 3. An `AsyncDisposable`, such as a Fastify app.
- * 4. An object with `tryShutdown` (grpc-js), `close` (a NestJS app), `shutdown` and `forceShutdown` (nice-grpc), or
+ * 3. A writable stream, which is ended and flushed.
+ * 4. An `AsyncDisposable`, such as a Fastify app.
+ * 5. An object with `tryShutdown` (grpc-js), `close` (a NestJS app), `shutdown` and `forceShutdown` (nice-grpc), or
  *    `stop` (`Bun.serve`).
- * 5. A `Disposable`.
+ * 6. A `Disposable`.
  *
  * A function or method that declares a parameter and is not `async` receives a Node-style callback, except `stop`. It has
  * finished when it calls the callback or the promise that it returns settles.
@@ -190,6 +193,8 @@ function stopFunctionOf(target: Stoppable, position: string): () => Promise<unkn
     // The only error of `close` is that the server was already closed.
     return () => new Promise((resolve) => target.close(resolve));
   }
+  // Disposing of a stream would destroy it, which discards its buffer without an error.
+  if (target instanceof Writable) return () => finished(target.end(), { readable: false });
   const methods = Object(target) as Record<PropertyKey, unknown>;
   const has = (name: PropertyKey): boolean => typeof methods[name] === "function";
   // On a Redis client, `shutdown` stops the Redis server.

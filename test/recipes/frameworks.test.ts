@@ -1,6 +1,7 @@
 // Tests the lifecycle that Express, Fastify and NestJS share, with real processes and a least-privilege role.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createWriteStream, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
@@ -14,6 +15,7 @@ import { ClosedError, connect } from "../../sdk/index.ts";
 import { testEachStore } from "../support/each-store.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { type Exit, launchNode } from "../support/process.ts";
+import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
 import { isRefused } from "./support.ts";
 
@@ -128,6 +130,18 @@ testEachStore("the server stops listening before a worker that was added earlier
   await service.serve(server.listen(0, "127.0.0.1"));
   await service.close();
   assert.equal(wasListening, false);
+});
+
+testEachStore("a writable stream that is a resource is flushed", async (store, t) => {
+  const service = await connectService({ connection: { endpoints: store.endpoint } });
+  const path = join(tempDir(t), "rows");
+  const stream = createWriteStream(path);
+  service.addResource(stream);
+  service.addResource(() => {
+    for (let row = 0; row < 100; row++) stream.write("row\n");
+  });
+  await service.close();
+  assert.equal(readFileSync(path, "utf8"), "row\n".repeat(100));
 });
 
 test("the address comes from QUORATECTL_ADVERTISE_ADDRESS, and the variable is rejected with a member's prefix", () => {

@@ -6,6 +6,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Controller, Get, HttpCode, Injectable, Module, type ModuleMetadata, Param, Scope } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
+import { ClientTCP, MessagePattern } from "@nestjs/microservices";
+import { firstValueFrom } from "rxjs";
 import { z } from "zod";
 import {
   Config,
@@ -18,6 +20,7 @@ import {
 } from "../../recipes/index.ts";
 import { ClusterCron, currentLock, InjectFetch, QuorateModule, WithLock } from "../../recipes/nestjs/index.ts";
 import { Client } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
@@ -200,6 +203,53 @@ eachTarget((world) => {
       service.addWorker(async () => (seen = [await registry.inspect(name), await isRefused(port)]));
       await app.close();
       assert.deepEqual([seen, await isRefused(port)], [[[], false], true]);
+    });
+  }
+
+  for (const [kind, isHybrid, doesFinish] of [
+    ["a microservice finishes a running handler", false, true],
+    ["a hybrid application finishes a running handler", true, true],
+    ["a handler that outlasts the grace period fails the shutdown of a microservice", false, false],
+  ] as const) {
+    test(kind, async (t) => {
+      const [started, finished] = [createDeferred<void>(), createDeferred<string>()];
+      @Controller()
+      class Handlers {
+        @MessagePattern("held")
+        held(): Promise<string> {
+          started.resolve();
+          return finished.promise;
+        }
+      }
+      const [port] = (await freePorts(1)) as [number];
+      const settings = { transport: transports.tcp, options: { host: "127.0.0.1", port } };
+      const imports = [quorate({ gracePeriod: doesFinish ? "10m" : 100 })];
+      const root = moduleOf({ imports, controllers: [Handlers] });
+      const hybrid = isHybrid ? await NestFactory.create(root, quiet) : undefined;
+      const microservice =
+        hybrid?.connectMicroservice<object>(settings) ??
+        (await NestFactory.createMicroservice<object>(root, { ...quiet, ...settings }));
+      await microservice.listen();
+      await hybrid?.init();
+      const caller = new ClientTCP(settings.options);
+      t.after(() => caller.close());
+      const response = firstValueFrom(caller.send("held", {})).catch(String);
+      await started.promise;
+
+      const closed = (hybrid ?? microservice).close();
+      if (doesFinish) {
+        await waitFor("the transport stops listening", () => isRefused(port));
+        finished.resolve("finished");
+        assert.equal(await response, "finished");
+        await closed;
+      } else {
+        const [[error]] = await Promise.all([
+          once(microservice.get(QuorateService), "close"),
+          Promise.allSettled([closed]),
+        ]);
+        assert.match(String(error), /failed to stop the microservice/);
+        assert.match(await response, /Connection closed/);
+      }
     });
   }
 
