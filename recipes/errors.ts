@@ -1,9 +1,15 @@
 // The members of the error family (sdk/errors.ts) that only recipes throw.
 
 import { inspect } from "node:util";
-import { AbortError, type ErrorDetails, type Outcome, QuorateError, TimeoutError } from "../sdk/index.ts";
+import {
+  AbortError,
+  type ErrorDetails,
+  type Outcome,
+  QuorateError,
+  type SessionLostReason,
+  TimeoutError,
+} from "../sdk/index.ts";
 import { brand } from "../sdk/internal/copies.ts";
-import type { LeaseLostReason } from "../sdk/internal.ts";
 
 /** Returns the message of any thrown value, including values that are not errors. */
 export function reasonOf(error: unknown): string {
@@ -29,9 +35,9 @@ export class SessionLostError extends QuorateError {
   /** ID of the lease. */
   readonly leaseId: bigint;
   /** Why the lease was lost. */
-  readonly reason: LeaseLostReason;
+  readonly reason: SessionLostReason;
 
-  constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: ErrorDetails = {}) {
+  constructor(leaseId: bigint, reason: SessionLostReason, message: string, details: ErrorDetails = {}) {
     super("SESSION_LOST", message, details);
     this.leaseId = leaseId;
     this.reason = reason;

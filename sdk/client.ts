@@ -27,7 +27,7 @@ import { createDeferred, raceAbort } from "./internal/abort.ts";
 import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSignal } from "./internal/clock.ts";
 import { brand } from "./internal/copies.ts";
 import { callbackTimeoutMs, GuardedWork, type Registered } from "./internal/guarded-work.ts";
-import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
+import { callOptionNames, checkChoice, checkOptions, sessionOptionNames } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { ttlToMs } from "./internal/ttl.ts";
@@ -578,7 +578,7 @@ function checkNames(options: ClientOptions): void {
     throw new InvalidArgumentError('unknown credentials option "rootCertificate": did you mean "tls.ca"?');
   }
   checkOptions(options.credentials, ["username", "password"], "credentials");
-  checkOptions(options.session, ["ttl", "margin", "revokeOnDisconnect"], "session");
+  checkOptions(options.session, sessionOptionNames, "session");
   if (options.session?.ttl !== undefined) ttlToMs(options.session.ttl);
   checkOptions(options.liveness, ["probeAfter", "deadAfter"], "liveness");
   checkOptions(options.retry, ["maxAttempts", "budget", "backoff"], "retry");

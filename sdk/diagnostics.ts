@@ -1,6 +1,6 @@
 // Instrumentation through node:diagnostics_channel. Messages are created only while a channel has subscribers.
 import { channel } from "node:diagnostics_channel";
-import type { LeaseLostReason, QuorateError } from "./errors.ts";
+import type { QuorateError, SessionLostReason } from "./errors.ts";
 
 /**
  * The messages that clients publish through `node:diagnostics_channel`, by channel name.
@@ -41,7 +41,7 @@ export interface ClientDiagnostics {
     /** `grant`: the TTL. `renew`: the time until the deadline. `stall`: the duration of the event loop stall. */
     readonly durationMs: number;
     /** The reason of a `lost` event. `released` is not a failure: the holder revoked or detached the lease. */
-    readonly reason?: LeaseLostReason;
+    readonly reason?: SessionLostReason;
   };
 }
 

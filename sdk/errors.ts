@@ -365,13 +365,13 @@ export class CodecError extends QuorateError {
 }
 
 /**
- * Why a lease was lost. A loss is permanent.
+ * Why the lease of a session was lost. A loss is permanent.
  * - `deadline`: no keepalive was acknowledged before the client-side deadline.
  * - `notFound`: the server reports that the lease has expired or was revoked.
  * - `storeMismatch`: the cluster's store was replaced. See {@link StoreMismatchError}.
- * - `released`: the holder ended the lease.
+ * - `released`: the holder gave the lease up, by closing the session or its client.
  */
-export type LeaseLostReason = "deadline" | "notFound" | "storeMismatch" | "released";
+export type SessionLostReason = "deadline" | "notFound" | "storeMismatch" | "released";
 
 /** The lease has expired, or must be assumed to have. This is the abort reason of `lease.signal`. */
 export class LeaseLostError extends QuorateError {
@@ -381,13 +381,13 @@ export class LeaseLostError extends QuorateError {
 
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
-  readonly reason: LeaseLostReason;
+  readonly reason: SessionLostReason;
   /** For how many milliseconds, at least, the event loop was stalled, if that contributed to the loss; otherwise 0. */
   readonly stalledMs: number;
 
   constructor(
     leaseId: bigint,
-    reason: LeaseLostReason,
+    reason: SessionLostReason,
     message: string,
     details: ErrorDetails & { readonly stalledMs?: number } = {},
   ) {

@@ -24,6 +24,7 @@ export {
   type Outcome,
   QuorateError,
   RateLimitError,
+  type SessionLostReason,
   StoreMismatchError,
   TimeoutError,
 } from "./errors.ts";

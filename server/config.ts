@@ -40,7 +40,7 @@ export interface BootstrapConfig {
   readonly name: string;
   /** Peer URLs at which other members reach this one. Used only at the first start. */
   readonly initialAdvertisePeerUrls: readonly string[];
-  /** Whether `initialAdvertisePeerUrls` was derived from the listen URLs of a development member. */
+  /** @internal Whether `initialAdvertisePeerUrls` was derived from the listen URLs of a development member. */
   readonly hasDerivedPeerUrls?: boolean;
   /** The initial members, including this one. Used only at the first start. */
   readonly initialCluster: readonly { readonly name: string; readonly peerUrls: readonly string[] }[];

@@ -147,13 +147,14 @@ export class Config<T>
   }
 
   /**
-   * - `live`: `current` comes from the sources and follows them. A lost connection only increases {@link staleForMs}.
+   * - `live`: `current` comes from the sources and follows them. A lost connection only increases {@link staleForMs}, so
+   *   use that in a health check.
    * - `fallback`: the sources have not been usable since startup; see {@link fallback}.
-   * - `stale`: a watch has failed, for example because the cluster was replaced or a permission was revoked. It is retried,
+   * - `retrying`: a watch has failed, for example because the cluster was replaced or a permission was revoked. It is retried,
    *   and `warning` reports the errors.
    * - `closed`: `current` no longer changes.
    */
-  get state(): "live" | "fallback" | "stale" | "closed" {
+  get state(): "live" | "fallback" | "retrying" | "closed" {
     return this.#state;
   }
 
@@ -259,7 +260,7 @@ export class Config<T>
 
   #deriveState(): Config<T>["state"] {
     if (this.#isClosed) return "closed";
-    if (this.#isFromCluster && this.#slots.some(({ lastError }) => lastError !== undefined)) return "stale";
+    if (this.#isFromCluster && this.#slots.some(({ lastError }) => lastError !== undefined)) return "retrying";
     return this.#fallback === undefined ? "live" : "fallback";
   }
 

@@ -57,7 +57,8 @@ export interface CronJob {
   readonly options: ScheduleOptions;
 }
 
-const cronJobsKey = Symbol("quorate:cron");
+/** Registered, because a library may decorate its providers with its own copy of this package. */
+const cronJobsKey = Symbol.for("quorate.cron");
 
 /** The jobs are metadata of the function, which decorators that wrap a method copy by convention. */
 export const cronJobsOf = (method: object): readonly CronJob[] => Reflect.getMetadata(cronJobsKey, method) ?? [];

@@ -4,7 +4,7 @@
 import type { CallOptions, Client, SessionOptions } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { graceMsOf, toMs } from "../../sdk/internal.ts";
@@ -95,7 +95,7 @@ export class SessionSource implements Sessions {
 const sourcesOf = (client: Client) => sharedState(client, "sessions", () => new Map<string, SessionSource>());
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
-  checkOptions(options, ["ttl", "margin", "revokeOnDisconnect"], "session");
+  checkOptions(options, sessionOptionNames, "session");
   const { ttl = ttlDefault, margin, revokeOnDisconnect } = withClientDefaults(client, options);
   const ttlMs = ttlToMs(ttl);
   const wanted = [ttlMs, margin === undefined ? "" : toMs(margin, "margin"), graceMsOf(revokeOnDisconnect, ttlMs)].join(

@@ -7,19 +7,14 @@ import {
   type Client,
   ClosedError,
   type DurationString,
+  type SessionLostReason,
   type SessionOptions,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
-import {
-  createDeadlineSignal,
-  formatLeaseId,
-  type LeaseHandle,
-  type LeaseLostReason,
-  toMs,
-} from "../../sdk/internal.ts";
+import { createDeadlineSignal, formatLeaseId, type LeaseHandle, toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -219,7 +214,7 @@ export class Session
     if (loss !== undefined) this.#markLost(loss.reason, loss.message, loss);
   }
 
-  #markLost(reason: LeaseLostReason, message: string, cause: unknown): void {
+  #markLost(reason: SessionLostReason, message: string, cause: unknown): void {
     if (this.#lost !== undefined) return;
     const lost = new SessionLostError(this.id, reason, `session lost: ${message}`, { cause });
     this.#lost = lost;

@@ -1,8 +1,8 @@
 // Prometheus metrics for the clients and recipes in this process. The caller passes in prom-client, because the metrics
 // must be registered with the same copy that serves the program's `/metrics` endpoint.
 
+import type { SessionLostReason } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { LeaseLostReason } from "../../sdk/internal.ts";
 import { type Listeners, listen } from "./listen.ts";
 import { requestCode } from "./status-names.ts";
 
@@ -47,7 +47,7 @@ const ownershipSeconds = [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 900,
 const stallSeconds = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 
 /** Loss reasons whose series are initialized to 0, so that alerts can detect the first increase. */
-const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeMismatch"];
+const leaseLosses: readonly SessionLostReason[] = ["deadline", "notFound", "storeMismatch"];
 
 /**
  * Records Prometheus metrics for all clients and recipes in this process. Call it once, before the first client

@@ -68,6 +68,7 @@ export function checkChoice(value: string | undefined, choices: readonly string[
 }
 
 export const callOptionNames: readonly string[] = ["signal", "timeout"];
+export const sessionOptionNames: readonly string[] = ["ttl", "margin", "revokeOnDisconnect"];
 
 /** Validates the options of a call that accepts `extraNames` besides {@link CallOptions}, and returns the latter. */
 export function checkCallOptions(options: CallOptions, extraNames: readonly string[]): CallOptions {

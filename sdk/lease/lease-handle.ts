@@ -4,7 +4,7 @@
 
 import { EventEmitter } from "node:events";
 import { leaseChannel } from "../diagnostics.ts";
-import { LeaseLostError, type LeaseLostReason } from "../errors.ts";
+import { LeaseLostError, type SessionLostReason } from "../errors.ts";
 import type { Clock } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";
@@ -188,7 +188,7 @@ export class LeaseHandle
   }
 
   /** @internal Marks the lease as permanently lost. The signal aborts before any state listener runs. */
-  markLost(reason: LeaseLostReason, message: string, cause?: unknown, stalledMs = 0): void {
+  markLost(reason: SessionLostReason, message: string, cause?: unknown, stalledMs = 0): void {
     if (this.#lost !== undefined) return;
     const text = `lease ${formatLeaseId(this.id)} is lost: ${message}`;
     this.#lost = new LeaseLostError(this.id, reason, text, { cause, stalledMs });

@@ -15,7 +15,7 @@ import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { WireNamespace } from "../keys/wire-namespace.ts";
 import type { Logger } from "../logger.ts";
-import type { CallOptions } from "../options.ts";
+import type { CallOptions, SessionOptions } from "../options.ts";
 import { KeepAlive } from "./keep-alive.ts";
 import { LeaseBinding, type LeaseBindingOptions } from "./lease-binding.ts";
 import { LeaseHandle, type LeaseKeeper, type LeaseTimes } from "./lease-handle.ts";
@@ -35,21 +35,7 @@ export interface GrantOptions extends CallOptions {
 }
 
 /** Options of {@link Leases.open}. */
-export interface OpenLeaseOptions extends GrantOptions {
-  /**
-   * How long before its earliest server-side expiry the lease is considered lost. Default and minimum: a quarter of the
-   * TTL.
-   */
-  readonly margin?: Duration;
-  /**
-   * Makes the cluster revoke the lease when this client's connection has closed and the client has not returned to any
-   * member within `grace` (default: `"500ms"`; at least 100 ms, and less than the TTL). A crashed process then loses its
-   * lease in under a second. So does a running one whose connection is reset and that cannot reconnect in time, and it may
-   * notice only later. On etcd and through most HTTP/2 proxies, only the TTL applies, and the client warns of that.
-   * Default: false.
-   */
-  readonly revokeOnDisconnect?: boolean | { readonly grace?: Duration | undefined } | undefined;
-}
+export type OpenLeaseOptions = GrantOptions & Omit<SessionOptions, "ttl">;
 
 /** If a grant takes less than this fraction of the TTL, the lease is timed from the start of the grant. */
 const freshShare = 0.1;
@@ -152,7 +138,10 @@ export class Leases {
    * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease does not exist.
    * @throws {ClosedError} If the client has begun to close.
    */
-  async adopt(id: bigint, options: { readonly margin?: Duration } & CallOptions = {}): Promise<LeaseHandle> {
+  async adopt(
+    id: bigint,
+    options: { readonly margin?: Duration | undefined } & CallOptions = {},
+  ): Promise<LeaseHandle> {
     checkCallOptions(options, ["margin"]);
     const { ttlMs, sentMs } = await this.#renew(id, options);
     return this.#keep(id, { ttlMs, sentMs }, marginOf(options, ttlMs));
@@ -315,7 +304,7 @@ export class Leases {
 export const ttlSeconds = (ttl: DurationString): number => Math.ceil(ttlToMs(ttl) / 1000);
 
 /** Returns the requested margin, which must be less than the TTL. */
-function marginOf(options: { readonly margin?: Duration }, ttlMs: number): number {
+function marginOf(options: { readonly margin?: Duration | undefined }, ttlMs: number): number {
   const marginMs = toMs(options.margin ?? 0, "margin");
   if (marginMs < ttlMs) return marginMs;
   throw new InvalidArgumentError(`invalid margin: expected less than the TTL of ${ttlMs} ms, got ${marginMs} ms`);

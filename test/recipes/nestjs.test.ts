@@ -155,6 +155,24 @@ eachTarget((world) => {
     assert(runs[1]!.by !== runs[0]!.by && runs[1]!.slot > runs[0]!.slot);
   });
 
+  test("a job runs whose @ClusterCron comes from another copy of the package", async (t) => {
+    const copy = await import(new URL("../../recipes/nestjs/decorators.js?copy", import.meta.url).href);
+    assert.notEqual(copy.ClusterCron, ClusterCron);
+    let hasRun = false;
+    class Jobs {
+      @copy.ClusterCron(`${world.prefix()}job`, "* * * * * *")
+      run(): void {
+        hasRun = true;
+      }
+    }
+    const app = await NestFactory.createApplicationContext(
+      moduleOf({ imports: [quorate()], providers: [Jobs] }),
+      quiet,
+    );
+    t.after(() => app.close());
+    await waitFor("the job runs", () => hasRun);
+  });
+
   test("a cron job that could never run prevents the start", async () => {
     const name = `${world.prefix()}job`;
     @Injectable({ scope: Scope.REQUEST })

@@ -94,7 +94,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         const client = await open({ storeReplacedPolicy: "reject", liveness: { probeAfter: 500, deadAfter: 1000 } });
         await using config = await configOf(client);
         await restore();
-        await waitFor("the config is stale", () => config.state === "stale");
+        await waitFor("the config retries", () => config.state === "retrying");
         const statuses: string[] = [];
         client.on("state", (status) => statuses.push(status));
         const failures = (): number => client.inspect().endpoints[0]!.failures;

@@ -49,7 +49,7 @@ export interface RegisterOptions extends CallOptions {
   readonly metadata?: unknown;
   /**
    * The instance's availability zone or data center, used by resolvers with `preferredZones`. Stored as `metadata.zone`, so other
-   * client libraries can read and write it.
+   * client libraries can read and write it. A different `zone` in `metadata` is rejected.
    */
   readonly zone?: string | undefined;
   /** Relative load-balancing weight, 0 or greater. Default: 1. */

@@ -42,7 +42,7 @@ export const flagGroups: readonly FlagGroup[] = [
         "listen-client-urls",
         "urls",
         "http://localhost:2379",
-        "Comma-separated URLs to listen on for client traffic. A single member on loopback needs no other URL flag: it advertises these, and its peer port is the next port.",
+        "Comma-separated URLs to listen on for client traffic. A single member that serve starts on loopback needs no other URL flag: it advertises these, and its peer port is the next port.",
       ),
       used("listen-peer-urls", "urls", "http://localhost:2380", "Comma-separated URLs to listen on for peer traffic."),
       used(
