@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import {
   AbortError,
   type ErrorDetails,
+  IndeterminateError,
   type Outcome,
   QuorateError,
   type SessionLostReason,
@@ -120,12 +121,27 @@ export function waitTimeoutError(subject: string, timeoutMs: number, cause?: unk
 }
 
 /**
+ * Returns the error of a call whose write may have been applied. `ending` is the error that ended the call. A timeout or
+ * an abort keeps its class, as in the client, and anything else becomes an `IndeterminateError`.
+ */
+export function unconfirmedError(ending: unknown, message: string, cause: unknown = ending): QuorateError {
+  if (ending instanceof TimeoutError) return new TimeoutError(message, { cause, outcome: "unknown" });
+  if (ending instanceof AbortError) return new AbortError(message, { cause, outcome: "unknown" });
+  return new IndeterminateError(message, { cause });
+}
+
+/** Whether `error` leaves open whether a write was applied. */
+export const isUnconfirmed = (error: unknown): error is QuorateError =>
+  error instanceof QuorateError && error.outcome === "unknown";
+
+/**
  * Returns a rejection handler for a wait whose change is not undone when the caller stops waiting. It gives a timeout or
- * an abort that `outcome`, and rethrows any other error.
+ * an abort that `outcome` unless its own is unknown, and rethrows any other error.
  */
 export const withOutcome =
   (outcome: Outcome) =>
   (error: unknown): never => {
+    if (isUnconfirmed(error)) throw error;
     if (error instanceof TimeoutError) throw new TimeoutError(error.message, { cause: error.cause, outcome });
     if (error instanceof AbortError) throw new AbortError(error.message, { cause: error.cause, outcome });
     throw error;

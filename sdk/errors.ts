@@ -178,8 +178,8 @@ export class QuorateError extends Error {
  * A write was sent but not confirmed. It may have been applied, or may be applied later. To find out, read back data that
  * only this write could have produced.
  *
- * If the call was releasing a lock or leaving a wait queue, its key is still being deleted in the background and expires
- * with the session at the latest. Until then it may block other waiters.
+ * If `timeout` or `signal` ends such a call, the error is a `TimeoutError` or `AbortError` instead. Therefore check for the
+ * `outcome` `unknown`, which all three have, and not for this class.
  */
 export class IndeterminateError extends QuorateError {
   static {

@@ -201,7 +201,8 @@ export interface CallOptions {
   /** Aborts the call with `AbortError`. If a write has already been sent, its outcome is `unknown`. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Time limit for the call, including retries, after which it rejects with `TimeoutError`. `Infinity` disables it.
+   * Time limit for the call, including retries, after which it rejects with `TimeoutError`. If a write has already been
+   * sent, its outcome is `unknown`. `Infinity` disables the limit.
    *
    * Unless a method states otherwise, the default is the client's `requestTimeout` for a single request, 30 s for a
    * recipe's call that needs only the cluster, and no limit for a wait for other processes, such as for a lock.

@@ -46,8 +46,8 @@ export class Barrier {
    * Holds the barrier.
    *
    * @returns `false` if it was already held; the existing key is left unchanged.
-   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
-   * @throws {IndeterminateError} The outcome of the write is unknown.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. `outcome` says whether the write may have
+   *   been applied.
    */
   async hold(
     options: {
@@ -94,8 +94,8 @@ export class Barrier {
   /**
    * Releases the barrier and unblocks all waiters. Does nothing if it is not held.
    *
-   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
-   * @throws {IndeterminateError} The outcome of the delete is unknown.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. `outcome` says whether the write may have
+   *   been applied.
    */
   async release(options: CallOptions = {}): Promise<void> {
     return this.#withDeadline(options, async (deadline) => {

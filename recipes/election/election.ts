@@ -40,8 +40,8 @@ export class Leadership extends Ownership {
    * the call determines the outcome before it returns.
    *
    * @throws {OwnershipLostError} The leadership is lost or may have been.
-   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed before the value was written.
-   * @throws {IndeterminateError} `timeout` elapsed or `signal` aborted, and the value may have been written.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed. `AbortError` if `signal` aborted. `outcome` says
+   *   whether the value may have been written.
    */
   proclaim(value: string, options: CallOptions = {}): Promise<void> {
     const previous = this.#proclaiming;

@@ -133,7 +133,7 @@ export class Membership<T = unknown>
   /**
    * Leaves the group, and resolves once the cluster confirms the removal. Idempotent.
    *
-   * @throws {IndeterminateError} The removal was not confirmed within `timeout` (default: 3 s). It is retried in the
+   * @throws {TimeoutError} The removal was not confirmed within `timeout` (default: 3 s). It is retried in the
    *   background, and the key expires with its session at the latest.
    */
   async close(options: CallOptions = {}): Promise<void> {

@@ -6,7 +6,7 @@ import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/intern
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { waitTimeoutError } from "../errors.ts";
-import { cleanupTimeoutMs, connectionError, unconfirmedError, WaitDeadline, withDefaultTimeout } from "./waiting.ts";
+import { cleanupTimeoutMs, connectionError, pendingWriteError, WaitDeadline, withDefaultTimeout } from "./waiting.ts";
 
 /** The pending items, as seen by the function that writes them. */
 export interface Batch<Item> {
@@ -16,7 +16,7 @@ export interface Batch<Item> {
   peek(): Item | undefined;
   /**
    * Returns the pending items in call order, up to the first one that `fits` rejects. Call it immediately before
-   * sending them: from then on, a caller that times out gets `IndeterminateError`. The result may be empty.
+   * sending them: from then on, a caller that times out gets an unknown outcome. The result may be empty.
    */
   take(fits?: (item: Item) => boolean): readonly Item[];
   /** Reports that the items taken were not written and never will be. They become pending again. */
@@ -62,8 +62,8 @@ export class Batcher<Item, Result> {
   /**
    * Resolves with the item's result once it is written.
    *
-   * @throws {TimeoutError} `timeout` elapsed, and the item will not be written. `AbortError` if `signal` aborted.
-   * @throws {IndeterminateError} The item may have been written.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. Unless `outcome` is `unknown`, the item
+   *   will not be written.
    */
   add(item: Item, options: CallOptions): Promise<Result> {
     return new Promise((resolve, reject) => {
@@ -143,11 +143,9 @@ export class Batcher<Item, Result> {
     call.stopListening();
     call.timer?.cancel();
     call.expiry = error;
-    call.timer = this.#client.clock.setTimer(
-      cleanupTimeoutMs,
-      () => this.#giveUp(call, unconfirmedError(error.message, error)),
-      { ref: true },
-    );
+    call.timer = this.#client.clock.setTimer(cleanupTimeoutMs, () => this.#giveUp(call, pendingWriteError(error)), {
+      ref: true,
+    });
   }
 
   #giveUp(call: Call<Item, Result>, error: Error): void {

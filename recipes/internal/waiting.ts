@@ -5,7 +5,6 @@ import {
   type CallOptions,
   type Client,
   type Duration,
-  IndeterminateError,
   QuorateError,
   type TimeoutError,
 } from "../../sdk/index.ts";
@@ -15,7 +14,7 @@ import { type Clock, keepAliveDuring, sleep, systemClock, type Timer } from "../
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { type Random, systemRandom } from "../../sdk/internal/random.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { reasonOf, waitTimeoutError, withOutcome } from "../errors.ts";
+import { isUnconfirmed, reasonOf, unconfirmedError, waitTimeoutError, withOutcome } from "../errors.ts";
 
 /** A signal that aborts when any of its sources does. */
 export interface CombinedSignal {
@@ -98,9 +97,9 @@ export async function retry<T>(
       return response;
     } catch (error) {
       onFailure?.(error);
-      if (error instanceof QuorateError && error.outcome === "unknown") unconfirmed = error;
+      if (isUnconfirmed(error)) unconfirmed = error;
       if (limit.aborted) throw expiryError(unconfirmed, deadline);
-      if (!isRetryable(error)) throw unconfirmed === undefined ? error : unconfirmedError(reasonOf(error), unconfirmed);
+      if (!isRetryable(error)) throw unconfirmed === undefined ? error : pendingWriteError(error, unconfirmed);
       deadline.onError(error);
     }
     await backoff(deadline.timing, attempt, deadline.signal);
@@ -130,14 +129,14 @@ export async function awaitWatch<T>(
 
 /** Returns the error for an expired deadline. A write with an unknown outcome may still be applied. */
 function expiryError(unconfirmed: unknown, deadline: WaitDeadline): unknown {
-  return unconfirmed === undefined ? deadline.error : unconfirmedError(deadline.error.message, unconfirmed);
+  return unconfirmed === undefined ? deadline.error : pendingWriteError(deadline.error, unconfirmed);
 }
 
-/** Returns the error for a write whose outcome is unknown. `reason` says why the call ended. */
-export const unconfirmedError = (reason: string, cause: unknown): IndeterminateError =>
-  new IndeterminateError(`${reason}; the write may have been applied or may still be applied`, { cause });
+/** Returns the error of a call that `ending` has ended while the response to its write was missing. */
+export const pendingWriteError = (ending: unknown, cause: unknown = ending): QuorateError =>
+  unconfirmedError(ending, `${reasonOf(ending)}; the write may have been applied or may still be applied`, cause);
 
-/** Time allowed for leaving a wait queue before the call rejects with {@link IndeterminateError}. */
+/** Time allowed for leaving a wait queue before the call rejects with an unknown outcome. */
 export const cleanupTimeoutMs = 3000;
 
 /** Delay of the first warning about an unavailable cluster, and the interval of further ones. */

@@ -14,8 +14,8 @@ export class HeldLock extends Ownership {
    * Releases the lock: aborts `signal`, deletes the key if it still has its original create revision, and resolves once
    * the server confirms. If the lock had been lost, nothing is changed, and `state` is `lost` afterwards. Idempotent.
    *
-   * @throws {IndeterminateError} The server did not respond within 3 s. The delete is retried in the background.
-   * @throws {TimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
+   * @throws {TimeoutError} The server did not respond within 3 s, or a shorter `timeout`. `AbortError` if `signal`
+   *   aborted. The delete continues in the background.
    */
   override release(options: CallOptions = {}): Promise<void> {
     return super.release(options);
@@ -46,8 +46,7 @@ export abstract class Lockable {
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
-   *   cases.
-   * @throws {IndeterminateError} The wait ended, but the server did not confirm that the waiter's key was deleted.
+   *   cases. If the server has not confirmed that, `outcome` is `unknown`, and the delete continues in the background.
    * @throws {SessionLostError} The session was lost while waiting.
    * @throws {QuorateError} `REMOVED` if another client deleted the waiter's key.
    */

@@ -4,7 +4,6 @@ import {
   type CallOptions,
   type Client,
   type Compare,
-  IndeterminateError,
   InvalidArgumentError,
   type Op,
   op,
@@ -14,6 +13,7 @@ import {
 } from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import type { OwnershipLostError } from "../errors.ts";
+import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, WaitDeadline } from "../internal/waiting.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
@@ -93,7 +93,7 @@ export class HeldLocks implements AsyncDisposable {
   /**
    * Releases all locks in reverse order. A failure to release one does not stop the others.
    *
-   * @throws {IndeterminateError} A release was not confirmed. Several failures are combined in an `AggregateError`.
+   * @throws {TimeoutError} A release was not confirmed. Several failures are combined in an `AggregateError`.
    */
   async release(options: CallOptions = {}): Promise<void> {
     const outcomes = await Promise.allSettled([...this.locks].reverse().map((lock) => lock.release(options)));
@@ -150,7 +150,8 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   } catch (error) {
     const isOver = deadline.signal.aborted;
     await Promise.allSettled(held.reverse().map((lock) => lock.release()));
-    throw isOver && !(error instanceof IndeterminateError) ? deadline.error : error;
+    if (!isOver) throw error;
+    throw isUnconfirmed(error) ? unconfirmedError(deadline.error, error.message) : deadline.error;
   } finally {
     deadline.dispose();
   }

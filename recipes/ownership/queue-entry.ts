@@ -6,8 +6,9 @@
 //   waiters.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { compare, IndeterminateError, type KeyValue, op, QuorateError } from "../../sdk/index.ts";
+import { AbortError, compare, type KeyValue, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
+import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { LocalLock } from "./local-queue.ts";
@@ -60,7 +61,7 @@ export class QueueEntry {
 
   /**
    * Joins the queue and waits for ownership. Resolves with the revision at which ownership was observed. On rejection
-   * the key has been deleted, unless the error is an {@link IndeterminateError}.
+   * the key has been deleted, unless the error's `outcome` is `unknown`.
    */
   async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
     try {
@@ -100,7 +101,7 @@ export class QueueEntry {
    * Deletes the key and resolves once it is gone or its session is lost. `deadline` only limits the wait; the delete
    * continues in the background. Idempotent.
    *
-   * @throws {IndeterminateError} `deadline` aborted first.
+   * @throws {TimeoutError} `deadline` aborted first. `AbortError` if its reason is one.
    */
   async leave(deadline: AbortSignal | undefined): Promise<RemovalOutcome> {
     this.#leaving ??= this.#leave();
@@ -109,9 +110,9 @@ export class QueueEntry {
       return await raceAbort(this.#leaving, deadline);
     } catch (cause) {
       if (!deadline.aborted) throw cause;
-      throw new IndeterminateError(`failed to confirm the deletion of ${this.key}; retrying in the background`, {
-        cause,
-      });
+      const message = `failed to confirm the deletion of ${this.key}; retrying in the background`;
+      if (cause instanceof AbortError) throw new AbortError(message, { cause, outcome: "unknown" });
+      throw new TimeoutError(message, { cause, outcome: "unknown" });
     }
   }
 
@@ -253,11 +254,9 @@ export class QueueEntry {
     deadline.end();
     try {
       await this.leave(deadline.cleanupSignal);
-    } catch (unconfirmed) {
+    } catch (failure) {
       // A key that may be left behind matters more than the original error, which becomes the cause.
-      return unconfirmed instanceof IndeterminateError
-        ? new IndeterminateError(unconfirmed.message, { cause: isOver ? deadline.error : error })
-        : unconfirmed;
+      return isUnconfirmed(failure) ? unconfirmedError(isOver ? deadline.error : error, failure.message) : failure;
     }
     return this.session.lost ?? (isOver ? deadline.error : error);
   }

@@ -56,7 +56,7 @@ export async function readDeadLetters(
 
 /**
  * The dead letters of a queue, available as {@link Queue.deadLetters}. All calls retry while the cluster is unavailable
- * and reject with `TimeoutError` after `timeout`, or with `IndeterminateError` if a write may have been applied.
+ * and reject with `TimeoutError` after `timeout`. An error's `outcome` says whether a write may have been applied.
  *
  * @experimental
  */

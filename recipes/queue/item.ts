@@ -47,7 +47,7 @@ export const whileSessionLives = { timeout: Number.POSITIVE_INFINITY } as const;
  * the session has ended, because the item may have been redelivered.
  *
  * All three retry while the cluster is unavailable. If `timeout` elapses or `signal` aborts, they reject with
- * `TimeoutError`, `AbortError` or, if the request was sent, `IndeterminateError`. The call can then be repeated.
+ * `TimeoutError` or `AbortError`, whose `outcome` is `unknown` if the request was sent. The call can then be repeated.
  *
  * @experimental
  */

@@ -114,7 +114,7 @@ export class LayoutSelector {
       .txn()
       .then(op.put(own.marker, ""), ...(own.kind === "go" ? [op.delete(this.#prefix.marker)] : []));
     // An unconfirmed marker says nothing about the caller's own write, which has not been sent. Neither a permanent
-    // error nor the deadline is therefore reported as `IndeterminateError`.
+    // error nor the deadline is therefore reported with an unknown outcome.
     const onFailure = (error: unknown): void => {
       if (!isRetryable(error)) throw error;
     };

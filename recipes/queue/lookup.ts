@@ -13,9 +13,9 @@ import {
 import {
   backoff,
   isFull,
+  pendingWriteError,
   retry,
   retryRead,
-  unconfirmedError,
   type WaitDeadline,
   waitForCluster,
 } from "../internal/waiting.ts";
@@ -128,7 +128,7 @@ async function commitDirectly(client: Client, { conditions, writes }: Removal, d
   };
   const { succeeded } = await retry(deadline, (signal) => txn.commit({ signal }), { onFailure });
   if (succeeded || unconfirmed === undefined) return succeeded;
-  throw unconfirmedError("failed to confirm the removal of an item while the store is full", unconfirmed);
+  throw pendingWriteError("failed to confirm the removal of an item while the store is full", unconfirmed);
 }
 
 /**

@@ -1,8 +1,8 @@
 // Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
-import { type CallOptions, type Compare, compare, IndeterminateError, type Op, op } from "../../sdk/index.ts";
+import { type CallOptions, type Compare, compare, type Op, op } from "../../sdk/index.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { reasonOf } from "../errors.ts";
+import { reasonOf, unconfirmedError } from "../errors.ts";
 import { type Batch, Batcher } from "../internal/batcher.ts";
 import {
   backoff,
@@ -89,9 +89,7 @@ export class Producer {
     } catch (error) {
       if (results.length === 0) throw error;
       const text = `failed to add all items to queue ${this.#context.name}: ${reasonOf(error)}`;
-      throw new IndeterminateError(`${text}; the first ${results.length} of ${items.length} are stored`, {
-        cause: error,
-      });
+      throw unconfirmedError(error, `${text}; the first ${results.length} of ${items.length} are stored`);
     }
   }
 

@@ -163,9 +163,9 @@ export class Queue<T = string> {
    * @returns The given or generated ID. `isDuplicate` is `true` if nothing was added, because the ID is in use.
    * @throws {CodecError} The codec rejected the value.
    * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB, or `id` is invalid.
-   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added.
-   * @throws {IndeterminateError} The wait or the session ended while the outcome was unknown. With an `id`, the call can
-   *   be repeated safely.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added unless `outcome`
+   *   is `unknown`. With an `id`, the call can be repeated safely.
+   * @throws {IndeterminateError} The session ended while the outcome was unknown.
    */
   async add(value: T, options: AddOptions = {}): Promise<{ readonly id: string; readonly isDuplicate: boolean }> {
     checkCallOptions(options, addOptionNames);
@@ -176,7 +176,7 @@ export class Queue<T = string> {
 
   /**
    * Adds several items in order, up to 100 per transaction, and returns a result for each. If any value or ID is
-   * invalid, none is added. Throws like {@link add}; if only some items were stored, the error is `IndeterminateError`.
+   * invalid, none is added. Throws like {@link add}; if only some items were stored, the error's `outcome` is `unknown`.
    */
   async addAll(
     values: Iterable<T>,
@@ -214,7 +214,7 @@ export class Queue<T = string> {
    * @returns `canceled` if the item was removed, `inFlight` if a consumer holds it, and `notFound` if it was already
    *   acknowledged or removed, or never existed.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
-   * @throws {IndeterminateError} The wait or the session ended while the outcome was unknown.
+   * @throws {IndeterminateError} The session ended while the outcome was unknown.
    */
   async cancel(id: string, options: CallOptions = {}): Promise<"canceled" | "inFlight" | "notFound"> {
     const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;

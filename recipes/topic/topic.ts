@@ -83,8 +83,8 @@ export class Topic<T = string> {
    * Publishes a message exactly once, even if a response is lost.
    *
    * @returns The message's position, which increases with every message.
-   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted. The message was not published.
-   * @throws {IndeterminateError} The wait ended while the outcome was unknown; the message may have been published.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted. The message was not
+   *   published unless `outcome` is `unknown`.
    */
   async publish(value: T, options: CallOptions = {}): Promise<bigint> {
     const encoded = encodeValue(this.#codec, value, this.name);

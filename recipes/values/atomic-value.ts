@@ -49,7 +49,7 @@ export class AtomicValue {
    * `decide` returns `undefined`, nothing is written and the key's current mod revision is returned. `onNotApplied` is
    * called after each write that had no effect.
    *
-   * @throws {IndeterminateError} The outcome of the write could not be determined.
+   * @throws {QuorateError} Its `outcome` is `unknown` if that of the write could not be determined.
    */
   change(decide: Decide, deadline: WaitDeadline, onNotApplied?: () => void): Promise<bigint> {
     const changing = raceAbort(this.#work, deadline.signal).then(() => this.#change(decide, deadline, onNotApplied));

@@ -59,9 +59,9 @@ export class Counter {
    * different value.
    *
    * @throws {CodecError} The key does not hold a decimal integer.
-   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed, and nothing was added. `AbortError` if `signal`
-   *   aborted.
-   * @throws {IndeterminateError} The call or the session ended before the outcome could be determined.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed. `AbortError` if `signal` aborted. Nothing was added
+   *   unless `outcome` is `unknown`.
+   * @throws {IndeterminateError} The session ended before the outcome could be determined.
    */
   async add(amount: bigint | number = 1n, options: CallOptions = {}): Promise<bigint> {
     return batchers.use(this.#sessions, this.name, this.#batcher, (batcher) => batcher.add(BigInt(amount), options));

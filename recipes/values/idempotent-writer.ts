@@ -4,18 +4,9 @@
 // stored ID shows whether the transaction was applied. If it was not, the key is overwritten, so that a delayed request
 // fails its compare.
 
-import {
-  type Client,
-  type Compare,
-  compare,
-  IndeterminateError,
-  type Op,
-  type OpResults,
-  op,
-  QuorateError,
-} from "../../sdk/index.ts";
+import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
-import { SessionLostError } from "../errors.ts";
+import { SessionLostError, unconfirmedError } from "../errors.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
@@ -59,7 +50,8 @@ export class IdempotentWriter {
   /**
    * Commits the transaction and determines its outcome.
    *
-   * @throws {IndeterminateError} The session or `deadline` ended before the outcome could be determined.
+   * @throws {IndeterminateError} The session ended before the outcome could be determined. If `deadline` did, the error
+   *   is the deadline's, with an unknown outcome.
    * @throws {QuorateError} A permanent error occurred, such as permission denied.
    */
   async write<Else extends Ops>(wanted: IdempotentWrite<Else>, deadline: WaitDeadline): Promise<WriteResult<Else>> {
@@ -124,7 +116,7 @@ export class IdempotentWriter {
       return receipt?.value === id ? { kind: "written", revision: receipt.modRevision } : { kind: "notApplied" };
     } catch (error) {
       const reason = error instanceof SessionLostError ? error.message : "no response from the cluster";
-      throw new IndeterminateError(`failed to determine the outcome of a write to ${this.#name}: ${reason}`, { cause });
+      throw unconfirmedError(error, `failed to determine the outcome of a write to ${this.#name}: ${reason}`, cause);
     }
   }
 }

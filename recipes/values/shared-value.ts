@@ -37,7 +37,7 @@ export interface ValueSnapshot<T> {
  * once, even if a response is lost.
  *
  * Reads and writes reject with {@link TimeoutError} after `timeout`, and with `CodecError` if the codec rejects a
- * value. Writes reject with {@link IndeterminateError} if their outcome cannot be determined.
+ * value. An error's `outcome` is `unknown` if a write may have been applied.
  *
  * @experimental
  * @example

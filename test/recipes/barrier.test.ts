@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Barrier, type BarrierHandle, DoubleBarrier, openSession } from "../../recipes/index.ts";
-import { IndeterminateError, QuorateError, TimeoutError } from "../../sdk/index.ts";
+import { QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -90,7 +90,7 @@ eachTarget((world) => {
     const barrier = new Barrier(faulty.client, `${world.prefix()}import`);
     const giveUp = new AbortController();
     void faulty.faults.holdResponse("KV/Txn").reached.then(() => giveUp.abort());
-    assert((await rejection(barrier.hold({ signal: giveUp.signal }))) instanceof IndeterminateError);
+    await assert.rejects(barrier.hold({ signal: giveUp.signal }), { name: "AbortError", outcome: "unknown" });
     await barrier.release();
     await barrier.wait();
   });

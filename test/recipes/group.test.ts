@@ -95,7 +95,11 @@ eachTarget((world) => {
     const session = await openSession(cut.client, { ttl: "60s" });
     const membership = await new Group(cut.client, name, { session }).join();
     await cut.proxy.refuse();
-    await assert.rejects(membership.close(), { name: "IndeterminateError", message: /retrying in the background/ });
+    await assert.rejects(membership.close(), {
+      name: "TimeoutError",
+      outcome: "unknown",
+      message: /retrying in the background/,
+    });
     await cut.proxy.accept();
     await waitFor("it is gone", async () => (await direct.kv.count({ prefix: name })) === 0);
   });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
-import { AbortError, IndeterminateError, op } from "../../sdk/index.ts";
+import { AbortError, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
@@ -114,7 +114,7 @@ simulate("a delayed join leaves no key behind after its caller gave up", async (
   proxy.blackhole("toServer");
   giveUp.abort();
   const error = await joining;
-  assert(error instanceof IndeterminateError && error.outcome === "unknown", String(error));
+  assert(error instanceof AbortError && error.outcome === "unknown", String(error));
   assert(error.cause instanceof AbortError);
   proxy.heal();
   await sleep(5000);
@@ -160,7 +160,7 @@ simulate(
     cut.proxy.blackhole();
     const releasing = lock.release();
     assert(lock.signal.aborted, "the signal of the lock aborts first");
-    assert((await rejection(releasing)) instanceof IndeterminateError);
+    await assert.rejects(releasing, { name: "TimeoutError", outcome: "unknown" });
     const next = new Mutex(cut.client, name, { session }).acquire();
     next.catch(() => undefined);
     await sleep(50);

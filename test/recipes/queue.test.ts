@@ -100,7 +100,7 @@ eachTarget((world) => {
     const item = await queue.take();
     proxy.blackhole("toClient");
     const stop = new AbortController();
-    const unconfirmed = assert.rejects(item.done({ signal: stop.signal }), { code: "INDETERMINATE" });
+    const unconfirmed = assert.rejects(item.done({ signal: stop.signal }), { code: "ABORTED", outcome: "unknown" });
     const direct = new Queue(await world.connect(), queue.name);
     await waitFor("the acknowledgment is applied", async () => (await direct.inspect()).claimed === 0);
     stop.abort();

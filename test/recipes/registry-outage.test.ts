@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { ConfigError, clusterSource, loadConfig, openSession, Registry } from "../../recipes/index.ts";
-import { AuthError, TimeoutError } from "../../sdk/index.ts";
+import { AuthError, type QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -64,7 +64,7 @@ simulate("deregistering during an outage is reported as unconfirmed and complete
   const updating = drained!.update({ metadata: "never stored" });
   const errors = await Promise.all([rejection(drained!.drain()), rejection(closed!.close())]);
   for (const error of errors) {
-    assert.equal(error.name, "IndeterminateError");
+    assert.deepEqual([error.name, (error as QuorateError).outcome], ["TimeoutError", "unknown"]);
     assert.match(error.message, /no confirmation from the cluster, retrying in the background: .*127\.0\.0\./);
   }
   assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);

@@ -74,7 +74,7 @@ eachTarget((world) => {
     const waiting = rejection(registration.update({ weight: 2 }));
     const closing = rejection(registration.close());
     assert((await waiting) instanceof ClosedError);
-    assert.equal((await closing).name, "IndeterminateError");
+    assert.equal((await closing).name, "TimeoutError");
   });
 
   test("a rejected update whose caller gave up does not fail the next one", async () => {

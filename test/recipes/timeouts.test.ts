@@ -20,7 +20,7 @@ import {
   Topic,
 } from "../../recipes/index.ts";
 import { systemTiming, WaitDeadline } from "../../recipes/internal/waiting.ts";
-import { type CallOptions, type Client, connect } from "../../sdk/index.ts";
+import { type CallOptions, type Client, connect, type QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -151,8 +151,11 @@ simulate(
     assert.equal(await direct.get(), 11n);
     const pending = rejection(counter.add(100, { timeout: 1 }));
     const unlimited = counter.add(1000, { timeout: Number.POSITIVE_INFINITY });
-    assert.match(String(await pending), /TimeoutError/);
-    assert.match(String(await sent), /IndeterminateError.*may have been applied/);
+    const errors = (await Promise.all([pending, sent])) as QuorateError[];
+    assert.deepEqual(
+      errors.map(({ code, outcome }) => `${code} ${outcome}`),
+      ["TIMEOUT notApplied", "TIMEOUT unknown"],
+    );
     await held.release();
     assert.equal(await unlimited, 1011n);
   },

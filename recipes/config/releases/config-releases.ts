@@ -49,8 +49,8 @@ import { waitForReports } from "./release-watch.ts";
  * Publishes and inspects the releases of one configuration. A release is an immutable set of values that the
  * {@link releaseSource} source applies as a whole. The object holds no resources.
  *
- * All calls retry while the cluster is unavailable. They reject with {@link TimeoutError} after `timeout`, or with
- * {@link IndeterminateError} if a write may have been applied.
+ * All calls retry while the cluster is unavailable. They reject with {@link TimeoutError} after `timeout`. An error's
+ * `outcome` says whether a write may have been applied.
  *
  * @experimental
  *

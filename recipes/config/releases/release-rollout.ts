@@ -74,7 +74,8 @@ class RolloutFollower {
         this.#step(store, snapshot, status),
       );
     } catch (error) {
-      if (!(error instanceof TimeoutError)) throw error;
+      // A promotion that may have been written must not be reported as withdrawn.
+      if (!(error instanceof TimeoutError) || error.outcome === "unknown") throw error;
       const cleanup = { timeout: withdrawTimeout, signal: options.signal } as const;
       return this.#publisher.withStore(cleanup, (store) => this.#withdrawAfterTimeout(store, error));
     }

@@ -2,7 +2,7 @@
 // reports whether the key is present.
 
 import type { CallOptions, Client } from "../../../sdk/index.ts";
-import { IndeterminateError } from "../../../sdk/index.ts";
+import { AbortError, IndeterminateError, TimeoutError } from "../../../sdk/index.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
@@ -106,7 +106,8 @@ export class Presence<C> {
   /**
    * Waits for `work`, which deletes the key, for at most `timeout` (default: 3 s).
    *
-   * @throws {IndeterminateError} The removal was not confirmed. The key expires with its session at the latest.
+   * @throws {TimeoutError} The removal was not confirmed in time. `AbortError` if `signal` aborted, and
+   *   `IndeterminateError` if `work` failed. The key expires with its session at the latest.
    */
   async remove(
     { signal: given, timeout = cleanupTimeoutMs }: CallOptions,
@@ -121,7 +122,10 @@ export class Presence<C> {
       const cause = isLate ? this.lastError : error;
       const state = isLate ? "no confirmation from the cluster, retrying in the background" : "it is still registered";
       const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
-      throw new IndeterminateError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause });
+      const message = `failed to deregister ${this.#options.key}: ${state}${reason}`;
+      if (given?.aborted) throw new AbortError(message, { cause: given.reason, outcome: "unknown" });
+      if (isLate) throw new TimeoutError(message, { cause, outcome: "unknown" });
+      throw new IndeterminateError(message, { cause });
     } finally {
       deadline.stop();
       limit.dispose();

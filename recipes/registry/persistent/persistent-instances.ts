@@ -58,7 +58,7 @@ export interface PersistentInstanceOptions extends CallOptions {
  * {@link Registry.setWeight} apply to these instances too.
  *
  * Every method requires read and write permission on `services/<service>/`, retries while the cluster is unavailable, and rejects
- * with {@link TimeoutError} or {@link IndeterminateError} after `timeout`. All of them can be repeated safely.
+ * with {@link TimeoutError} after `timeout`. All of them can be repeated safely.
  *
  * @experimental
  *

@@ -258,8 +258,9 @@ export class Registration
    * Stops traffic to this instance while it keeps serving. Resolves once the cluster confirms it. Only {@link resume}
    * reverts this; an operator cannot.
    *
-   * @throws {IndeterminateError} The cluster did not confirm it within `timeout` (default: 3 s), and it is retried in
-   *   the background; or {@link resume} was called meanwhile.
+   * @throws {TimeoutError} The cluster did not confirm it within `timeout` (default: 3 s), and it is retried in
+   *   the background.
+   * @throws {IndeterminateError} {@link resume} was called meanwhile.
    */
   async drain(options: CallOptions = {}): Promise<void> {
     checkOptions(options, ["signal", "timeout"], "drain");
@@ -292,7 +293,7 @@ export class Registration
    * Deregisters the instance permanently, unless another process has replaced it. Resolves once the cluster confirms
    * the removal. Idempotent.
    *
-   * @throws {IndeterminateError} The cluster did not confirm it within `timeout` (default: 3 s). The registration is
+   * @throws {TimeoutError} The cluster did not confirm it within `timeout` (default: 3 s). The registration is
    *   closed nevertheless: the removal is retried in the background, and the key expires with its session at the latest.
    */
   async close(options: CallOptions = {}): Promise<void> {

@@ -1,8 +1,8 @@
 // Registrations and group memberships, and the resolvers and member lists that watch them. Once the faults end, every
 // list must show exactly the running processes, with the data that each one set last.
 import assert from "node:assert/strict";
+import { isUnconfirmed } from "../../../../recipes/errors.ts";
 import { Group, type Registration, Registry } from "../../../../recipes/index.ts";
-import { IndeterminateError } from "../../../../sdk/index.ts";
 import type { App, Workload } from "./app.ts";
 
 interface Instance {
@@ -53,7 +53,7 @@ export const registry: Workload = ({ world, fail }) => {
     const toggle = () => ((own.isDrained = !own.isDrained) ? own.registration.drain() : own.registration.resume(wait));
     const replace = async () => {
       // An unconfirmed removal continues in the background.
-      await own.registration.close().catch((error: unknown) => assert(error instanceof IndeterminateError));
+      await own.registration.close().catch((error: unknown) => assert(isUnconfirmed(error)));
       own.registration = await register(own.version);
       own.isDrained = false;
     };
