@@ -1,6 +1,5 @@
 // The NestJS module: providers for injection, and hooks that drive the lifecycle of the service.
 
-import { Server } from "node:net";
 import {
   type DynamicModule,
   type FactoryProvider,
@@ -26,6 +25,7 @@ import {
 } from "../everything.ts";
 import { checkRecorded, recordApplications, startedApplication } from "./application.ts";
 import { type CronJob, cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
+import { finishHandlersAtShutdown, netServerOf, type Transport } from "./transport.ts";
 
 /** Options of {@link QuorateModule.forRootAsync}. */
 export interface QuorateModuleAsyncOptions<T = unknown> {
@@ -56,29 +56,6 @@ const logger: Logger = {
   warn: (fields, message) => nestLogger.warn(withFields(fields, message)),
   error: (fields, message) => nestLogger.error(withFields(fields, message)),
 };
-
-/** The server of a microservice, with the methods of NestJS's `CustomTransportStrategy` and `Server`. */
-interface Transport {
-  listen(callback: (error?: unknown, ...results: unknown[]) => void): unknown;
-  close(): unknown;
-  unwrap?(): unknown;
-  /** A number for the transports of NestJS, and usually a symbol for custom ones. */
-  readonly transportId?: number | symbol;
-  options?: object;
-}
-
-/** The longest delay of a Node.js timer. */
-const maxTimerMs = 2 ** 31 - 1;
-
-/** Returns the Node.js server of the TCP transport. The others have none, and gRPC's `unwrap` throws. */
-function netServerOf(transport: Transport): Server | undefined {
-  try {
-    const server = transport.unwrap?.();
-    return server instanceof Server ? server : undefined;
-  } catch {
-    return undefined;
-  }
-}
 
 interface FoundJob extends Omit<CronJob, "name"> {
   readonly run: (context: ScheduleContext) => unknown;
@@ -129,7 +106,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     // NestJS 11.
     this.#modules.getRpcTargetRegistry?.<Transport>().subscribe((target) => {
       transport ??= target;
-      this.#closeGracefully(target);
+      finishHandlersAtShutdown(target, this.#service, (message) => nestLogger.warn(message));
     });
     // A hybrid application registers its HTTP server.
     if (this.#host.httpAdapter) this.#attachToHttpServer();
@@ -160,25 +137,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     this.#host.listen$.subscribe(() => this.#service.serveInBackground(adapter.getHttpServer(), adapter.getInstance()));
   }
 
-  /**
-   * A microservice closes its transport before any shutdown hook, so the drain must precede that. By default, the
-   * transports of NestJS also cut off their running handlers.
-   */
-  #closeGracefully(transport: Transport): void {
-    const close = transport.close.bind(transport);
-    transport.close = async () => {
-      await this.onModuleDestroy();
-      await this.#service.finishRequests("the microservice", (gracePeriodMs) => {
-        if (typeof transport.transportId === "number") {
-          const gracePeriod = Math.min(gracePeriodMs, maxTimerMs);
-          transport.options = { gracefulShutdown: true, gracePeriod, ...transport.options };
-        }
-        return close();
-      });
-    };
-  }
-
-  /** A microservice has no hook after it listens. */
+  /** A microservice has no hook after it listens, and closes its transport before any shutdown hook. */
   #attachToMicroservice(transport: Transport): void {
     const { name } = this.#options;
     const server = netServerOf(transport);
@@ -187,7 +146,8 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
         `failed to register ${name}: only the TCP transport reports its port; set the option address to host:port`,
       );
     }
-    const listen = transport.listen.bind(transport);
+    const [listen, close] = [transport.listen.bind(transport), transport.close.bind(transport)];
+    transport.close = () => this.onModuleDestroy().then(close);
     transport.listen = (callback) =>
       listen((error, ...results) => {
         if (!error) {

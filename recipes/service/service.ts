@@ -341,7 +341,7 @@ export class QuorateService<T = unknown>
     this.registerInBackground(server);
     const secondaries = secondaryServersOf(app);
     for (const secondary of secondaries) this.#shutdown.connections.push(new Connections(secondary));
-    this.#shutdown.closeServer = () => closeAhead([server, ...secondaries]);
+    this.closeBeforeSignal(() => closeAhead([server, ...secondaries]));
   }
 
   /** @internal Whether an address is configured that can be registered without a server. */
@@ -360,14 +360,14 @@ export class QuorateService<T = unknown>
     return this.#shutdown.drain();
   }
 
-  /**
-   * @internal Lets a framework's server finish its requests after {@link drain}, and fails the shutdown if the grace period
-   * ends first. `stop` gets the length of that period, after which it should close the connections.
-   */
-  async finishRequests(label: string, stop: (gracePeriodMs: number) => unknown): Promise<void> {
-    const shutdown = this.#shutdown;
-    const work = async (): Promise<unknown> => stop(shutdown.gracePeriodMs);
-    await (shutdown.hasEnded ? work() : shutdown.step(label, work));
+  /** @internal Adds a server of a framework to the shutdown; see {@link Shutdown.closeServers}. */
+  closeBeforeSignal(close: (limitMs: number) => Promise<unknown>): void {
+    this.#shutdown.closeServers.push(close);
+  }
+
+  /** @internal See {@link Shutdown.waitForServers}. */
+  waitForServers(): Promise<void> {
+    return this.#shutdown.waitForServers();
   }
 
   #setState(state: ServiceState): void {

@@ -1,6 +1,7 @@
 // The shutdown sequence of a service, whether a signal, `close()` or a framework starts it. It works without the cluster
 // and ends within the grace period.
 
+import { once } from "node:events";
 import { type Client, ClosedError, type Duration } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
@@ -67,8 +68,11 @@ export class Shutdown {
   readonly resources: ShutdownStep[] = [];
   /** The connections of each server that a framework stops. */
   readonly connections: Connections[] = [];
-  /** Makes those servers refuse new connections, and resolves when the open ones have ended. */
-  closeServer: (() => Promise<void>) | undefined;
+  /**
+   * Each makes such a server refuse new connections, and resolves when the open ones have ended. It gets the time that is
+   * left until the cutoff.
+   */
+  readonly closeServers: ((limitMs: number) => Promise<unknown>)[] = [];
   /** What failed or was cut off. Each entry has been emitted as a process warning. */
   readonly failures: string[] = [];
   /** Once this is set, a new resource would not be closed. */
@@ -80,22 +84,19 @@ export class Shutdown {
   /** The jobs and callbacks that have had their step. One that outlasted it does not get another. */
   readonly #awaited = new WeakSet<object>();
   readonly #cutoff = new AbortController();
+  readonly #untilCutoff = once(this.#cutoff.signal, "abort");
   readonly #deregistered = createDeferred<void>();
   #timers: readonly Timer[] = [];
   #reserveMs = 0;
   #cutoffAtMs = 0;
   #deadlineAtMs = 0;
   #drained: Promise<void> | undefined;
-  #serverClosed: Promise<void> | undefined;
+  #serversClosed: Promise<unknown> | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(plan: ShutdownPlan) {
     this.#plan = plan;
     this.#work = plan.client.work.group;
-  }
-
-  get gracePeriodMs(): number {
-    return this.#plan.gracePeriodMs;
   }
 
   /** Runs parts 1 and 2. A caller for which part 2 waits is resumed after part 1. Never rejects. */
@@ -110,6 +111,11 @@ export class Shutdown {
   close(): Promise<void> {
     void this.drain();
     return (this.#closed ??= this.#drained!.then(() => this.#close()));
+  }
+
+  /** Resolves when the servers have closed, or at the cutoff, which leaves time for the hooks. Never rejects. */
+  async waitForServers(): Promise<void> {
+    await Promise.race([Promise.allSettled([this.#serversClosed]), this.#untilCutoff]);
   }
 
   /** Runs `work` within its share of the grace period, and records its failure. Only valid after {@link drain}. */
@@ -143,7 +149,10 @@ export class Shutdown {
     await this.step("the registration", () => this.#deregister());
     this.#deregistered.resolve();
     // The server stops listening before the service's signal ends the streams, so their clients cannot reconnect to it.
-    this.#serverClosed = this.closeServer?.();
+    const limitMs = Math.max(0, Math.ceil(this.#cutoffAtMs - systemClock.nowMs()));
+    this.#serversClosed = Promise.all(this.closeServers.map((close) => close(limitMs)));
+    // Part 3 reports a failure.
+    this.#serversClosed.catch(() => undefined);
     const stopping = this.workers.map((worker) => this.#stop(worker));
     // A new leader would miss the abort of the signal, and keep the other candidates waiting.
     this.#work.refuses = "leaderships";
@@ -164,7 +173,7 @@ export class Shutdown {
   async #close(): Promise<void> {
     const { client } = this.#plan;
     // The framework has waited for its requests, unless the application closes the service directly.
-    await this.step("the server", async () => this.#serverClosed);
+    await this.step("the server", async () => this.#serversClosed);
     this.#work.refuses = "all";
     await this.#finishAllWork();
     this.isClosingResources = true;

@@ -3,7 +3,7 @@
 import type { Server as HttpServer, ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
 import { Server as NetServer, type Socket } from "node:net";
-import { Writable } from "node:stream";
+import type { Writable } from "node:stream";
 import { finished } from "node:stream/promises";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { repeat, systemClock } from "../../sdk/internal/clock.ts";
@@ -193,10 +193,11 @@ function stopFunctionOf(target: Stoppable, position: string): () => Promise<unkn
     // The only error of `close` is that the server was already closed.
     return () => new Promise((resolve) => target.close(resolve));
   }
-  // Disposing of a stream would destroy it, which discards its buffer without an error.
-  if (target instanceof Writable) return () => finished(target.end(), { readable: false });
   const methods = Object(target) as Record<PropertyKey, unknown>;
   const has = (name: PropertyKey): boolean => typeof methods[name] === "function";
+  // Disposing of a stream would destroy it, which discards its buffer without an error. Loggers often use the streams of
+  // the package `readable-stream`, which are no instances of `Writable`.
+  if (["write", "end", "on"].every(has)) return () => flush(Object(target));
   // On a Redis client, `shutdown` stops the Redis server.
   const name = methodNames.find((candidate) => has(candidate) && (candidate !== "shutdown" || has("forceShutdown")));
   // The parameter of Bun's `stop` closes the connections at once.
@@ -206,6 +207,12 @@ function stopFunctionOf(target: Stoppable, position: string): () => Promise<unkn
     `invalid ${position}: expected a function, a disposable, a server, or an object with close() or stop(); ` +
       "wrap anything else in a function, such as () => pool.end()",
   );
+}
+
+function flush(stream: Writable): Promise<void> {
+  const flushed = finished(stream, { readable: false });
+  stream.end();
+  return flushed;
 }
 
 type StopMethod = (done: (error?: unknown) => void) => unknown;

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { Controller, Get, HttpCode, Injectable, Module, type ModuleMetadata, Param, Scope } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { ClientTCP, MessagePattern } from "@nestjs/microservices";
@@ -194,7 +195,7 @@ eachTarget((world) => {
   });
 
   for (const kind of ["tcp", "grpc"] as const) {
-    test(`a ${kind} microservice registers once it listens, and deregisters before its transport closes`, async (t) => {
+    test(`a ${kind} microservice registers once it listens, and stops listening before its workers are stopped`, async (t) => {
       const name = `${world.prefix()}micro`;
       const [port] = (await freePorts(1)) as [number];
       const address = `127.0.0.1:${port}`;
@@ -220,7 +221,7 @@ eachTarget((world) => {
       let seen: unknown;
       service.addWorker(async () => (seen = [await registry.inspect(name), await isRefused(port)]));
       await app.close();
-      assert.deepEqual([seen, await isRefused(port)], [[[], false], true]);
+      assert.deepEqual([seen, await isRefused(port)], [[[], true], true]);
     });
   }
 
@@ -231,12 +232,17 @@ eachTarget((world) => {
   ] as const) {
     test(kind, async (t) => {
       const [started, finished] = [createDeferred<void>(), createDeferred<string>()];
+      let isDestroyed = false;
       @Controller()
       class Handlers {
         @MessagePattern("held")
         held(): Promise<string> {
           started.resolve();
           return finished.promise;
+        }
+        async onModuleDestroy(): Promise<void> {
+          await setImmediate();
+          isDestroyed = true;
         }
       }
       const [port] = (await freePorts(1)) as [number];
@@ -265,9 +271,10 @@ eachTarget((world) => {
           once(microservice.get(QuorateService), "close"),
           Promise.allSettled([closed]),
         ]);
-        assert.match(String(error), /failed to stop the microservice/);
+        assert.match(String(error), /failed to shut down in time/);
         assert.match(await response, /Connection closed/);
       }
+      assert(isDestroyed);
     });
   }
 

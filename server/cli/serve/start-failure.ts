@@ -57,7 +57,7 @@ function adviceForSystem(error: unknown, { dataDir }: MemberConfig): string {
     case "EADDRINUSE":
       return (
         `Another process is listening on ${where}. Stop it, or choose other addresses with --listen-client-urls or ` +
-        "--listen-peer-urls and update the advertised URLs to match."
+        "--listen-peer-urls. A single member on loopback needs only the first; otherwise update the advertised URLs too."
       );
     case "EADDRNOTAVAIL":
     case "ENOTFOUND":
