@@ -16,6 +16,9 @@ const importsLater = `
   const { connect } = await import(${sdk});
   const { startTestServer } = await import(${testing});`;
 
+/** As the guide says, these must stay real, because grpc-js needs them. */
+const jestFakes = `{ doNotFake: ["setImmediate", "nextTick"] }`;
+
 /**
  * @param check Wraps a boolean expression in the runner's assertion.
  * @param fakes The name of the runner's object that installs fake timers.
@@ -23,7 +26,7 @@ const importsLater = `
 const body = (check: (condition: string) => string, fakes?: string): string => `
   const server = await startTestServer();
   const client = await connect({ endpoints: server.endpoint });
-  ${fakes === undefined ? "" : `${fakes}.useFakeTimers();`}
+  ${fakes === undefined ? "" : `${fakes}.useFakeTimers(${fakes === "jest" ? jestFakes : ""});`}
   try {
     const { id } = await client.lease.grant({ ttl: "10s" });
     await client.kv.put("worker/1", "here", { leaseId: id });
