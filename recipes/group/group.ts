@@ -53,7 +53,8 @@ export class Group<S extends StandardSchema = StandardSchema> {
   /**
    * Joins the group. Resolves once the membership is stored.
    *
-   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
+   * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed. If the cluster has not confirmed that no membership is
+   *   left, `outcome` is `unknown`, and the removal continues in the background.
    * @throws {CodecError} `data` does not match the schema.
    */
   async join(options: JoinOptions<SchemaInput<S>> & CallOptions = {}): Promise<Membership<SchemaInput<S>>> {

@@ -152,7 +152,7 @@ export class Membership<T = unknown>
       await this.#waitFor(options, (signal) => this.#presence.reconciler.publish(signal));
     } catch (error) {
       // An unconfirmed removal is retried in the background, and must not replace the reason for the failure.
-      await this.close().catch(() => undefined);
+      await this.close().catch(() => withOutcome("unknown")(error));
       throw error;
     }
   }

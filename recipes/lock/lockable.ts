@@ -14,8 +14,8 @@ export class HeldLock extends Ownership {
    * Releases the lock: aborts `signal`, deletes the key if it still has its original create revision, and resolves once
    * the server confirms. If the lock had been lost, nothing is changed, and `state` is `lost` afterwards. Idempotent.
    *
-   * @throws {TimeoutError} The server did not respond within 3 s, or a shorter `timeout`. `AbortError` if `signal`
-   *   aborted. The delete continues in the background.
+   * @throws {IndeterminateError} The server did not respond within 3 s. The delete is retried in the background.
+   * @throws {TimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
    */
   override release(options: CallOptions = {}): Promise<void> {
     return super.release(options);

@@ -93,14 +93,12 @@ export class HeldLocks implements AsyncDisposable {
   /**
    * Releases all locks in reverse order. A failure to release one does not stop the others.
    *
-   * @throws {TimeoutError} A release was not confirmed. Several failures are combined in an `AggregateError`.
+   * @throws The error of the first release that failed; see {@link HeldLock.release}.
    */
   async release(options: CallOptions = {}): Promise<void> {
     const outcomes = await Promise.allSettled([...this.locks].reverse().map((lock) => lock.release(options)));
-    const failures = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as unknown] : []));
-    if (failures.length === 1) throw failures[0];
-    if (failures.length > 1)
-      throw new AggregateError(failures, `${namesOf(this.locks)}: ${failures.map(String).join("; ")}`);
+    const failure = outcomes.find((outcome) => outcome.status === "rejected");
+    if (failure !== undefined) throw failure.reason;
   }
 
   /** Calls `release()` at the end of an `await using` block. */
@@ -149,9 +147,12 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
     return new HeldLocks(held);
   } catch (error) {
     const isOver = deadline.signal.aborted;
-    await Promise.allSettled(held.reverse().map((lock) => lock.release()));
-    if (!isOver) throw error;
-    throw isUnconfirmed(error) ? unconfirmedError(deadline.error, error.message) : deadline.error;
+    const ending = isOver ? deadline.error : error;
+    const releases = await Promise.all(
+      held.reverse().map((lock) => lock.release().catch((failure: unknown) => failure)),
+    );
+    const unconfirmed = [error, ...releases].find(isUnconfirmed);
+    throw unconfirmed === undefined ? ending : unconfirmedError(ending, unconfirmed.message);
   } finally {
     deadline.dispose();
   }

@@ -123,6 +123,8 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
   async onModuleDestroy(): Promise<void> {
     this.#isClosing = true;
     await this.#service.drain();
+    // `enableShutdownHooks` runs the hooks of a microservice without closing its transport first.
+    if (!this.#host.httpAdapter) await this.#service.waitForServers();
   }
 
   #attachToHttpServer(): void {

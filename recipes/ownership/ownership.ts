@@ -212,6 +212,7 @@ export abstract class Ownership implements AsyncDisposable {
   async #release(): Promise<void> {
     if (this.lost !== undefined) return;
     this.markLost("released");
+    // This limit is not the caller's. A `TimeoutError` would look as if the lock had never been acquired.
     const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
     const departure = await this.entry.leave(limit.signal).finally(() => limit.dispose());
     if (departure === "deleted") return;

@@ -6,7 +6,7 @@
 //   waiters.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { AbortError, compare, type KeyValue, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
+import { compare, type KeyValue, op, QuorateError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
@@ -101,7 +101,8 @@ export class QueueEntry {
    * Deletes the key and resolves once it is gone or its session is lost. `deadline` only limits the wait; the delete
    * continues in the background. Idempotent.
    *
-   * @throws {TimeoutError} `deadline` aborted first. `AbortError` if its reason is one.
+   * @throws {IndeterminateError} `deadline` aborted first. If its reason is a caller's timeout or abort, the error has
+   *   that class instead.
    */
   async leave(deadline: AbortSignal | undefined): Promise<RemovalOutcome> {
     this.#leaving ??= this.#leave();
@@ -110,9 +111,7 @@ export class QueueEntry {
       return await raceAbort(this.#leaving, deadline);
     } catch (cause) {
       if (!deadline.aborted) throw cause;
-      const message = `failed to confirm the deletion of ${this.key}; retrying in the background`;
-      if (cause instanceof AbortError) throw new AbortError(message, { cause, outcome: "unknown" });
-      throw new TimeoutError(message, { cause, outcome: "unknown" });
+      throw unconfirmedError(cause, `failed to confirm the deletion of ${this.key}; retrying in the background`);
     }
   }
 

@@ -75,8 +75,8 @@ export class Registry {
    * Registers an instance, replacing any earlier registration with the same ID. Resolves once it is stored, which with
    * a `check` is after the first successful health check.
    *
-   * @throws {TimeoutError} `timeout` elapsed; the instance is not left registered. Default: 30 s, or no limit
-   *   with a `check`.
+   * @throws {TimeoutError} `timeout` elapsed. Default: 30 s, or no limit with a `check`. The instance is not left
+   *   registered. If the cluster has not confirmed that, `outcome` is `unknown`, and the removal continues in the background.
    * @throws {InvalidArgumentError} The service name, address, ID or zone is invalid.
    */
   async register(options: RegisterOptions): Promise<Registration> {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
+import { acquireLocks, Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
 import { AbortError, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -160,7 +160,7 @@ simulate(
     cut.proxy.blackhole();
     const releasing = lock.release();
     assert(lock.signal.aborted, "the signal of the lock aborts first");
-    await assert.rejects(releasing, { name: "TimeoutError", outcome: "unknown" });
+    await assert.rejects(releasing, { name: "IndeterminateError", outcome: "unknown" });
     const next = new Mutex(cut.client, name, { session }).acquire();
     next.catch(() => undefined);
     await sleep(50);
@@ -195,4 +195,18 @@ simulate("a waiter survives a brief disconnect but loses its session in a long p
   const third = await rejection(new Mutex(cut.client, name, { session }).acquire());
   assert(third instanceof SessionLostError);
   await (await second).release();
+});
+
+simulate("an unconfirmed release after a callback does not look like a timeout of the acquisition", async (world) => {
+  const { client, proxy } = await world.start();
+  const session = await openSession(client, { ttl: "60s" });
+  const running = new Mutex(client, "lock", { session }).runExclusive(() => proxy.blackhole(), { timeout: "1m" });
+  await assert.rejects(running, { code: "INDETERMINATE" });
+});
+
+simulate("a release of several locks that times out is one TimeoutError", async (world) => {
+  const { client, proxy } = await world.start();
+  const locks = await acquireLocks([new Mutex(client, "a"), new Mutex(client, "b")]);
+  proxy.blackhole();
+  await assert.rejects(locks.release({ timeout: 100 }), { code: "TIMEOUT", outcome: "unknown" });
 });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { Controller, Get, HttpCode, Injectable, Module, type ModuleMetadata, Param, Scope } from "@nestjs/common";
-import { NestFactory } from "@nestjs/core";
+import { NestApplicationContext, NestFactory } from "@nestjs/core";
 import { ClientTCP, MessagePattern } from "@nestjs/microservices";
 import { firstValueFrom } from "rxjs";
 import { z } from "zod";
@@ -225,14 +225,16 @@ eachTarget((world) => {
     });
   }
 
-  for (const [kind, isHybrid, doesFinish] of [
-    ["a microservice finishes a running handler", false, true],
-    ["a hybrid application finishes a running handler", true, true],
-    ["a handler that outlasts the grace period fails the shutdown of a microservice", false, false],
+  for (const [title, kind, doesFinish] of [
+    ["a microservice finishes a running handler", "microservice", true],
+    ["a microservice finishes a running handler before the hooks that a signal runs", "hooks first", true],
+    ["a hybrid application finishes a running handler", "hybrid", true],
+    ["a handler that outlasts the grace period fails the shutdown of a microservice", "microservice", false],
   ] as const) {
-    test(kind, async (t) => {
+    test(title, async (t) => {
       const [started, finished] = [createDeferred<void>(), createDeferred<string>()];
-      let isDestroyed = false;
+      t.after(() => finished.resolve("the test has ended"));
+      const hook = { hasStarted: false, hasFinished: false };
       @Controller()
       class Handlers {
         @MessagePattern("held")
@@ -241,15 +243,16 @@ eachTarget((world) => {
           return finished.promise;
         }
         async onModuleDestroy(): Promise<void> {
+          hook.hasStarted = true;
           await setImmediate();
-          isDestroyed = true;
+          hook.hasFinished = true;
         }
       }
       const [port] = (await freePorts(1)) as [number];
       const settings = { transport: transports.tcp, options: { host: "127.0.0.1", port } };
       const imports = [quorate({ gracePeriod: doesFinish ? "10m" : 100 })];
       const root = moduleOf({ imports, controllers: [Handlers] });
-      const hybrid = isHybrid ? await NestFactory.create(root, quiet) : undefined;
+      const hybrid = kind === "hybrid" ? await NestFactory.create(root, quiet) : undefined;
       const microservice =
         hybrid?.connectMicroservice<object>(settings) ??
         (await NestFactory.createMicroservice<object>(root, { ...quiet, ...settings }));
@@ -260,9 +263,14 @@ eachTarget((world) => {
       const response = firstValueFrom(caller.send("held", {})).catch(String);
       await started.promise;
 
-      const closed = (hybrid ?? microservice).close();
+      // `enableShutdownHooks` takes the path of the base class, which closes the transport after the first hooks.
+      const closed =
+        kind === "hooks first"
+          ? NestApplicationContext.prototype.close.call(microservice)
+          : (hybrid ?? microservice).close();
       if (doesFinish) {
         await waitFor("the transport stops listening", () => isRefused(port));
+        if (kind !== "hybrid") assert(!hook.hasStarted);
         finished.resolve("finished");
         assert.equal(await response, "finished");
         await closed;
@@ -274,7 +282,7 @@ eachTarget((world) => {
         assert.match(String(error), /failed to shut down in time/);
         assert.match(await response, /Connection closed/);
       }
-      assert(isDestroyed);
+      assert(hook.hasFinished);
     });
   }
 

@@ -3,8 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigError, clusterSource, loadConfig, openSession, Registry } from "../../recipes/index.ts";
-import { AuthError, type QuorateError, TimeoutError } from "../../sdk/index.ts";
+import {
+  ConfigError,
+  clusterSource,
+  defaultSession,
+  Group,
+  loadConfig,
+  openSession,
+  Registry,
+} from "../../recipes/index.ts";
+import { AuthError, type Client, type QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -73,6 +81,24 @@ simulate("deregistering during an outage is reported as unconfirmed and complete
   await waitFor("both are gone", async () => (await direct.kv.count({ prefix: `services/${service}` })) === 0);
   assert.equal(session.state, "held");
   await drained!.close();
+});
+
+simulate("register() and join() report an unknown outcome if their key may be left behind", async (world) => {
+  const direct = await world.connect();
+  const calls = {
+    "services/": (client: Client) => new Registry(client).register({ service: "s", address: "a:1", timeout: "1s" }),
+    "group/": (client: Client) => new Group(client, "group").join({ timeout: "1s" }),
+  };
+  for (const [prefix, call] of Object.entries(calls)) {
+    const { client, faults, proxy } = await world.start();
+    await defaultSession(client);
+    const held = faults.holdResponse("KV/Txn");
+    const calling = call(client);
+    await held.reached;
+    proxy.blackhole();
+    await assert.rejects(calling, { code: "TIMEOUT", outcome: "unknown" });
+    assert.equal(await direct.kv.count({ prefix }), 1);
+  }
 });
 
 simulate("register() and resolve() time out with the cause", async (world) => {

@@ -324,7 +324,7 @@ export class Registration
       if (this.#presence.end === undefined) this.#client.work.registrations.add(this);
     } catch (error) {
       // The first error is the cause. An unconfirmed removal is retried in the background.
-      await this.close().catch(() => undefined);
+      await this.close().catch(() => withOutcome("unknown")(error));
       throw error;
     }
   }
