@@ -123,7 +123,8 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
   async onModuleDestroy(): Promise<void> {
     this.#isClosing = true;
     await this.#service.drain();
-    // `enableShutdownHooks` runs the hooks of a microservice without closing its transport first.
+    // `enableShutdownHooks` runs the hooks of a microservice without closing its transport first
+    // (findings/nestjs-microservice-hook-order-by-trigger.sh).
     if (!this.#host.httpAdapter) await this.#service.waitForServers();
   }
 

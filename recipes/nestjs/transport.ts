@@ -30,7 +30,7 @@ export function netServerOf(transport: Transport): Server | undefined {
 
 /**
  * Whether the option `gracefulShutdown` makes `close` wait for the running handlers. In NestJS 11, only gRPC does that:
- * NATS sleeps for the whole `gracePeriod`, and the others ignore the option.
+ * NATS sleeps for the whole `gracePeriod` (findings/nestjs-nats-sleeps-for-grace-period.sh), and the others ignore it.
  */
 const canFinishHandlers = (transport: Transport): boolean =>
   transport.transportId === grpcTransportId || "waitForHandlersInFlight" in transport;
