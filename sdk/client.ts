@@ -9,7 +9,7 @@ import { CertificateRenewer } from "./call/certificate-renewer.ts";
 import { handshake } from "./call/handshake.ts";
 import { Membership } from "./call/membership.ts";
 import { clusterMethods, methodsByPath } from "./call/methods.ts";
-import { abortError, closedError, toClientError } from "./call/server-errors.ts";
+import { abortError, closedError, toClientError, toConnectionWaitError } from "./call/server-errors.ts";
 import { StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
 import { timeoutMsOf, UnaryInvoker } from "./call/unary-invoker.ts";
@@ -282,9 +282,10 @@ export class Client
   }
 
   /**
-   * Waits until a member is connected. `timeout` defaults to `connectTimeout`.
+   * Waits until a member is connected.
    *
-   * @throws {QuorateError} `UNAVAILABLE` if no member is reachable in time.
+   * @throws {TimeoutError} `timeout` elapsed.
+   * @throws {QuorateError} `UNAVAILABLE` if `timeout` is not set and no member is reachable within `connectTimeout`.
    */
   async waitForReady(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames);
@@ -295,7 +296,8 @@ export class Client
     } catch (error) {
       if (signal?.aborted) throw abortError(signal, "notApplied");
       if (this.#state === "closed") throw closedError("the client");
-      throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;
+      if (!(error instanceof CallFailure)) throw error;
+      throw options.timeout === undefined ? toClientError(error, "read", undefined) : toConnectionWaitError(error);
     }
   }
 

@@ -100,7 +100,10 @@ export interface ClientOptions {
   readonly loadBalancingPolicy?: "sticky" | "pickFirst" | "roundRobin" | undefined;
   /** The default `timeout` of unary calls, including retries. Default 10 s. */
   readonly requestTimeout?: Duration | undefined;
-  /** Time limit for connecting to one member, and for a call to wait for any connection. Default 5 s. */
+  /**
+   * Time limit for connecting to one member, and for a call to wait for any connection, after which it fails with
+   * `UNAVAILABLE`. Default 5 s.
+   */
   readonly connectTimeout?: Duration | undefined;
   /**
    * What to do if the cluster was wiped, restored from a backup or replaced by another.

@@ -56,7 +56,7 @@ export function finishHandlersAtShutdown(
   let isClosing = false;
   service.closeBeforeSignal(async (limitMs) => {
     isClosing = true;
-    transport.options = { gracePeriod: Math.min(limitMs, maxTimerMs), ...transport.options, gracefulShutdown: true };
+    transport.options = { ...transport.options, gracefulShutdown: true, gracePeriod: Math.min(limitMs, maxTimerMs) };
     await close();
   });
   transport.close = async () => {

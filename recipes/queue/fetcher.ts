@@ -3,7 +3,14 @@
 
 import { type Client, ClosedError, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
-import { connectionError, isRetryable, retry, retryDelayMs, WaitDeadline } from "../internal/waiting.ts";
+import {
+  connectionError,
+  isRetryable,
+  pendingWriteError,
+  retry,
+  retryDelayMs,
+  WaitDeadline,
+} from "../internal/waiting.ts";
 import { type ChangedKey, follow } from "../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../ownership/contenders.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
@@ -74,7 +81,9 @@ export class Fetcher {
     if (deadline.isCanceled) return Promise.reject(deadline.error);
     return new Promise((resolve, reject) => {
       const taker: Taker = { deadline, resolve, reject, hasSeenAll: false };
-      const leave = (): void => this.#reject(taker, deadline.error);
+      // A claim in flight may have been stored. If the session ends before it is released, the item has used an attempt.
+      const leave = (): void =>
+        this.#reject(taker, this.#claiming.size > 0 ? pendingWriteError(deadline.error) : deadline.error);
       const onAbort = (): void => {
         if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
         // Otherwise wait for the result of the first read.

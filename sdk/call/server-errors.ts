@@ -166,6 +166,12 @@ export function toClientError(
   return errorFor(code, message, { ...details, retryable });
 }
 
+/** Converts the failure of a wait for a connection that was limited by the call's `timeout`, not by `connectTimeout`. */
+export function toConnectionWaitError(failure: CallFailure): QuorateError {
+  if (failure.status !== grpcStatus.unavailable) return toClientError(failure, "read", undefined);
+  return new TimeoutError(failure.message, { cause: failure, grpcStatus: failure.status });
+}
+
 function errorFor(code: ErrorCode, message: string, details: ErrorDetails): QuorateError {
   switch (code) {
     case "COMPACTED":

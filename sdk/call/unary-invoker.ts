@@ -27,6 +27,7 @@ import {
   isUnprocessed,
   retryAfterMsOf,
   toClientError,
+  toConnectionWaitError,
 } from "./server-errors.ts";
 import { isBehind, type StoreGuard } from "./store-guard.ts";
 
@@ -294,13 +295,14 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   /** Waits for a connection. The pool retries internally, so a failure here fails the call. */
   async #acquire(): Promise<Ready> {
     const { pool, connectTimeoutMs } = this.#invoker;
+    const leftMs = this.#endMs - this.#invoker.clock.nowMs();
+    const { signal } = this.#options;
     try {
-      return await pool.acquire(
-        Math.min(connectTimeoutMs, this.#endMs - this.#invoker.clock.nowMs()),
-        this.#options.signal,
-      );
+      return await pool.acquire(Math.min(connectTimeoutMs, leftMs), signal);
     } catch (failure) {
-      throw failure instanceof CallFailure ? this.#errorOf(failure) : failure;
+      if (!(failure instanceof CallFailure)) throw failure;
+      const isTimeout = leftMs <= connectTimeoutMs && !pool.isClosed && !signal?.aborted;
+      throw isTimeout ? toConnectionWaitError(failure) : this.#errorOf(failure);
     }
   }
 

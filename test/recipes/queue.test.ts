@@ -37,6 +37,21 @@ eachTarget((world) => {
     assert.match(String(await error), /IndeterminateError.*session lost/);
   });
 
+  test("take() has an unknown outcome if it is aborted while its claim is unconfirmed", async () => {
+    await using faulty = await connectWithFaults(world);
+    const queue = new Queue(faulty.client, `${world.prefix()}jobs`);
+    await queue.addAll(["a", "b"]);
+    await (await queue.take()).done();
+    const giveUp = new AbortController();
+    const held = faulty.faults.holdResponse("KV/Txn");
+    const taking = queue.take({ signal: giveUp.signal });
+    await held.reached;
+    giveUp.abort();
+    await assert.rejects(taking, { code: "ABORTED", outcome: "unknown" });
+    await held.release();
+    assert.equal((await queue.take()).value, "b");
+  });
+
   test("items come in the order in which they were added, lower priorities first, delayed ones when they are due", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;

@@ -24,7 +24,7 @@ async function failureOf(client: Client): Promise<string> {
   void client.waitForReady().catch(() => undefined);
   await waitFor("an attempt has failed", () => client.inspect().endpoints[0]?.lastFailure !== undefined, 60_000);
   const error = await rejection(client.waitForReady({ timeout: "10ms" }));
-  assert(error instanceof QuorateError && error.code === "UNAVAILABLE", String(error));
+  assert(error instanceof QuorateError && error.code === "TIMEOUT", String(error));
   return error.message;
 }
 

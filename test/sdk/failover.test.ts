@@ -101,7 +101,7 @@ eachTarget(
       await client.kv.get("a");
       await proxy.refuse();
       const error = await rejection(client.kv.get("a", { timeout: "5s" }));
-      assert(error instanceof QuorateError && error.code === "UNAVAILABLE");
+      assert(error instanceof QuorateError && error.code === "TIMEOUT");
       assert.deepEqual([error.outcome, error.retryable], ["notApplied", true]);
       assert.match(error.message, /ECONNREFUSED/);
       await proxy.accept();

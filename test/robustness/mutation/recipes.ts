@@ -191,8 +191,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/some-locks-stay",
     description: "When one of several locks cannot be acquired, the others are not released.",
     file: "recipes/lock/multi-lock.ts",
-    line: "await Promise.allSettled(held.reverse().map((lock) => lock.release()));",
-    broken: "",
+    line: "held.reverse().map(",
+    broken: "held.slice(0, 0).map(",
     killedBy: ["shared-locks", "acquireLocks takes all locks"],
   },
   {

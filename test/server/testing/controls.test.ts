@@ -113,7 +113,7 @@ test("a partition resets existing and new connections until it is healed", async
   const { server, client } = pair;
   await client.kv.put("a", "1");
   server.partition();
-  await assert.rejects(client.kv.get("a", { timeout: 200 }), { code: /^(UNAVAILABLE|TIMEOUT)$/ });
+  await assert.rejects(client.kv.get("a", { timeout: 200 }), { code: "TIMEOUT" });
   await assert.rejects(connect({ endpoints: server.endpoint, connectTimeout: 200 }), { code: "UNAVAILABLE" });
   server.heal();
   server.heal();
