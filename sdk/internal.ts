@@ -4,7 +4,7 @@ export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
 export { rpcMethods } from "./admin/raw.ts";
 export type { RpcMethod } from "./call/methods.ts";
 export type { Metadata } from "./connection/connection.ts";
-export { CallFailure } from "./connection/grpc-status.ts";
+export { CallFailure, grpcStatus } from "./connection/grpc-status.ts";
 export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";
 export { readTls } from "./connection/tls-source.ts";
 export type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "./diagnostics.ts";

@@ -238,6 +238,8 @@ export class Fetcher {
     const { candidates, sleepMs } = await this.#finder.find({ layouts, count, includeSuspects, deadline });
     deadline.signal.throwIfAborted();
     if (candidates.length === 0) return sleepMs;
+    // The takers that left during the read were told that nothing was written.
+    if (this.#takers.size === 0) return undefined;
     // A suspect is claimed on its own, after the items before it.
     const suspectAt = candidates.findIndex(({ record }) => record.isSuspect);
     if (suspectAt === 0 && !this.#suspectSlot.isFree(this.#notify)) return undefined;

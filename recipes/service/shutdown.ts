@@ -15,6 +15,8 @@ import type { Connections, ShutdownStep } from "./stoppable.ts";
 const defaultDrainDelayMs = 2000;
 /** The end of the grace period is reserved for interrupted work, hooks and resources: this share, up to this limit. */
 const reserve = { share: 0.2, maxMs: 5000 } as const;
+/** How long after the cutoff a server's own time limit ends. If it ended first, the work that it cuts off would go unreported. */
+const serverLimitMarginMs = 50;
 /** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
 const progressAfterMs = 8000;
 
@@ -69,8 +71,8 @@ export class Shutdown {
   /** The connections of each server that a framework stops. */
   readonly connections: Connections[] = [];
   /**
-   * Each makes such a server refuse new connections, and resolves when the open ones have ended. It gets the time that is
-   * left until the cutoff.
+   * Each makes such a server refuse new connections, and resolves when the open ones have ended. It gets a time limit that
+   * ends just after the cutoff.
    */
   readonly closeServers: ((limitMs: number) => Promise<unknown>)[] = [];
   /** What failed or was cut off. Each entry has been emitted as a process warning. */
@@ -149,7 +151,7 @@ export class Shutdown {
     await this.step("the registration", () => this.#deregister());
     this.#deregistered.resolve();
     // The server stops listening before the service's signal ends the streams, so their clients cannot reconnect to it.
-    const limitMs = Math.max(0, Math.ceil(this.#cutoffAtMs - systemClock.nowMs()));
+    const limitMs = Math.max(0, Math.ceil(this.#cutoffAtMs - systemClock.nowMs())) + serverLimitMarginMs;
     this.#serversClosed = Promise.all(this.closeServers.map((close) => close(limitMs)));
     // Part 3 reports a failure.
     this.#serversClosed.catch(() => undefined);

@@ -400,3 +400,24 @@ simulate("a partitioned consumer's items are redelivered, and its late acknowled
   await again.done(other.txn().then(op.put(`${prefix}result`, "good")));
   assert.equal((await other.kv.get(`${prefix}result`))?.value, "good");
 });
+
+simulate("take() claims nothing after it was aborted during one of its reads", async (world) => {
+  const direct = await world.connect();
+  for (const earlierReads of [0, 1, 2]) {
+    const { client, faults } = await world.start();
+    const queue = new Queue(client, `jobs-${earlierReads}`);
+    await queue.add("a");
+    const reads = Array.from({ length: earlierReads + 1 }, () => faults.holdResponse("KV/Txn (read)"));
+    const giveUp = new AbortController();
+    const taking = queue.take({ signal: giveUp.signal });
+    const last = reads.pop()!;
+    for (const read of reads) await read.reached.then(read.release);
+    await last.reached;
+    const before = await direct.kv.keys({ prefix: queue.name });
+    giveUp.abort();
+    await assert.rejects(taking, { code: "ABORTED", outcome: "notApplied" });
+    await last.release();
+    await sleep(1000);
+    assert.deepEqual(await direct.kv.keys({ prefix: queue.name }), before);
+  }
+});

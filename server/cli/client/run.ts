@@ -1,5 +1,7 @@
 // Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
+
 import { AuthError, QuorateError } from "../../../sdk/index.ts";
+import { grpcStatus } from "../../../sdk/internal.ts";
 import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { createPrinter } from "../printers/printer.ts";
@@ -125,6 +127,11 @@ function statusOf(error: unknown): number {
   return isUnreachable(error) || error.code === "AUTH_FAILED" ? exitStatus.badConnection : exitStatus.error;
 }
 
-/** Whether no member was reached. An UNAVAILABLE status returned by a member has no `cause`. */
-const isUnreachable = (error: unknown): boolean =>
-  error instanceof QuorateError && error.code === "UNAVAILABLE" && error.cause !== undefined;
+/**
+ * Whether no member was reached, within the dial timeout or within a shorter command timeout. An UNAVAILABLE status
+ * returned by a member has no `cause`.
+ */
+function isUnreachable(error: unknown): boolean {
+  if (!(error instanceof QuorateError) || error.cause === undefined) return false;
+  return error.code === "UNAVAILABLE" || (error.code === "TIMEOUT" && error.grpcStatus === grpcStatus.unavailable);
+}

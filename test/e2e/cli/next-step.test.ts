@@ -1,7 +1,8 @@
 // Common first-time errors include a hint that can be run as shown.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { type AddressInfo, createServer } from "node:net";
+import { type AddressInfo, connect, createServer } from "node:net";
+import { pipeline } from "node:stream";
 import { test } from "node:test";
 import { withNpxPrefix } from "../../../server/cli/program-name.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
@@ -19,6 +20,32 @@ test("a connection failure suggests starting a member or setting --endpoints", a
   assert.match(plain.stderr, /\nTo start a member, run quorate; .* --endpoints\.\n$/);
   const { stderr } = await runInProcess(get, { env: fromNpx });
   assert.match(stderr, /\nTo start a member, run npx quorate; /);
+});
+
+test("a member that disappears is a connection failure, also if the command timeout ends the wait", async (t) => {
+  await using server = await startTestServer();
+  const relay = createServer((socket) => {
+    const member = connect(Number(new URL(server.endpoint).port), "127.0.0.1");
+    pipeline(socket, member, socket, () => undefined);
+    socket.prependListener("data", (bytes) => {
+      if (!bytes.includes("last-key")) return;
+      relay.close();
+      socket.destroy();
+    });
+  }).listen(0, "127.0.0.1");
+  t.after(() => relay.close());
+  await once(relay, "listening");
+  const endpoint = `127.0.0.1:${(relay.address() as AddressInfo).port}`;
+  const { status, stderr } = await runInProcess([
+    "--endpoints",
+    endpoint,
+    "--dial-timeout=1m",
+    "--command-timeout=3s",
+    "get",
+    "last-key",
+  ]);
+  assert.equal(status, 2, stderr);
+  assert.match(stderr, /no member could be reached.*\nTo start a member/);
 });
 
 test("hints use npx when the program runs under npx", async () => {
