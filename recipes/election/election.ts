@@ -148,6 +148,7 @@ export class Election {
    *
    * @throws {OwnershipLostError} The leadership was lost while `body` was running. Its `signal` aborts, and the call
    *   rejects after `body` has settled.
+   * @throws Otherwise the error of {@link campaign}, of `body`, or of {@link Leadership.resign}.
    */
   async lead<T>(
     value: string,

@@ -73,8 +73,9 @@ export abstract class Lockable {
    * its `signal` aborts and the call rejects after `body` has settled, even if `body` succeeded, because it may have
    * overlapped with the next holder.
    *
-   * @throws {OwnershipLostError} The lock was lost before `body` finished.
-   * @throws {AggregateError} `body` threw, and the release also failed or the lock was lost for an unrelated reason.
+   * @throws {OwnershipLostError} The lock was lost before `body` finished. If `body` also threw, its error becomes the
+   *   process warning `QuorateLockWarning`.
+   * @throws Otherwise the error of {@link acquire}, of `body`, or of {@link HeldLock.release}.
    */
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
     return runOwning(await this.acquire(options), body);

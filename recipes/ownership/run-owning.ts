@@ -1,5 +1,5 @@
 // Runs a function while holding a lock or leadership.
-import { OwnershipLostError } from "../errors.ts";
+import { OwnershipLostError, reasonOf } from "../errors.ts";
 import type { Ownership } from "./ownership.ts";
 
 /** Runs `body`, releases `owned`, and rejects if either failed or ownership was lost. */
@@ -16,29 +16,35 @@ export async function runOwning<O extends Ownership, T>(owned: O, body: (owned: 
   }
 }
 
+/**
+ * Rejects with one error, so that callers can tell by its class what to do: a loss comes first, then the error of `body`,
+ * and then that of the release. A second failure becomes a process warning.
+ */
 async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
-  const failures: unknown[] = [];
-  let value: T | undefined;
-  try {
-    value = await body(owned);
-  } catch (error) {
-    failures.push(error);
-  }
+  const [result] = await Promise.allSettled([(async () => body(owned))()]);
   try {
     await owned.release();
-    const { lost } = owned;
-    if (lost !== undefined && lost.reason !== "released") {
-      if (isEcho(failures[0], lost)) failures.pop();
-      // The body may have done part or all of its work, so the caller must not assume that nothing happened.
-      const { kind, subject, token, reason, cause } = lost;
-      failures.push(new OwnershipLostError(kind, subject, token, reason, { cause, outcome: "unknown" }));
-    }
   } catch (error) {
-    failures.push(error);
+    if (result.status === "fulfilled") throw error;
+    warn(`failed to release ${owned.name} after its callback had failed`, error);
+    throw result.reason;
   }
-  if (failures.length > 1) throw new AggregateError(failures, `${owned.name}: ${failures.map(String).join("; ")}`);
-  if (failures.length === 1) throw failures[0];
-  return value as T;
+  const { lost } = owned;
+  if (lost !== undefined && lost.reason !== "released") {
+    if (result.status === "rejected" && !isEcho(result.reason, lost)) {
+      warn(`failed to run the callback of ${owned.name}, which was also lost`, result.reason);
+    }
+    // The body may have done part or all of its work, so the caller must not assume that nothing happened.
+    const { kind, subject, token, reason, cause } = lost;
+    throw new OwnershipLostError(kind, subject, token, reason, { cause, outcome: "unknown" });
+  }
+  if (result.status === "rejected") throw result.reason;
+  return result.value;
+}
+
+function warn(subject: string, cause: unknown): void {
+  const warning = new Error(`${subject}: ${reasonOf(cause)}`, { cause });
+  process.emitWarning(Object.assign(warning, { name: "QuorateLockWarning" }));
 }
 
 /**

@@ -210,3 +210,14 @@ simulate("a release of several locks that times out is one TimeoutError", async 
   proxy.blackhole();
   await assert.rejects(locks.release({ timeout: 100 }), { code: "TIMEOUT", outcome: "unknown" });
 });
+
+simulate("a callback's error is not hidden by an unconfirmed release", async (world) => {
+  const { client, proxy } = await world.start();
+  const session = await openSession(client, { ttl: "60s" });
+  const ownError = new Error("work failed");
+  const running = new Mutex(client, "lock", { session }).runExclusive(() => {
+    proxy.blackhole();
+    throw ownError;
+  });
+  assert.equal(await rejection(running), ownError);
+});

@@ -330,7 +330,7 @@ eachTarget((world) => {
     assert.equal((await client.kv.get(lock.key))?.value, "another's");
   });
 
-  test("runExclusive distinguishes a failed body, a lost lock, and both", async () => {
+  test("runExclusive distinguishes a failed body, a lost lock, and both", async (t) => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     const mutex = new Mutex(client, name);
@@ -352,6 +352,10 @@ eachTarget((world) => {
       lock.signal.throwIfAborted();
     });
     assert((await rejection(heeded)) instanceof OwnershipLostError);
+    const warnings: Error[] = [];
+    const onWarning = (warning: Error): void => void warnings.push(warning);
+    process.on("warning", onWarning);
+    t.after(() => process.off("warning", onWarning));
     const both = await rejection(
       mutex.runExclusive(async (lock) => {
         await remove(lock);
@@ -359,9 +363,8 @@ eachTarget((world) => {
         throw ownError;
       }),
     );
-    assert(
-      both instanceof AggregateError && both.errors[0] === ownError && both.errors[1] instanceof OwnershipLostError,
-    );
+    assert(both instanceof OwnershipLostError);
+    await waitFor("the error of the body is reported", () => warnings.some(({ cause }) => cause === ownError));
     assert.deepEqual(await keysBelow(client, `${name}/`), []);
   });
 

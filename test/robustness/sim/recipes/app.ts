@@ -60,7 +60,6 @@ export async function runIsolated(
 
 /** Whether an outage explains the error. Any other error of a recipe is a violation. */
 export function isOutage(error: unknown): boolean {
-  if (error instanceof AggregateError) return error.errors.every(isOutage);
   if (!(error instanceof QuorateError)) return false;
   // A publisher that times out while it waits for its rollout has applied its write, and so cannot retry.
   const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "NO_SPACE", "TIMEOUT"];
