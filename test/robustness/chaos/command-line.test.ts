@@ -125,9 +125,10 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
   assert.match(moved, new RegExp(`Leadership transferred from ${leader.id.toString(16)} to ${target.id.toString(16)}`));
   assert.equal((await cluster.untilLeader()).name, target.name);
 
+  fourth.process.expectEnd();
   assert.match(await run(all, "member", "remove", id), new RegExp(`Member +${id} removed from cluster`));
-  await fourth.process.exited;
-  assert.deepEqual(fourth.unexpectedEnds, [], "a removed member ends as one that was told to");
+  assert.equal(await fourth.process.exited, 0, fourth.process.logTail);
+  assert.deepEqual(fourth.unexpectedEnds, []);
   fourth.process.start();
   fourth.process.expectEnd();
   assert.equal(await fourth.process.exited, 1, "it cannot be started, which is no crash");
