@@ -126,7 +126,7 @@ export function waitTimeoutError(subject: string, timeoutMs: number, cause?: unk
  */
 export function unconfirmedError(ending: unknown, message: string, cause: unknown = ending): QuorateError {
   if (ending instanceof TimeoutError) return new TimeoutError(message, { cause, outcome: "unknown" });
-  if (ending instanceof AbortError) return new AbortError(message, { cause, outcome: "unknown" });
+  if (ending instanceof AbortError) return new AbortError(message, { cause: ending.cause, outcome: "unknown" });
   return new IndeterminateError(message, { cause });
 }
 

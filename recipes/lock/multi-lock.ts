@@ -122,7 +122,7 @@ export class HeldLocks implements AsyncDisposable {
 
 /**
  * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
- * callers. `timeout` applies to the whole call.
+ * callers. `timeout` applies to the whole wait. If the cluster does not respond, the cleanup takes up to 6 s more.
  *
  * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty or
  *   contains a name twice.

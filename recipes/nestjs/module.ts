@@ -239,6 +239,16 @@ Module({
   ],
 })(QuorateLifecycleModule);
 
+/** NestJS 12 only logs the error of a hook, so `app.close()` resolves, and the exit code would hide the lost work. */
+async function closeService(service: QuorateService): Promise<void> {
+  try {
+    await service.close();
+  } catch (error) {
+    process.once("exit", (code) => (process.exitCode = code || 1));
+    throw error;
+  }
+}
+
 const fromService = (provide: FactoryProvider["provide"], pick: (service: QuorateService) => unknown) => ({
   provide,
   inject: [QuorateService],
@@ -289,7 +299,7 @@ export class QuorateModule {
     ];
     const closer = fromService(
       Symbol("quorate:close"),
-      (service): OnApplicationShutdown => ({ onApplicationShutdown: () => service.close() }),
+      (service): OnApplicationShutdown => ({ onApplicationShutdown: () => closeService(service) }),
     );
     return {
       module: QuorateModule,

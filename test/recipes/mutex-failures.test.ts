@@ -115,7 +115,7 @@ simulate("a delayed join leaves no key behind after its caller gave up", async (
   giveUp.abort();
   const error = await joining;
   assert(error instanceof AbortError && error.outcome === "unknown", String(error));
-  assert(error.cause instanceof AbortError);
+  assert.equal(error.cause, giveUp.signal.reason);
   proxy.heal();
   await sleep(5000);
   await held.release();

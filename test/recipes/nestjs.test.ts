@@ -225,11 +225,10 @@ eachTarget((world) => {
     });
   }
 
-  for (const [title, kind, doesFinish] of [
-    ["a microservice finishes a running handler", "microservice", true],
-    ["a microservice finishes a running handler before the hooks that a signal runs", "hooks first", true],
-    ["a hybrid application finishes a running handler", "hybrid", true],
-    ["a handler that outlasts the grace period fails the shutdown of a microservice", "microservice", false],
+  for (const [title, kind] of [
+    ["a microservice finishes a running handler", "microservice"],
+    ["a microservice finishes a running handler before the hooks that a signal runs", "hooks first"],
+    ["a hybrid application finishes a running handler", "hybrid"],
   ] as const) {
     test(title, async (t) => {
       const [started, finished] = [createDeferred<void>(), createDeferred<string>()];
@@ -250,7 +249,7 @@ eachTarget((world) => {
       }
       const [port] = (await freePorts(1)) as [number];
       const settings = { transport: transports.tcp, options: { host: "127.0.0.1", port } };
-      const imports = [quorate({ gracePeriod: doesFinish ? "10m" : 100 })];
+      const imports = [quorate({ gracePeriod: "10m" })];
       const root = moduleOf({ imports, controllers: [Handlers] });
       const hybrid = kind === "hybrid" ? await NestFactory.create(root, quiet) : undefined;
       const microservice =
@@ -268,20 +267,11 @@ eachTarget((world) => {
         kind === "hooks first"
           ? NestApplicationContext.prototype.close.call(microservice)
           : (hybrid ?? microservice).close();
-      if (doesFinish) {
-        await waitFor("the transport stops listening", () => isRefused(port));
-        if (kind !== "hybrid") assert(!hook.hasStarted);
-        finished.resolve("finished");
-        assert.equal(await response, "finished");
-        await closed;
-      } else {
-        const [[error]] = await Promise.all([
-          once(microservice.get(QuorateService), "close"),
-          Promise.allSettled([closed]),
-        ]);
-        assert.match(String(error), /failed to shut down in time/);
-        assert.match(await response, /Connection closed/);
-      }
+      await waitFor("the transport stops listening", () => isRefused(port));
+      if (kind !== "hybrid") assert(!hook.hasStarted);
+      finished.resolve("finished");
+      assert.equal(await response, "finished");
+      await closed;
       assert(hook.hasFinished);
     });
   }

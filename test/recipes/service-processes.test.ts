@@ -345,6 +345,48 @@ eachTarget((world) => {
     });
   }
 
+  test("a handler that outlasts app.close() of a NestJS microservice leaves time for the hooks, and the exit code is 1", async (t) => {
+    await using app = start(
+      t,
+      `const { NestFactory } = await import(require.resolve("@nestjs/core"));
+      const { Controller } = await import(require.resolve("@nestjs/common"));
+      const { ClientTCP, MessagePattern } = await import(require.resolve("@nestjs/microservices"));
+      const { QuorateModule } = await import(${urlOf("dist/recipes/nestjs/index.js")});
+      class Handlers {
+        held() { void app.close().then(() => process.exit(0)); return new Promise(() => {}); }
+        async onModuleDestroy() { await null; console.log("hook"); }
+      }
+      MessagePattern("held")(Handlers.prototype, "held", Object.getOwnPropertyDescriptor(Handlers.prototype, "held"));
+      Controller()(Handlers);
+      const imports = [QuorateModule.forRoot({ connection, signals: [], gracePeriod: "1s" })];
+      const root = { module: class Root {}, imports, controllers: [Handlers] };
+      const app = await NestFactory.createMicroservice(root, { logger: false, options: { host: "127.0.0.1", port: 0 } });
+      await app.listen();
+      const caller = new ClientTCP({ host: "127.0.0.1", port: app.unwrap().address().port });
+      caller.send("held", {}).subscribe({ error() {} });`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[1, null], "hook\n"], app.output);
+    assert.match(app.stderr, /failed to shut down in time/);
+  });
+
+  test("a signal while Fastify loads its plugins waits for them, and runs their close hooks", async (t) => {
+    await using app = start(
+      t,
+      `const { fastifyQuorate } = await import(${urlOf("dist/recipes/fastify/index.js")});
+      const app = require("fastify")();
+      await app.register(fastifyQuorate, { connection, name: "${world.prefix()}web" });
+      await app.register(async (pool) => {
+        process.emit("SIGTERM", "SIGTERM");
+        await once(app.quorate.signal, "abort");
+        await sleep(200);
+        pool.addHook("onClose", async () => console.log("pool closed"));
+      });
+      app.get("/", async () => "ok");
+      await app.listen({ port: 0, host: "127.0.0.1" });`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
+  });
+
   test("worker.disconnect() under node:cluster deregisters the worker", async (t) => {
     const name = `${world.prefix()}cluster`;
     const registry = new Registry(await world.connect());
