@@ -115,6 +115,14 @@ export async function checkSidecars(table: SettingsTable, environment: Environme
       suggestion: "--registry-dns-addr=127.0.0.1:8600",
     });
   }
+  if (!hasConsole(table) && table.string("console-addr") !== flagsByName.get("console-addr")!.default) {
+    missing.push({
+      label: table.label("console-addr"),
+      found: "set, but the console is not served",
+      expected: "--console",
+      suggestion: "adding --console",
+    });
+  }
   const served = table.setting("registry-namespace");
   if (served !== undefined && !hasRegistry(table)) {
     const suggestion = "--registry-dns-addr=127.0.0.1:8600";

@@ -165,6 +165,7 @@ test("the sidecars' TLS flags are rejected if they are incomplete or have no eff
     ["--registry-xds-addr=127.0.0.1:8502", "--registry-cert-file=c.pem"],
     ["--registry-dns-addr=127.0.0.1:8600", "--registry-cert-file=c.pem", "--registry-key-file=k.pem"],
     ["--console-plaintext"],
+    ["--console-addr=127.0.0.1:12390"],
     ["--console", "--console-cert-file=c.pem"],
     ["--console", "--console-cert-file=c.pem", "--console-key-file=k.pem", "--console-plaintext"],
   ]) {
