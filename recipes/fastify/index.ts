@@ -33,9 +33,12 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
   // Close hooks run in reverse order, so those of later plugins can still use the client.
   app.addHook("onClose", () => service.close());
   app.decorate("quorate", service);
-  // Closing an app whose plugins are still loading would never finish, so a signal lets the startup end first.
   const ready = new Promise<void>((resolve) => app.addHook("onReady", async () => resolve()));
-  service.attachApplication(() => ready.then(() => app.close()));
+  service.attachApplication(async () => {
+    // Closing an app whose plugins are still loading would never finish, so a signal lets the startup end first.
+    await service.waitForStartup(ready);
+    await app.close();
+  });
   app.addHook("onReady", async () => {
     // `preClose` is too late for the drain: Fastify already responds with 503 then. This hook is added after Fastify's
     // own, and therefore runs before it.

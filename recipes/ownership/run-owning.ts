@@ -32,7 +32,7 @@ async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) 
   const { lost } = owned;
   if (lost !== undefined && lost.reason !== "released") {
     if (result.status === "rejected" && !isEcho(result.reason, lost)) {
-      warn(`failed to run the callback of ${owned.name}, which was also lost`, result.reason);
+      warn(`${owned.name} was lost, and its callback also threw an error`, result.reason);
     }
     // The body may have done part or all of its work, so the caller must not assume that nothing happened.
     const { kind, subject, token, reason, cause } = lost;

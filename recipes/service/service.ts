@@ -365,6 +365,11 @@ export class QuorateService<T = unknown>
     this.#shutdown.closeServers.push(close);
   }
 
+  /** @internal See {@link Shutdown.waitForStartup}. */
+  waitForStartup(started: Promise<void>): Promise<void> {
+    return this.#shutdown.waitForStartup(started);
+  }
+
   /** @internal See {@link Shutdown.waitForServers}. */
   waitForServers(): Promise<void> {
     return this.#shutdown.waitForServers();
@@ -390,7 +395,8 @@ export class QuorateService<T = unknown>
   #shutdownError(): QuorateError | undefined {
     const { failures } = this.#shutdown;
     if (failures.length === 0) return undefined;
-    return new QuorateError("SHUTDOWN_INCOMPLETE", `failed to close the service cleanly: ${failures.join("; ")}`);
+    const message = `failed to close the service cleanly: ${failures.join("; ")}`;
+    return new QuorateError("SHUTDOWN_INCOMPLETE", message, { outcome: "unknown" });
   }
 
   #claimServer(): void {

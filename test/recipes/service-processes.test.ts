@@ -387,6 +387,20 @@ eachTarget((world) => {
     assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
   });
 
+  test("a signal that aborts the startup of a Fastify app runs the close hooks", async (t) => {
+    await using app = start(
+      t,
+      `const { fastifyQuorate } = await import(${urlOf("dist/recipes/fastify/index.js")});
+      const app = require("fastify")();
+      await app.register(fastifyQuorate, { connection, name: "${world.prefix()}web" });
+      app.addHook("onClose", async () => console.log("pool closed"));
+      process.emit("SIGTERM", "SIGTERM");
+      await sleep(600_000, undefined, { signal: app.quorate.signal });
+      await app.listen({ port: 0, host: "127.0.0.1" });`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
+  });
+
   test("worker.disconnect() under node:cluster deregisters the worker", async (t) => {
     const name = `${world.prefix()}cluster`;
     const registry = new Registry(await world.connect());
