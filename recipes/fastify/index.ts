@@ -33,10 +33,14 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
   // Close hooks run in reverse order, so those of later plugins can still use the client.
   app.addHook("onClose", () => service.close());
   app.decorate("quorate", service);
-  const ready = new Promise<void>((resolve) => app.addHook("onReady", async () => resolve()));
+  // An application whose startup has failed never gets ready, but may close the app.
+  const startupEnded = new Promise<void>((resolve) => {
+    app.addHook("onReady", async () => resolve());
+    app.addHook("onClose", async () => resolve());
+  });
   service.attachApplication(async () => {
     // Closing an app whose plugins are still loading would never finish, so a signal lets the startup end first.
-    await service.waitForStartup(ready);
+    await service.waitUntilCutoff(startupEnded);
     await app.close();
   });
   app.addHook("onReady", async () => {

@@ -70,7 +70,6 @@ class ProcessGuard {
    * If the application does not catch that, the crash would cut off the other callbacks and skip the resources.
    */
   readonly #onUncaught = (error: unknown): void => {
-    for (const shutdown of this.#shutdowns) shutdown.noteUncaughtError();
     if (error instanceof Error && this.#isCausedByShutdown(error)) {
       warnOfShutdown(`the shutdown ended a pending call: ${error.message}`);
       return;

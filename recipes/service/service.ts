@@ -365,9 +365,9 @@ export class QuorateService<T = unknown>
     this.#shutdown.closeServers.push(close);
   }
 
-  /** @internal See {@link Shutdown.waitForStartup}. */
-  waitForStartup(started: Promise<void>): Promise<void> {
-    return this.#shutdown.waitForStartup(started);
+  /** @internal See {@link Shutdown.waitUntilCutoff}. */
+  waitUntilCutoff(work: Promise<unknown>): Promise<void> {
+    return this.#shutdown.waitUntilCutoff(work);
   }
 
   /** @internal See {@link Shutdown.waitForServers}. */

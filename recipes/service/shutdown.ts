@@ -87,7 +87,6 @@ export class Shutdown {
   readonly #awaited = new WeakSet<object>();
   readonly #cutoff = new AbortController();
   readonly #untilCutoff = once(this.#cutoff.signal, "abort");
-  readonly #uncaught = createDeferred<void>();
   readonly #deregistered = createDeferred<void>();
   #timers: readonly Timer[] = [];
   #reserveMs = 0;
@@ -116,22 +115,14 @@ export class Shutdown {
     return (this.#closed ??= this.#drained!.then(() => this.#close()));
   }
 
-  /** Resolves when the servers have closed, or at the cutoff, which leaves time for the hooks. Never rejects. */
-  async waitForServers(): Promise<void> {
-    await Promise.race([Promise.allSettled([this.#serversClosed]), this.#untilCutoff]);
+  /** Resolves when the servers have closed, or at the cutoff. Never rejects. */
+  waitForServers(): Promise<void> {
+    return this.waitUntilCutoff(Promise.allSettled([this.#serversClosed]));
   }
 
-  /**
-   * Resolves with `started`, or when that is no longer to be expected: at the cutoff, or after an uncaught error, which is
-   * how a startup ends that the shutdown has aborted.
-   */
-  async waitForStartup(started: Promise<void>): Promise<void> {
-    await Promise.race([started, this.#uncaught.promise, this.#untilCutoff]);
-  }
-
-  /** Records that the process has had an uncaught error. */
-  noteUncaughtError(): void {
-    this.#uncaught.resolve();
+  /** Resolves when `work` has, or at the cutoff, which leaves time for the hooks of a framework. */
+  async waitUntilCutoff(work: Promise<unknown>): Promise<void> {
+    await Promise.race([work, this.#untilCutoff]);
   }
 
   /** Runs `work` within its share of the grace period, and records its failure. Only valid after {@link drain}. */

@@ -375,31 +375,37 @@ eachTarget((world) => {
       `const { fastifyQuorate } = await import(${urlOf("dist/recipes/fastify/index.js")});
       const app = require("fastify")();
       await app.register(fastifyQuorate, { connection, name: "${world.prefix()}web" });
+      void sleep(600_000, undefined, { signal: app.quorate.signal });
       await app.register(async (pool) => {
         process.emit("SIGTERM", "SIGTERM");
         await once(app.quorate.signal, "abort");
         await sleep(200);
         pool.addHook("onClose", async () => console.log("pool closed"));
       });
+      await app.register(async () => undefined);
       app.get("/", async () => "ok");
       await app.listen({ port: 0, host: "127.0.0.1" });`,
     );
     assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
   });
 
-  test("a signal that aborts the startup of a Fastify app runs the close hooks", async (t) => {
-    await using app = start(
-      t,
-      `const { fastifyQuorate } = await import(${urlOf("dist/recipes/fastify/index.js")});
-      const app = require("fastify")();
-      await app.register(fastifyQuorate, { connection, name: "${world.prefix()}web" });
-      app.addHook("onClose", async () => console.log("pool closed"));
-      process.emit("SIGTERM", "SIGTERM");
-      await sleep(600_000, undefined, { signal: app.quorate.signal });
-      await app.listen({ port: 0, host: "127.0.0.1" });`,
-    );
-    assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
-  });
+  for (const [when, handler, gracePeriod, code] of [
+    ["at once if it closes the app", "() => app.close()", "10m", 0],
+    ["at the cutoff if it does not", "() => undefined", "5s", 1],
+  ] as const) {
+    test(`a Fastify startup that a signal aborts runs the close hooks ${when}`, async (t) => {
+      await using app = start(
+        t,
+        `const { fastifyQuorate } = await import(${urlOf("dist/recipes/fastify/index.js")});
+        const app = require("fastify")();
+        await app.register(fastifyQuorate, { connection, name: "${world.prefix()}web", gracePeriod: "${gracePeriod}" });
+        app.addHook("onClose", async () => console.log("pool closed"));
+        process.emit("SIGTERM", "SIGTERM");
+        await sleep(600_000, undefined, { signal: app.quorate.signal }).catch(${handler});`,
+      );
+      assert.deepEqual([await app.closed, app.stdout], [[code, null], "pool closed\n"], app.output);
+    });
+  }
 
   test("worker.disconnect() under node:cluster deregisters the worker", async (t) => {
     const name = `${world.prefix()}cluster`;
