@@ -71,6 +71,8 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
   readonly #options: ServiceOptions;
   readonly #host: HttpAdapterHost;
   readonly #discovery: DiscoveryService;
+  /** The transport of the first microservice. */
+  #transport: Transport | undefined;
   /** Whether `app.close()` has been called. */
   #isClosing = false;
 
@@ -87,6 +89,12 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     this.#host = host;
     this.#discovery = discovery;
     service.attachApplication((signal) => this.#closeApplication(signal));
+    // Not in a startup hook, because the transports of a hybrid application handle messages before those have run. The
+    // registry was added in the course of NestJS 11.
+    modules.getRpcTargetRegistry?.<Transport>().subscribe((transport) => {
+      this.#transport ??= transport;
+      finishHandlersAtShutdown(transport, service, (message) => nestLogger.warn(message));
+    });
   }
 
   async onApplicationBootstrap(): Promise<void> {
@@ -101,13 +109,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
 
   #start(): void {
     const jobs = this.#findCronJobs();
-    let transport: Transport | undefined;
-    // The registry replays its entries, and then reports those of `connectMicroservice`. It was added in the course of
-    // NestJS 11.
-    this.#modules.getRpcTargetRegistry?.<Transport>().subscribe((target) => {
-      transport ??= target;
-      finishHandlersAtShutdown(target, this.#service, (message) => nestLogger.warn(message));
-    });
+    const transport = this.#transport;
     // A hybrid application registers its HTTP server.
     if (this.#host.httpAdapter) this.#attachToHttpServer();
     else if (transport !== undefined) this.#attachToMicroservice(transport);

@@ -52,13 +52,15 @@ export function finishHandlersAtShutdown(
     );
     return;
   }
-  const close = transport.close.bind(transport);
+  const [listen, close] = [transport.listen.bind(transport), transport.close.bind(transport)];
   let isClosing = false;
   service.closeBeforeSignal(async (limitMs) => {
     isClosing = true;
     transport.options = { ...transport.options, gracefulShutdown: true, gracePeriod: Math.min(limitMs, maxTimerMs) };
     await close();
   });
+  // A shutdown during the startup closes the transport first. Nothing would close it again.
+  transport.listen = (callback) => (isClosing ? callback() : listen(callback));
   transport.close = async () => {
     await service.drain();
     // The drain has missed a transport that was connected after it.

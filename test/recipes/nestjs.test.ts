@@ -276,6 +276,37 @@ eachTarget((world) => {
     });
   }
 
+  test("a shutdown during the startup finishes the handlers of one transport, and does not start another", async (t) => {
+    const [started, finished] = [createDeferred<void>(), createDeferred<string>()];
+    t.after(() => finished.resolve("the test has ended"));
+    @Controller()
+    class Handlers {
+      @MessagePattern("held")
+      held(): Promise<string> {
+        started.resolve();
+        return finished.promise;
+      }
+    }
+    const root = moduleOf({ imports: [quorate({ gracePeriod: "10m" })], controllers: [Handlers] });
+    const app = await NestFactory.create(root, quiet);
+    t.after(() => app.close());
+    const ports = (await freePorts(2)) as [number, number];
+    const [early, late] = ports.map((port) =>
+      app.connectMicroservice<object>({ transport: transports.tcp, options: { host: "127.0.0.1", port } }),
+    );
+    await early!.listen();
+    const caller = new ClientTCP({ host: "127.0.0.1", port: ports[0] });
+    t.after(() => caller.close());
+    const response = firstValueFrom(caller.send("held", {})).catch(String);
+    await started.promise;
+
+    await app.get(QuorateService).drain();
+    await late!.listen();
+    assert.deepEqual(await Promise.all(ports.map(isRefused)), [true, true]);
+    finished.resolve("finished");
+    assert.equal(await response, "finished");
+  });
+
   test("settings that cannot take effect prevent the start", async () => {
     const name = `${world.prefix()}unused`;
     const start = (imports: NonNullable<ModuleMetadata["imports"]>, options: object = {}) =>
