@@ -17,6 +17,7 @@ import {
   connectService,
   InvalidArgumentError,
   type Logger,
+  QuorateError,
   QuorateService,
   Registry,
   type ScheduleContext,
@@ -176,11 +177,26 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
 
   /** Closes the application on a signal, so that its hooks run without `enableShutdownHooks`. */
   async #closeApplication(signal: NodeJS.Signals): Promise<void> {
-    const app = await startedApplication(this.#modules);
+    const app = (await startedApplication(this.#modules)) ?? (await this.#lateApplication());
     // `enableShutdownHooks` or the application's own handler is closing it, and ends the process after the last hook.
     // Before NestJS 12, a second `close` would run the hooks again.
     if (this.#isClosing) return new Promise(() => undefined);
     await app?.close(signal);
+  }
+
+  /**
+   * Only a hybrid application can have handled requests before its startup hooks, and may therefore need its shutdown
+   * hooks. Its startup continues while the handlers finish.
+   */
+  async #lateApplication(): ReturnType<typeof startedApplication> {
+    if (this.#transport === undefined || !this.#host.httpAdapter) return undefined;
+    await this.#service.waitForServers();
+    const app = await startedApplication(this.#modules);
+    if (app !== undefined || this.#isClosing) return app;
+    throw new QuorateError(
+      "FAILED_PRECONDITION",
+      "its shutdown hooks cannot run, because it is not initialized; call app.init() before startAllMicroservices()",
+    );
   }
 
   /** Returns the jobs by name. */

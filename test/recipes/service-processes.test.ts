@@ -369,6 +369,33 @@ eachTarget((world) => {
     assert.match(app.stderr, /failed to shut down in time/);
   });
 
+  for (const [outcome, startup, expected] of [
+    ["runs the hooks if its startup continues", "await app.init();", [[0, null], "hook\n"]],
+    ["exits with 1 if its hooks cannot run", "", [[1, null], ""]],
+  ] as const) {
+    test(`a hybrid NestJS application with a signal before its startup hooks ${outcome}`, async (t) => {
+      await using app = start(
+        t,
+        `const { NestFactory } = await import(require.resolve("@nestjs/core"));
+        const { Controller } = await import(require.resolve("@nestjs/common"));
+        const { ClientTCP, MessagePattern } = await import(require.resolve("@nestjs/microservices"));
+        const { QuorateModule } = await import(${urlOf("dist/recipes/nestjs/index.js")});
+        class Handlers {
+          async held() { process.emit("SIGTERM", "SIGTERM"); await sleep(200); ${startup} return "done"; }
+          onApplicationShutdown() { console.log("hook"); }
+        }
+        MessagePattern("held")(Handlers.prototype, "held", Object.getOwnPropertyDescriptor(Handlers.prototype, "held"));
+        Controller()(Handlers);
+        const imports = [QuorateModule.forRoot({ connection, gracePeriod: "10m" })];
+        const app = await NestFactory.create({ module: class Root {}, imports, controllers: [Handlers] }, { logger: false });
+        const microservice = app.connectMicroservice({ options: { host: "127.0.0.1", port: 0 } });
+        await app.startAllMicroservices();
+        new ClientTCP({ host: "127.0.0.1", port: microservice.unwrap().address().port }).send("held", {}).subscribe();`,
+      );
+      assert.deepEqual([await app.closed, app.stdout], expected, app.output);
+    });
+  }
+
   test("a signal while Fastify loads its plugins waits for them, and runs their close hooks", async (t) => {
     await using app = start(
       t,
