@@ -7,6 +7,7 @@ import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { createRandom } from "../../server/lib/random.ts";
 import { drawFaultProfile, forRecipes } from "../robustness/sim/fault-profile.ts";
 import { runIsolated, startProcess } from "../robustness/sim/recipes/app.ts";
+import { Balancer, type BalancerKind } from "../robustness/sim/recipes/balancer.ts";
 import { ClientNetwork, type Route } from "../robustness/sim/recipes/client-network.ts";
 import { SimCluster } from "../robustness/sim/sim-cluster.ts";
 import type { SimMember } from "../robustness/sim/sim-member.ts";
@@ -30,6 +31,8 @@ export interface Simulation {
   connect(options?: Partial<ClientOptions>): Promise<Client>;
   /** Returns a further route to a member. Default: the leader. */
   route(member?: SimMember, endpoint?: string): Route;
+  /** Returns one address in front of all members, or of those given. */
+  balancer(kind: BalancerKind, members?: readonly SimMember[]): Balancer;
   /** The members and their network. */
   readonly world: World;
   /** The process warnings so far, as `type: message`. */
@@ -45,6 +48,7 @@ export function simulate(title: string, body: (simulation: Simulation) => Promis
     const allFaults: Faults[] = [];
     const warnings: string[] = [];
     const route = (member = leaderOf(cluster.world)!, endpoint?: string): Route => network.route(member, endpoint);
+    const balancer: Simulation["balancer"] = (kind, members) => new Balancer(network, kind, members);
     const start: Simulation["start"] = async (overrides) => {
       const { process, faults, options } = startProcess(network, random.fork(`process ${allFaults.length}`));
       allFaults.push(faults);
@@ -62,7 +66,7 @@ export function simulate(title: string, body: (simulation: Simulation) => Promis
       await cluster.bootstrap(network.serve);
       await cluster.finish(sleep(100));
       const connect: Simulation["connect"] = async (options) => (await start(options)).client;
-      await cluster.finish(body({ start, connect, route, warnings, world: cluster.world }));
+      await cluster.finish(body({ start, connect, route, balancer, warnings, world: cluster.world }));
     };
     using _time = useVirtualTime(cluster.world.scheduler);
     const failure = await runIsolated(cluster, scenario, (warning) => void warnings.push(warning));

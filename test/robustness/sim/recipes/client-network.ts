@@ -4,7 +4,14 @@ import { ServerError } from "nice-grpc-common";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
 import { onAbort } from "../../../../sdk/internal/abort.ts";
-import type { Dial, Headers, PendingCall, Transport, UnaryRequest } from "../../../../sdk/internal/transport.ts";
+import type {
+  Connect,
+  Dial,
+  Headers,
+  PendingCall,
+  Transport,
+  UnaryRequest,
+} from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { beginHistory } from "../../../../server/bootstrap/publish.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
@@ -40,7 +47,7 @@ export class ClientNetwork {
   /** The services of each member process that has started to serve. */
   readonly services = new WeakMap<SimProcess, MemberServices>();
   calls = 0;
-  readonly #routes = new Map<string, Route>();
+  readonly #listeners = new Map<string, (process: SimProcess) => Connect>();
 
   constructor(cluster: SimCluster, random: Random) {
     this.cluster = cluster;
@@ -79,16 +86,28 @@ export class ClientNetwork {
   };
 
   /** Returns a new endpoint for a member, with faults of its own. */
-  route(member: SimMember, endpoint = `http://127.0.0.${member.id}:${this.#routes.size + 1}`): Route {
+  route(member: SimMember, endpoint = `http://127.0.0.${member.id}:${this.#listeners.size + 1}`): Route {
     const route = new Route(endpoint, member);
-    this.#routes.set(route.endpoint, route);
+    this.listen(
+      endpoint,
+      (process) => (signal, onDisconnect) => new SimConnection(this, route, process, onDisconnect).open(signal),
+    );
     return route;
+  }
+
+  /** Whether the member of a route accepts connections. One that hangs does, because its kernel answers. */
+  accepts({ member: { life }, isRefusing }: Route): boolean {
+    return life?.isServing === true && this.services.has(life.process) && !isRefusing;
+  }
+
+  /** Sets how a process connects to an endpoint. */
+  listen(endpoint: string, connectFrom: (process: SimProcess) => Connect): void {
+    this.#listeners.set(endpoint, connectFrom);
   }
 
   /** Returns the `dial` option for the clients in a process. */
   dialFrom(process: SimProcess): Dial {
-    return (url) => (signal, onDisconnect) =>
-      new SimConnection(this, this.#routes.get(url) as Route, process, onDisconnect).open(signal);
+    return (url) => (signal, onDisconnect) => this.#listeners.get(url)!(process)(signal, onDisconnect);
   }
 }
 
@@ -166,7 +185,7 @@ class Inbox {
 }
 
 /** A connection. As in TCP, each direction delivers in order, and what was sent may arrive after its sender has left. */
-class SimConnection implements Transport {
+export class SimConnection implements Transport {
   bytesRead = 0;
   readonly #network: ClientNetwork;
   readonly #route: Route;
@@ -193,11 +212,7 @@ class SimConnection implements Transport {
     return new Promise((resolve, reject) => {
       this.#onDisconnect = () => reject(signal.reason ?? new Error("connection refused"));
       const stopListening = onAbort(signal, () => this.destroy(() => undefined));
-      const { life } = this.#route.member;
-      if (life?.isServing && this.#network.services.has(life.process) && !this.#route.isRefusing) this.#life = life;
-      this.#route.open.add(this);
-      // The other exits are silent, as when the whole machine fails.
-      if (this.#network.random.below(3) > 0) void this.#life?.ended.then(() => this.reset());
+      this.connect();
       this.#send("toServer", () =>
         this.#send("toClient", () => {
           stopListening();
@@ -205,7 +220,7 @@ class SimConnection implements Transport {
           // The other connections stand for etcd or a proxy.
           if (this.#network.random.below(4) > 0) {
             this.#pipeline = new Pipeline({
-              start: (messages, streamSignal) => this.#startPipeline(messages, streamSignal),
+              start: (messages, streamSignal) => this.startPipeline(messages, streamSignal),
               clock: this.#process.clock,
               url: this.#route.endpoint,
               maxReceiveBytes: Number.POSITIVE_INFINITY,
@@ -215,6 +230,14 @@ class SimConnection implements Transport {
         }),
       );
     });
+  }
+
+  /** Connects without the handshake and the pipeline, as a proxy does. */
+  connect(): void {
+    if (this.#network.accepts(this.#route)) this.#life = this.#route.member.life;
+    this.#route.open.add(this);
+    // The other exits are silent, as when the whole machine fails.
+    if (this.#network.random.below(3) > 0) void this.#life?.ended.then(() => this.reset());
   }
 
   unary(request: UnaryRequest): PendingCall {
@@ -237,7 +260,7 @@ class SimConnection implements Transport {
   };
 
   /** Connects the SDK's pipeline to the member's. It has few slots, and its messages often have to wait. */
-  #startPipeline(messages: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncIterator<Uint8Array> {
+  startPipeline(messages: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncIterator<Uint8Array> {
     const { random, cluster } = this.#network;
     const responses = new Inbox();
     let pipeline: MemberPipeline | undefined;

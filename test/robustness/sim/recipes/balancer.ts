@@ -1,0 +1,108 @@
+// One address in front of several members: a TCP balancer, or an HTTP/2 proxy such as nginx or Envoy. Both use round
+// robin without health checks. They skip a member that refuses connections, but not one that hangs.
+import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
+import type { Connect, Headers, PendingCall, Transport, UnaryRequest } from "../../../../sdk/internal/transport.ts";
+import type { SimMember } from "../sim-member.ts";
+import type { SimProcess } from "../sim-process.ts";
+import { type ClientNetwork, type Route, SimConnection } from "./client-network.ts";
+
+/** `tcp` chooses a member for each connection, and `http2` for each call or stream. */
+export type BalancerKind = "tcp" | "http2";
+
+export class Balancer {
+  readonly endpoint: string;
+  /** The path to each member. Inject faults here, or in the members. */
+  readonly routes: readonly Route[];
+  /** Called with each choice, and with the path of the call if the balancer sees calls. */
+  onPick: ((route: Route, path: string | undefined) => void) | undefined;
+  /** The index in `routes` of the next choice. A test may set it. */
+  next = 0;
+  readonly #network: ClientNetwork;
+
+  constructor(
+    network: ClientNetwork,
+    kind: BalancerKind,
+    members: readonly SimMember[] = [...network.cluster.world.members.values()],
+  ) {
+    this.#network = network;
+    this.routes = members.map((member) => network.route(member));
+    this.endpoint = `http://balancer:${new URL(this.routes[0]!.endpoint).port}`;
+    network.listen(this.endpoint, (process) => (kind === "tcp" ? this.#forward(process) : this.#terminate(process)));
+  }
+
+  /** Returns the next route that accepts connections, or any if none does. */
+  pick(path?: string): Route {
+    const inOrder = [...this.routes.slice(this.next), ...this.routes.slice(0, this.next)];
+    const route = inOrder.find((candidate) => this.#network.accepts(candidate)) ?? inOrder[0]!;
+    this.next = (this.routes.indexOf(route) + 1) % this.routes.length;
+    this.onPick?.(route, path);
+    return route;
+  }
+
+  #forward(process: SimProcess): Connect {
+    return (signal, onDisconnect) => new SimConnection(this.#network, this.pick(), process, onDisconnect).open(signal);
+  }
+
+  /** The proxy itself completes the handshake, whatever the state of the members. */
+  #terminate(process: SimProcess): Connect {
+    return () =>
+      new Promise((resolve) => process.input(1, () => resolve(new ProxyConnection(this.#network, this, process))));
+  }
+}
+
+/** A connection to an HTTP/2 proxy. The loss of a member fails that member's calls, and the connection stays open. */
+class ProxyConnection implements Transport {
+  readonly #network: ClientNetwork;
+  readonly #balancer: Balancer;
+  readonly #process: SimProcess;
+  readonly #upstreams = new Map<Route, SimConnection>();
+  readonly #pipeline: Pipeline;
+  #bytesOfLostUpstreams = 0;
+
+  constructor(network: ClientNetwork, balancer: Balancer, process: SimProcess) {
+    this.#network = network;
+    this.#balancer = balancer;
+    this.#process = process;
+    // The pipeline is one stream, so all of its calls reach the same member.
+    this.#pipeline = new Pipeline({
+      start: (messages, signal) => this.#upstreamFor(pipelinePath).startPipeline(messages, signal),
+      clock: process.clock,
+      url: balancer.endpoint,
+      maxReceiveBytes: Number.POSITIVE_INFINITY,
+    });
+  }
+
+  get bytesRead(): number {
+    return [...this.#upstreams.values()].reduce((sum, { bytesRead }) => sum + bytesRead, this.#bytesOfLostUpstreams);
+  }
+
+  unary(request: UnaryRequest): PendingCall {
+    return this.#pipeline.unary(request, (single) => this.#upstreamFor(single.path).unary(single));
+  }
+
+  stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
+    return this.#upstreamFor(path).stream(path, messages, headers, signal);
+  }
+
+  close(): void {
+    this.#pipeline.close();
+  }
+
+  destroy(onClosed: () => void): void {
+    this.#process.input(0, onClosed);
+    for (const upstream of this.#upstreams.values()) upstream.destroy(() => undefined);
+  }
+
+  #upstreamFor(path: string): SimConnection {
+    const route = this.#balancer.pick(path);
+    const existing = this.#upstreams.get(route);
+    if (existing !== undefined) return existing;
+    const upstream: SimConnection = new SimConnection(this.#network, route, this.#process, () => {
+      this.#bytesOfLostUpstreams += upstream.bytesRead;
+      this.#upstreams.delete(route);
+    });
+    upstream.connect();
+    this.#upstreams.set(route, upstream);
+    return upstream;
+  }
+}
