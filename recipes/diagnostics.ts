@@ -75,6 +75,19 @@ export interface RecipeDiagnostics {
     /** The affected paths. Values are never published. */
     readonly paths: readonly string[];
   };
+  /** Published when a job or a queue handler does not make progress. */
+  "quorate:job": {
+    readonly kind: "schedule" | "singleton" | "once" | "queue";
+    /**
+     * `slow`: a run without a `runTimeout` takes long. `timeout`: a run exceeded its `runTimeout`. `stuck`: a run continues
+     * although its signal has aborted. `skipped`: slots of a schedule were not run. `slow` and `stuck` are repeated.
+     */
+    readonly event: "slow" | "timeout" | "stuck" | "skipped";
+    /** Name of the job or queue. */
+    readonly name: string;
+    /** Number of skipped slots; 1 for the other events. */
+    readonly count: number;
+  };
 }
 
 export type OwnershipDiagnostics = RecipeDiagnostics["quorate:ownership"];
@@ -82,9 +95,11 @@ export type RegistrationDiagnostics = RecipeDiagnostics["quorate:registration"];
 export type ResolutionDiagnostics = RecipeDiagnostics["quorate:resolution"];
 export type RequestDiagnostics = RecipeDiagnostics["quorate:request"];
 export type ConfigDiagnostics = RecipeDiagnostics["quorate:config"];
+export type JobDiagnostics = RecipeDiagnostics["quorate:job"];
 
 export const ownershipChannel = channel("quorate:ownership");
 export const registrationChannel = channel("quorate:registration");
 export const resolutionChannel = channel("quorate:resolution");
 export const requestChannel = channel("quorate:request");
 export const configChannel = channel("quorate:config");
+export const jobChannel = channel("quorate:job");

@@ -91,6 +91,8 @@ export type ErrorCode =
   | "REVISION_REGRESSED"
   /** A scheduled run was interrupted too often, so its slot is skipped. */
   | "RUN_INTERRUPTED"
+  /** A run of a job or queue handler takes long, has ignored its signal, or could not start at its scheduled time. */
+  | "RUN_OVERDUE"
   /** The session has expired, or must be assumed to have. */
   | "SESSION_LOST"
   /** A service has closed, but a step of its shutdown failed or was cut off. */

@@ -4,6 +4,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "../../sdk/internal.ts";
 import type {
   ConfigDiagnostics,
+  JobDiagnostics,
   OwnershipDiagnostics,
   RegistrationDiagnostics,
   RequestDiagnostics,
@@ -20,6 +21,7 @@ export interface Listeners {
   readonly resolution?: (message: ResolutionDiagnostics) => void;
   readonly request?: (message: RequestDiagnostics) => void;
   readonly config?: (message: ConfigDiagnostics) => void;
+  readonly job?: (message: JobDiagnostics) => void;
 }
 
 /** Subscribes each listener to its channel. Returns a function that unsubscribes them. */

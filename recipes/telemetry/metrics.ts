@@ -71,8 +71,8 @@ export function collectMetrics(
     /** The prom-client registry to use. Default: its global registry. */
     readonly registry?: PrometheusRegistry;
     /**
-     * Maps a lock or service name to the value of a `name` label on the lock, registration, resolution and service
-     * request metrics. Every distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
+     * Maps a lock, job or service name to the value of a `name` label on the lock, job, registration, resolution and
+     * service request metrics. Every distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
      * `orders`. Default: no `name` label.
      */
     readonly groupOf?: (name: string) => string;
@@ -80,7 +80,11 @@ export function collectMetrics(
 ): Disposable {
   checkOptions(options, ["prefix", "registry", "groupOf"], "collectMetrics");
   const instruments = createInstruments(prometheus, options);
-  const stop = listen({ ...clientListeners(instruments), ...recipeListeners(instruments) });
+  const stop = listen({
+    ...clientListeners(instruments),
+    ...recipeListeners(instruments),
+    ...jobListeners(instruments),
+  });
   return {
     [Symbol.dispose]() {
       stop();
@@ -277,4 +281,15 @@ function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Ins
     },
     config: ({ event }) => onConfig({ event }),
   };
+}
+
+function jobListeners({ counter, grouped, groupLabel }: Instruments): Listeners {
+  const onJob = counter(
+    "job_events_total",
+    "Total number of slow, timed-out and stuck runs of jobs and queue handlers, and of skipped slots",
+    "kind",
+    "event",
+    ...grouped,
+  );
+  return { job: ({ kind, event, name, count }) => onJob({ kind, event, ...groupLabel(name) }, count) };
 }
