@@ -231,6 +231,8 @@ export class WatchStream {
   #queuedBytes = 0;
   /** The number of queued responses that carry no events. */
   #queuedControls = 0;
+  /** The number of queued responses that confirm a new watcher. */
+  #queuedConfirmations = 0;
   /** The total number of progress notifications queued so far. */
   #notices = 0;
   #nextId = 0n;
@@ -243,7 +245,7 @@ export class WatchStream {
   #isClosed = false;
 
   /**
-   * @param onReadable Called when the queue becomes non-empty.
+   * @param onReadable Called when a response is added to a queue that is empty or has only confirmations.
    * @param onDrain Called when a full queue can take events again.
    * @param memory Shared by all streams.
    */
@@ -271,12 +273,12 @@ export class WatchStream {
     return this.#queuedControls > this.#limits.maxQueueMessages;
   }
 
-  /** The kind of the response that {@link take} returns next. */
-  get nextKind(): WatchMessage["kind"] | undefined {
-    return this.#queue[this.#head]?.kind;
+  /** Whether the queue is not empty, and every response in it confirms a new watcher. */
+  get hasOnlyConfirmations(): boolean {
+    return this.#queuedConfirmations > 0 && this.#queuedConfirmations === this.#tail - this.#head;
   }
 
-  /** The size of the events in that response. */
+  /** The size of the events in the response that {@link take} returns next. */
   get nextBytes(): number {
     const message = this.#queue[this.#head];
     return message?.kind === "events" ? message.bytes : 0;
@@ -420,6 +422,7 @@ export class WatchStream {
     }
     if (message.kind === "events") this.#release(message);
     else this.#queuedControls--;
+    if (message.kind === "created") this.#queuedConfirmations--;
     return message;
   }
 
@@ -439,8 +442,11 @@ export class WatchStream {
 
   #add(message: QueuedMessage): void {
     if (this.#isClosed) return;
+    // The reader may be postponing the confirmations, which it must not do once another response waits behind them.
+    const mustWake = this.#tail === this.#head || this.hasOnlyConfirmations;
     this.#queue[this.#tail++] = message;
-    if (this.#tail === this.#head + 1) this.#onReadable();
+    if (message.kind === "created") this.#queuedConfirmations++;
+    if (mustWake) this.#onReadable();
   }
 
   /** Removes a watcher. Its queued events are still sent, but nothing is appended to them. */
@@ -462,6 +468,7 @@ export class WatchStream {
     this.#tail = 0;
     this.#queuedBytes = 0;
     this.#queuedControls = 0;
+    this.#queuedConfirmations = 0;
     this.watchers.clear();
   }
 }

@@ -36,8 +36,11 @@ export class WatchSender {
   readonly #canShare: boolean;
   readonly #endDelay: () => void;
   #isDelayed = false;
-  /** Set once a confirmation has been postponed. Those that are queued with it then need not wait again. */
-  #wasPostponed = false;
+  readonly #endPostponement: () => void;
+  /** Whether the stream has a place in the backlog gate. It keeps that place if its confirmations are sent early. */
+  #isPostponed = false;
+  /** Set from the stream's turn at that gate until its queue is empty, so that its confirmations wait only once. */
+  #hasPassedGate = false;
   /** Unsent fragments of the current message. Each is encoded only when it is sent, because encoding copies it. */
   #fragments: { readonly message: EventsMessage; readonly events: Uint8Array[] }[] = [];
   /** The message that is being sent. */
@@ -62,6 +65,11 @@ export class WatchSender {
       this.#isDelayed = false;
       wake();
     };
+    this.#endPostponement = () => {
+      this.#isPostponed = false;
+      this.#hasPassedGate = true;
+      wake();
+    };
   }
 
   /** Returns the next response, if any may be sent now. Call it only after the previous one has left the send buffer. */
@@ -76,7 +84,7 @@ export class WatchSender {
     if (this.#mustPostpone() || this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
     const message = this.#authorizer.take();
     if (message === undefined) {
-      this.#wasPostponed = false;
+      this.#hasPassedGate = false;
       return undefined;
     }
     const { header, sendMetrics, fragmentBytes } = this.#options;
@@ -94,11 +102,11 @@ export class WatchSender {
     this.#sending = undefined;
   }
 
+  /** Responses are sent in order, so a confirmation may wait only as long as no other response is queued behind it. */
   #mustPostpone(): boolean {
-    if (this.#stream.nextKind !== "created") return false;
-    if (!this.#isDelayed && !this.#wasPostponed)
-      this.#isDelayed = this.#wasPostponed = this.#sendQuota?.shouldPostpone(this.#endDelay) === true;
-    return this.#isDelayed;
+    if (this.#hasPassedGate || !this.#stream.hasOnlyConfirmations) return false;
+    this.#isPostponed ||= this.#sendQuota?.shouldPostpone(this.#endPostponement) === true;
+    return this.#isPostponed;
   }
 
   #mustWait(bytes: number, isCopied: boolean): boolean {
