@@ -82,6 +82,8 @@ export class App {
   /** Whether a fault has reset connections of this host while the process was running. */
   wasReset = false;
   readonly #cluster: SimCluster;
+  /** Resolves when the current idle period ends. */
+  #idleEnd: Promise<void> | undefined;
 
   constructor(host: string, network: ClientNetwork, random: Random, options: ClientOptions) {
     this.host = host;
@@ -112,9 +114,16 @@ export class App {
     return this.sleep(300);
   }
 
+  /** Starts no step of {@link App.repeat} for a while, and resolves when they resume. */
+  idle(durationMs: number): Promise<void> {
+    this.#idleEnd = new Promise((resolve) => this.process.clock.setTimer(durationMs, resolve));
+    return this.#idleEnd;
+  }
+
   /** Calls `step`, with pauses of up to `pauseMs`, until the faults end. */
   async repeat(pauseMs: number, step: () => Promise<unknown>): Promise<void> {
-    for (await this.sleep(pauseMs); this.#cluster.world.isFaultPhase(); await this.sleep(pauseMs))
+    const pause = (): Promise<void> => this.sleep(pauseMs).then(() => this.#idleEnd);
+    for (await pause(); this.#cluster.world.isFaultPhase(); await pause())
       await step().catch((error: unknown) => {
         if (!isOutage(error)) throw error;
       });

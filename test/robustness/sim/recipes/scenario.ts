@@ -8,11 +8,15 @@ import { drawFaultProfile, forRecipes } from "../fault-profile.ts";
 import { type RunResult, SimCluster } from "../sim-cluster.ts";
 import { pick } from "../world.ts";
 import { App, changesOf, hostNames, isOutage, runIsolated, type Workload } from "./app.ts";
+import { Balancer } from "./balancer.ts";
+import { bursts } from "./bursts.ts";
 import { ClientNetwork, type Route } from "./client-network.ts";
 import { type WorkloadName, workloadNames, workloads } from "./workloads.ts";
 
 interface Host {
   readonly name: string;
+  readonly endpoints: readonly string[];
+  /** The path to each member, which may begin at a balancer. */
   readonly routes: readonly Route[];
   app: App;
   isDone: boolean;
@@ -36,7 +40,9 @@ class RecipesScenario {
     const first = workloadNames[seed % workloadNames.length] as WorkloadName;
     const second = this.#random.below(4) === 0 ? pick(this.#random, workloadNames) : first;
     const names = new Set(only === undefined ? [first, second] : [only]);
-    this.#workloads = [...names].map((name) => workloads[name](this.cluster));
+    const chosen = [...names].map((name) => workloads[name]);
+    if (this.#random.below(3) === 0) chosen.push(bursts);
+    this.#workloads = chosen.map((workload) => workload(this.cluster));
   }
 
   async run(): Promise<void> {
@@ -59,14 +65,24 @@ class RecipesScenario {
   }
 
   #newHost(name: string): Host {
-    const routes = [...this.cluster.world.members.values()].map((member) => this.network.route(member));
-    return { name, routes, app: this.#newApp(name, routes), isDone: false };
+    const { endpoints, routes } = this.#newTopology();
+    return { name, endpoints, routes, app: this.#newApp(name, endpoints), isDone: false };
   }
 
-  #newApp(name: string, routes: readonly Route[]): App {
+  #newTopology(): Pick<Host, "endpoints" | "routes"> {
+    const kind = pick(this.#random, ["direct", "direct", "direct", "tcp", "http2"] as const);
+    if (kind !== "direct") {
+      const { endpoint, routes } = new Balancer(this.network, kind);
+      return { endpoints: [endpoint], routes };
+    }
+    const routes = [...this.cluster.world.members.values()].map((member) => this.network.route(member));
+    return { endpoints: routes.map(({ endpoint }) => endpoint), routes };
+  }
+
+  #newApp(name: string, endpoints: readonly string[]): App {
     const random = this.#random.fork(`process ${++this.#processes}`);
     return new App(name, this.network, random, {
-      endpoints: routes.map(({ endpoint }) => endpoint),
+      endpoints,
       loadBalancingPolicy: pick(random, ["sticky", "sticky", "pickFirst", "roundRobin"]),
       ...(random.below(2) === 0 && { liveness: { probeAfter: 400, deadAfter: 800 } }),
     });
@@ -113,7 +129,7 @@ class RecipesScenario {
       // The kernel closes the sockets, unless the whole machine has failed.
       if (this.#random.below(3) > 0) for (const route of host.routes) route.cut();
       return () => {
-        host.app = this.#newApp(host.name, host.routes);
+        host.app = this.#newApp(host.name, host.endpoints);
         this.#runWorkloads(host);
       };
     },
