@@ -10,6 +10,7 @@ import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { backoff, type Timing, WaitDeadline } from "../internal/waiting.ts";
+import type { Warn } from "./context.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
 const maxTakeBackoffMs = 10_000;
@@ -34,7 +35,7 @@ export interface ConsumerOptions {
 export interface ItemSource<T> {
   readonly timing: Timing;
   readonly work: GuardedWork;
-  take(): Promise<QueueItem<T>>;
+  take(warn: Warn): Promise<QueueItem<T>>;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
 }
@@ -56,7 +57,7 @@ export class Consumer<T = string>
      */
     failure: [error: unknown, item: QueueItem<T>];
     /**
-     * Taking or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless the queue's
+     * Taking, decoding or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless the queue's
      * fixed session was lost. Without a listener, this becomes a process warning.
      */
     warning: [error: unknown];
@@ -157,6 +158,8 @@ export class Consumer<T = string>
     await this.close();
   }
 
+  readonly #warn: Warn = (error, text) => emitOrWarn(this, "warning", [error], text);
+
   #report(state: Consumer["state"]): void {
     const previous = this.#state;
     this.#state = state;
@@ -175,7 +178,7 @@ export class Consumer<T = string>
     if (unfinished.length > 0) {
       this.#hasCutOffItems = true;
       const text = `${reason.message}: releasing the unfinished items ${unfinished.join(", ")}`;
-      emitOrWarn(this, "warning", [new ClosedError(text)], text);
+      this.#warn(new ClosedError(text), text);
     }
     await Promise.all([...releasing, this.#source.close()]);
     this.#onStopped();
@@ -186,12 +189,12 @@ export class Consumer<T = string>
     for (let attempt = 1; !signal.aborted; ) {
       let item: QueueItem<T>;
       try {
-        item = await this.#source.take();
+        item = await this.#source.take(this.#warn);
         attempt = 1;
       } catch (error) {
         // The consumer or the client was closed.
         if (signal.aborted || error instanceof ClosedError) return;
-        emitOrWarn(this, "warning", [error], `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
+        this.#warn(error, `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
         // The queue was given a fixed session, which cannot be replaced.
         if (error instanceof SessionLostError) {
           this.#lostSession = error;
@@ -216,23 +219,7 @@ export class Consumer<T = string>
       if (this.#isInterrupted) return;
       const text = `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
       emitOrWarn(this, "failure", [error, item], text);
-      await this.#fail(item, error);
-    }
-  }
-
-  /** Retries even permanent errors, such as a full store, because the item stays claimed while the session lives. */
-  async #fail(item: QueueItem<T>, reason: unknown): Promise<void> {
-    for (let attempt = 1; !item.isSettled; attempt++) {
-      try {
-        await item.fail(reason, whileSessionLives);
-      } catch (error) {
-        // The claim is gone, so the item is redelivered.
-        if (item.isSettled) return;
-        const text = `failed to requeue item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
-        emitOrWarn(this, "warning", [error], text);
-        await backoff(this.#source.timing, attempt + 3, this.#closing.signal, { maxMs: 10_000 });
-        if (this.#closing.signal.aborted) return;
-      }
+      await item.requeue(() => item.fail(error, whileSessionLives), this.#warn, this.#closing.signal);
     }
   }
 }

@@ -20,6 +20,11 @@ export interface QueueContext {
   readonly idLeases: RetentionLeases | undefined;
 }
 
+/** Reports a background failure: as `error` to a consumer's listeners, or else as a process warning with `text`. */
+export type Warn = (error: unknown, text: string) => void;
+
+export const warnProcess: Warn = (_error, text) => process.emitWarning(text, "QuorateJobWarning");
+
 /**
  * Returns a writer once there is a connection and a session. A deadline that expires during an outage therefore ends
  * the call at once, and with the certainty that nothing was written.

@@ -43,7 +43,6 @@ const maxSweepDelayMs = 100;
 export class Fetcher {
   readonly #context: QueueContext;
   readonly #client: Client;
-  readonly #isolatesSuspects: boolean;
   readonly #finder: Finder;
   readonly #suspectSlot: SuspectSlot;
   readonly #takers = new Set<Taker>();
@@ -58,19 +57,13 @@ export class Fetcher {
   #wake: (() => void) | undefined;
   /** Number of items that are being claimed or are not settled yet. */
   #held = 0;
-  #holdsSuspect = false;
   #isChanged = true;
   #isSweepDue = true;
   #isClosed = false;
 
-  /**
-   * With `isolatesSuspects`, a suspect waits for all held items and no item is delivered beside it. That is safe only
-   * if every taker settles its item before it takes another.
-   */
-  constructor(context: QueueContext, { isolatesSuspects }: { readonly isolatesSuspects: boolean }) {
+  constructor(context: QueueContext) {
     this.#context = context;
     this.#client = context.client;
-    this.#isolatesSuspects = isolatesSuspects;
     this.#finder = new Finder(context.client);
     this.#suspectSlot = SuspectSlot.of(context.client);
   }
@@ -231,7 +224,6 @@ export class Fetcher {
     deadline.signal.throwIfAborted();
     this.#watch(layouts);
     if (this.#isSweepDue) await this.#sweep(layouts, deadline);
-    if (this.#isolatesSuspects && this.#holdsSuspect) return Number.POSITIVE_INFINITY;
     const count = Math.min(maxClaims, this.#takers.size);
     if (count === 0) return undefined;
     const includeSuspects = this.#suspectSlot.isFree(this.#notify);
@@ -240,11 +232,10 @@ export class Fetcher {
     if (candidates.length === 0) return sleepMs;
     // The takers that left during the read were told that nothing was written.
     if (this.#takers.size === 0) return undefined;
-    // A suspect is claimed on its own, after the items before it.
-    const suspectAt = candidates.findIndex(({ record }) => record.isSuspect);
-    if (suspectAt === 0 && !this.#suspectSlot.isFree(this.#notify)) return undefined;
-    if (suspectAt === 0 && this.#isolatesSuspects && this.#held > 0) return sleepMs;
-    const selected = suspectAt === -1 ? candidates : candidates.slice(0, Math.max(1, suspectAt));
+    // Another queue may have taken the slot during the read.
+    const isSlotFree = this.#suspectSlot.isFree(this.#notify);
+    const suspect = isSlotFree ? candidates.find(({ record }) => record.isSuspect) : undefined;
+    const selected = candidates.filter((candidate) => candidate === suspect || !candidate.record.isSuspect);
     const claiming = this.#claimAll(selected, layouts.own, session);
     this.#claiming.add(claiming);
     await claiming.finally(() => this.#claiming.delete(claiming));
@@ -336,21 +327,14 @@ export class Fetcher {
   /** Counts an item as held until the returned function is called or the session is lost. */
   #hold(isSuspect: boolean, session: Session): () => void {
     this.#held += 1;
-    if (isSuspect) {
-      this.#holdsSuspect = true;
-      this.#suspectSlot.take();
-    }
+    if (isSuspect) this.#suspectSlot.take();
     let isHeld = true;
     const end = (): void => {
       if (!isHeld) return;
       isHeld = false;
       session.signal.removeEventListener("abort", end);
       this.#held -= 1;
-      if (isSuspect) {
-        this.#holdsSuspect = false;
-        this.#suspectSlot.release();
-      }
-      if (this.#isolatesSuspects && this.#held === 0) this.#notify();
+      if (isSuspect) this.#suspectSlot.release();
     };
     session.signal.addEventListener("abort", end);
     return end;

@@ -4,7 +4,7 @@ import { bytesCodec, type Client, type KeyInfo, type KeyValue, op } from "../../
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import type { ChangedKey } from "../internal/watch-changes.ts";
 import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
-import type { ItemRecord, QueueLayout } from "./layout.ts";
+import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
 
 /** An item that can be claimed. */
@@ -90,11 +90,12 @@ export class Finder {
     if (ready.length < count && head.more) {
       ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
     }
-    // Sorting is stable: within a priority, due items come first, then ready items, each in key order.
-    const first = <T extends Omit<Candidate, "kv">>(items: T[]): T[] =>
-      items.sort((a, b) => a.record.priority - b.record.priority).slice(0, count);
-    const urgent = first(due.flatMap(({ entries }) => entries));
-    const candidates = first([...(await this.#withValues(urgent, deadline)), ...ready]);
+    // Sorting is stable, so the items of a priority stay in key order.
+    const urgent = due
+      .flatMap(({ entries }) => entries)
+      .sort((a, b) => a.record.priority - b.record.priority)
+      .slice(0, count);
+    const candidates = merge(await this.#withValues(urgent, deadline), ready).slice(0, count);
     const nextMs = Math.min(horizonMs, ...due.map(({ nextMs }) => nextMs));
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
     if (candidates.length === 0 && urgent.length > 0) return this.find(search);
@@ -158,4 +159,24 @@ export class Finder {
       return kv === undefined ? [] : [{ kv, record, layout }];
     });
   }
+}
+
+/** Merges due and ready items, each in delivery order. */
+function merge(due: readonly Candidate[], ready: readonly Candidate[]): Candidate[] {
+  const merged: Candidate[] = [];
+  let next = 0;
+  for (const item of due) {
+    while (next < ready.length && precedes(ready[next]!, item)) merged.push(ready[next++]!);
+    merged.push(item);
+  }
+  return [...merged, ...ready.slice(next)];
+}
+
+/**
+ * Within a priority, the item that was stored first is delivered first. An item that is postponed again and again thus
+ * goes to the back each time, and neither kind can starve the other.
+ */
+function precedes(ready: Candidate, due: Candidate): boolean {
+  if (ready.record.priority !== due.record.priority) return ready.record.priority < due.record.priority;
+  return due.layout.dueMsOf(due.kv.key) !== dueImmediately && ready.kv.createRevision < due.kv.createRevision;
 }

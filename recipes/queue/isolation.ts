@@ -1,8 +1,9 @@
 // Keeps an item that crashes its process from taking healthy items with it into the dead-letter queue.
 //
 // An expired claim does not show which of a consumer's items caused the crash, so it never dead-letters an item by
-// itself. Instead, items that keep losing their consumer become suspects. A client holds one suspect at a time, across
-// all queues, and a consumer processes no other item beside it. Only a suspect is dead-lettered after a crash.
+// itself. Instead, items that keep losing their consumer become suspects, and only a suspect is dead-lettered after a
+// crash. A client holds one suspect at a time, across all queues, which separates the culprit from the items that it took
+// down. Other items keep running beside a suspect: if it crashes them too, they become suspects and run apart from it.
 
 import { bytesCodec, type Client, compare, op } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
@@ -11,9 +12,15 @@ import { dueImmediately, type QueueLayout } from "./layout.ts";
 
 /**
  * Failures after which a crash makes an item a suspect. The first crash does not, unless attempts are running out:
- * isolation is slow, and most crashes have nothing to do with the items.
+ * suspects run one at a time, and most crashes have nothing to do with the items.
  */
 const suspectAfterFailures = 2;
+
+/**
+ * Deliveries beyond `maxAttempts` for a suspect that does not crash alone, because another item may be at fault. The
+ * number is limited, because in a busy queue the culprit is never alone.
+ */
+const maxExtraDeliveries = 3;
 
 /** The right to hold a suspect. */
 export class SuspectSlot {
@@ -53,17 +60,22 @@ export async function requeueAbandoned(
     .then(op.keys({ prefix: claimed }, { sort: { by: "createRevision" } }), op.keys({ prefix: claims }));
   const [items = [], owners = []] = (await read.commit({ signal })).responses;
   const owned = new Set(owners.map(({ key }) => key.slice(claims.length)));
-  for (const info of items) {
-    const { key, modRevision } = info;
-    const text = key.slice(claimed.length);
+  const abandoned = items.flatMap((info) => {
+    const text = info.key.slice(claimed.length);
     const record = layout.recordOf(info);
-    if (owned.has(text) || record === undefined) continue;
+    if (owned.has(text) || record === undefined) return [];
+    return [{ key: info.key, modRevision: info.modRevision, text, record }];
+  });
+  const maxFailures = abandoned.length === 1 ? maxAttempts : maxAttempts + maxExtraDeliveries;
+  // Suspects are moved first. Otherwise a concurrent sweep could find one without the items that crashed with it.
+  abandoned.sort((a, b) => Number(b.record.isSuspect) - Number(a.record.isSuspect));
+  for (const { key, modRevision, text, record } of abandoned) {
     const item = await client.kv.get(key, { codec: bytesCodec, signal });
     if (item?.modRevision !== modRevision) continue;
     const failures = record.failures + 1;
     const isSuspect = record.isSuspect || failures >= Math.min(suspectAfterFailures, maxAttempts - 1);
     const failed = { ...record, failures, isSuspect };
-    const isDeadLetter = record.isSuspect && failures >= maxAttempts;
+    const isDeadLetter = record.isSuspect && failures >= maxFailures;
     const next = isDeadLetter ? layout.deadLetterKey(failed) : layout.delayedKey(dueImmediately, failed);
     await client
       .txn()

@@ -15,10 +15,10 @@ import {
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
-import { anySignal, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
+import { anySignal, backoff, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
-import type { QueueContext } from "./context.ts";
+import type { QueueContext, Warn } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
 export interface Claim {
@@ -36,8 +36,16 @@ type Settlement = "done" | "fail" | "release";
 
 /** Maximum stored length of a failure reason, in characters. */
 const maxReason = 1000;
+const maxRequeueBackoffMs = 10_000;
 /** Ten years. */
-export const maxDelayMs = 315_360_000_000;
+const maxDelayMs = 315_360_000_000;
+
+/** Converts and validates the option `delay`. */
+export function toDelayMs(delay: Duration): number {
+  const ms = toMs(delay, "delay");
+  if (ms > maxDelayMs) throw new InvalidArgumentError(`invalid delay: expected at most ${maxDelayMs} ms, got ${ms}`);
+  return ms;
+}
 
 /** For settling in the background: an item whose settlement timed out would stay claimed as long as the session lives. */
 export const whileSessionLives = { timeout: Number.POSITIVE_INFINITY } as const;
@@ -83,8 +91,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /**
-   * Aborts when the item will be redelivered: the session has ended, or the consumer was closed and its grace period
-   * has elapsed. Reading `aborted` checks the session deadline first.
+   * Aborts when the item will be redelivered: the session has ended, the consumer's `runTimeout` has elapsed, or the
+   * consumer was closed and its grace period has elapsed. Reading `aborted` checks the session deadline first.
    */
   get signal(): AbortSignal {
     return this.#deadlineSignal.signal;
@@ -167,28 +175,25 @@ export class QueueItem<T = string> implements AsyncDisposable {
   ): Promise<void> {
     const waitOptions = checkCallOptions(options, ["delay"]);
     const { maxAttempts, retryMs } = this.#context;
-    const delayMs = toMs(options.delay ?? retryMs(this.attempt), "delay");
-    if (delayMs > maxDelayMs) {
-      throw new InvalidArgumentError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
-    }
-    await this.#fail(
-      reason,
-      this.attempt >= maxAttempts ? undefined : Math.round(this.#context.client.clock.wallMs() + delayMs),
-      waitOptions,
-    );
+    const dueMs = this.#dueAfter(options.delay ?? retryMs(this.attempt));
+    await this.#fail(reason, this.attempt >= maxAttempts ? undefined : dueMs, waitOptions);
   }
 
   /**
-   * Returns the item to the queue for immediate redelivery, without counting an attempt.
+   * Postpones the item without counting an attempt, for example after an HTTP 429 response. It is redelivered after
+   * `delay`, behind the items of its priority that are ready now. A consumer's handler may call this and then return.
    *
    * @throws {OwnershipLostError} The claim was lost.
    */
-  async release(options: CallOptions = {}): Promise<void> {
-    const { layout, record, value } = this.#claim;
-    const txn = this.#context.client
-      .txn()
-      .then(...layout.store(layout.delayedKey(dueImmediately, record), record, value));
-    await this.#settle("release", options, (deadline) => this.#commit("release", txn, deadline));
+  async release(
+    options: {
+      /** Delay before the redelivery, at most ten years. Default: the queue's `retry.backoff`. */
+      readonly delay?: Duration | undefined;
+    } & CallOptions = {},
+  ): Promise<void> {
+    const waitOptions = checkCallOptions(options, ["delay"]);
+    const dueMs = this.#dueAfter(options.delay ?? this.#context.retryMs(1));
+    await this.#release({ ...this.#claim.record, undecodableSinceMs: undefined }, dueMs, waitOptions);
   }
 
   /** Releases the item unless it is settled. */
@@ -206,14 +211,41 @@ export class QueueItem<T = string> implements AsyncDisposable {
     await this.#fail(reason, undefined, whileSessionLives);
   }
 
-  /** @internal Releases the item unless a settlement in flight succeeds. Failures become process warnings. */
+  /** @internal Postpones an item that has been undecodable since `sinceMs`, without counting an attempt. */
+  async postponeUndecodable(sinceMs: number, delayMs: number): Promise<void> {
+    const record = { ...this.#claim.record, undecodableSinceMs: sinceMs };
+    await this.#release(record, this.#dueAfter(delayMs), whileSessionLives);
+  }
+
+  /**
+   * @internal Returns the item to the head of the queue, unless a settlement in flight succeeds. Failures become process
+   * warnings.
+   */
   async abandon(): Promise<void> {
     if (this.#settling !== undefined) await this.#settling;
     if (this.#isSettled) return;
-    await this.release(whileSessionLives).catch((error) => {
+    await this.#release(this.#claim.record, dueImmediately, whileSessionLives).catch((error) => {
       const text = `failed to release ${this.#subject}: ${reasonOf(error)}; it is redelivered when the session ends`;
       process.emitWarning(text, "QuorateJobWarning");
     });
+  }
+
+  /**
+   * @internal Repeats `settle` until the item is settled or `signal` aborts. Even permanent errors, such as a full store,
+   * are retried, because the item would otherwise stay claimed as long as the session lives.
+   */
+  async requeue(settle: () => Promise<void>, warn: Warn, signal?: AbortSignal): Promise<void> {
+    for (let attempt = 1; !this.#isSettled; attempt++) {
+      try {
+        await settle();
+      } catch (error) {
+        // The claim is gone, so the item is redelivered.
+        if (this.#isSettled) return;
+        warn(error, `failed to requeue ${this.#subject}: ${reasonOf(error)}`);
+        await backoff(this.#context.client, attempt + 3, signal, { maxMs: maxRequeueBackoffMs });
+        if (signal?.aborted) return;
+      }
+    }
   }
 
   /** @internal Aborts {@link signal}. */
@@ -243,11 +275,21 @@ export class QueueItem<T = string> implements AsyncDisposable {
     return `item ${this.id} of queue ${this.#context.name}`;
   }
 
+  #dueAfter(delay: Duration): number {
+    return Math.floor(this.#context.client.clock.wallMs() + toDelayMs(delay));
+  }
+
+  async #release(record: ItemRecord, dueMs: number, options: CallOptions): Promise<void> {
+    const { layout, value } = this.#claim;
+    const txn = this.#context.client.txn().then(...layout.store(layout.delayedKey(dueMs, record), record, value));
+    await this.#settle("release", options, (deadline) => this.#commit("release", txn, deadline));
+  }
+
   /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
   async #fail(reason: unknown, dueMs: number | undefined, options: CallOptions): Promise<void> {
     const { layout, value } = this.#claim;
     // The handler failed without crashing the process, so the item is no longer suspected of causing crashes.
-    const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false };
+    const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false, undecodableSinceMs: undefined };
     const key = dueMs === undefined ? layout.deadLetterKey(record) : layout.delayedKey(dueMs, record);
     const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
     // The default codec rejects lone surrogates, which a truncated text may contain.

@@ -10,8 +10,9 @@
 //   <state>reasons/<id>                      the reason for an item's last failure
 //   <state>ids/<id>                          the key of the item with a custom ID; empty and leased once it is done
 //   <state>writers/...                       idempotency keys, see values/idempotent-writer.ts
-// A tag is `-<generated ID>` or `=<custom ID>`, and a record is `<priority>-<failures>[s]<tag>`, where `s` marks a
-// suspect. The double slash separates the state from the keys of nested queue names.
+// A tag is `-<generated ID>` or `=<custom ID>`, and a record is `<priority>-<failures>[s][u<time>]<tag>`, where `s`
+// marks a suspect and `u` an item that could not be decoded. The double slash separates the state from the keys of
+// nested queue names.
 
 import { createHash } from "node:crypto";
 import { bytesCodec, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
@@ -37,20 +38,22 @@ export interface ItemRecord {
   readonly priority: number;
   /** Number of failed deliveries. */
   readonly failures: number;
-  /** Whether the item may have crashed its consumer and must be processed in isolation; see isolation.ts. */
+  /** Whether the item may have crashed its consumer and must not run beside another such item; see isolation.ts. */
   readonly isSuspect: boolean;
+  /** When a consumer first failed to decode the item, in Unix milliseconds, unless one has decoded it since. */
+  readonly undecodableSinceMs?: number | undefined;
 }
 
 export type ItemState = "ready" | "delayed" | "claimed" | "deadLetter";
 
-/** Due time of requeued items, which is in the past on every consumer's clock. */
+/** Due time of items that keep their place at the head of the queue. It is in the past on every consumer's clock. */
 export const dueImmediately = 0;
 
 export const maxPriority = 99_999;
 export const defaultPriority = 100;
 
 const readyForm = /^(\d{5})\/(\d{16})(?:([-=])([^/]+))?$/;
-const recordForm = /^(\d{5})-(\d+)(s?)([-=])(.+)$/;
+const recordForm = /^(\d{5})-(\d+)(s?)(?:u(\d+))?([-=])(.+)$/;
 
 const digits = (value: number | bigint, length: number): string => String(value).padStart(length, "0");
 
@@ -135,7 +138,8 @@ export class QueueLayout {
   delayedKey = (dueMs: number, record: ItemRecord): string =>
     `${this.delayedStart(dueMs)}${nextOrder(this.#clock)}/${recordText(record)}`;
 
-  deadLetterKey = (record: ItemRecord): string => this.deadLetters + recordText({ ...record, isSuspect: false });
+  deadLetterKey = (record: ItemRecord): string =>
+    this.deadLetters + recordText({ ...record, isSuspect: false, undecodableSinceMs: undefined });
 
   reasonKey = (record: ItemRecord): string => this.reasons + (record.hasCustomId ? tagOf(record) : record.id);
 
@@ -181,11 +185,7 @@ export class QueueLayout {
 
   /** Returns the record of an item in any state, or `undefined` for an unrelated key. */
   recordOf({ key, createRevision }: Pick<KeyInfo, "key" | "createRevision">): ItemRecord | undefined {
-    if (key.startsWith(this.state)) {
-      const [, priority, failures, suspect, sign, id] = recordForm.exec(key.slice(key.lastIndexOf("/") + 1)) ?? [];
-      const tag = id === undefined ? undefined : parseTag(sign!, id);
-      return tag && { ...tag, priority: Number(priority), failures: Number(failures), isSuspect: suspect === "s" };
-    }
+    if (key.startsWith(this.state)) return parseRecord(key.slice(key.lastIndexOf("/") + 1));
     const [, priority, , sign = "-", id] = this.#matchReady(key) ?? [];
     if (priority === undefined) return undefined;
     // Untagged keys are reused once a priority is empty, so their ID also includes the create revision.
@@ -203,8 +203,24 @@ export class QueueLayout {
 
 const tagOf = ({ id, hasCustomId }: ItemRecord): string => (hasCustomId ? `=${encodeURIComponent(id)}` : `-${id}`);
 
-export const recordText = (record: ItemRecord): string =>
-  `${digits(record.priority, 5)}-${record.failures}${record.isSuspect ? "s" : ""}${tagOf(record)}`;
+export function recordText(record: ItemRecord): string {
+  const suspect = record.isSuspect ? "s" : "";
+  const undecodable = record.undecodableSinceMs === undefined ? "" : `u${record.undecodableSinceMs}`;
+  return `${digits(record.priority, 5)}-${record.failures}${suspect}${undecodable}${tagOf(record)}`;
+}
+
+function parseRecord(text: string): ItemRecord | undefined {
+  const [, priority, failures, suspect, undecodable, sign, id] = recordForm.exec(text) ?? [];
+  const tag = id === undefined ? undefined : parseTag(sign!, id);
+  if (tag === undefined) return undefined;
+  return {
+    ...tag,
+    priority: Number(priority),
+    failures: Number(failures),
+    isSuspect: suspect === "s",
+    undecodableSinceMs: undecodable === undefined ? undefined : Number(undecodable),
+  };
+}
 
 function parseTag(sign: string, text: string): Pick<ItemRecord, "id" | "hasCustomId"> | undefined {
   if (sign === "-") return { id: text, hasCustomId: false };

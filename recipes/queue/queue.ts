@@ -13,21 +13,21 @@ import {
   type RetryOptions,
   stringCodec,
 } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { encodeValue, toMs } from "../../sdk/internal.ts";
-import { reasonOf } from "../errors.ts";
 import { SharedWriters } from "../internal/batcher.ts";
+import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import { retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
-import type { QueueContext } from "./context.ts";
+import { type QueueContext, type Warn, warnProcess } from "./context.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
+import { Decoder } from "./decoder.ts";
 import { Fetcher } from "./fetcher.ts";
-import { type Claim, maxDelayMs, QueueItem } from "./item.ts";
+import { type QueueItem, toDelayMs } from "./item.ts";
 import { defaultPriority, generateId, maxPriority } from "./layout.ts";
 import { LayoutSelector, type Layouts } from "./layout-selector.ts";
 import { removeItem } from "./lookup.ts";
@@ -45,10 +45,15 @@ export interface QueueOptions<T> {
   readonly codec?: Codec<T>;
   /**
    * Redelivery of failed items. After `maxAttempts` deliveries (default: 5) an item is dead-lettered. If the last one ends
-   * in a crash that other items may have caused, the item gets one more delivery, in isolation. `backoff` (default:
-   * `"1s"`) grows to at most 1 hour.
+   * in a crash that other items may have caused, the item gets up to three more. `backoff` (default: `"1s"`) grows to at
+   * most 1 hour.
    */
   readonly retry?: Pick<RetryOptions, "maxAttempts" | "backoff">;
+  /**
+   * How long an item that the codec rejects is redelivered, without counting attempts, before it is dead-lettered. It
+   * should outlast a rolling deploy, during which only the new workers can decode new kinds of items. Default: `"30m"`.
+   */
+  readonly decodeTimeout?: Duration | undefined;
   /**
    * The session that claims are attached to. When it ends, its items are redelivered. Default: the client's shared
    * session.
@@ -111,13 +116,14 @@ const addOptionNames = ["id", "priority", "delay"];
 export class Queue<T = string> {
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
-  /** Items that reached `retry.maxAttempts` or could not be decoded. They can be listed, retried or discarded. */
+  /** Items that reached `retry.maxAttempts` or `decodeTimeout`. They can be listed, retried or discarded. */
   readonly deadLetters: DeadLetterQueue<T>;
   readonly #codec: Codec<T>;
   readonly #context: QueueContext;
   readonly #producer: Producer;
   readonly #producerName: string;
   readonly #fetcher: Fetcher;
+  readonly #decoder: Decoder<T>;
 
   /**
    * Sends no requests.
@@ -132,11 +138,11 @@ export class Queue<T = string> {
     ...options: string extends T ? [options?: QueueOptions<T>] : [needsCodec: never]
   );
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
-    checkOptions(options, ["codec", "retry", "session", "idRetention", "keyLayout"], "Queue");
+    checkOptions(options, ["codec", "retry", "decodeTimeout", "session", "idRetention", "keyLayout"], "Queue");
     checkChoice(options.keyLayout, ["prefix", "go"], "keyLayout");
     checkOptions(options.retry, ["maxAttempts", "backoff"], "retry");
     const { maxAttempts = 5, backoff = "1s" } = options.retry ?? {};
-    const { idRetention } = options;
+    const { idRetention, decodeTimeout = rollingDeployMs } = options;
     if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
       throw new InvalidArgumentError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
     }
@@ -152,7 +158,8 @@ export class Queue<T = string> {
     this.#context = { name, client, sessions, layouts, maxAttempts, retryMs, idLeases };
     this.#producer = new Producer(this.#context);
     this.#producerName = `${options.keyLayout} ${name}`;
-    this.#fetcher = new Fetcher(this.#context, { isolatesSuspects: false });
+    this.#fetcher = new Fetcher(this.#context);
+    this.#decoder = new Decoder(this.#context, this.#codec, toMs(decodeTimeout, "decodeTimeout"));
     this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
   }
 
@@ -193,9 +200,7 @@ export class Queue<T = string> {
     if (idOf !== undefined && typeof idOf !== "function") {
       throw new InvalidArgumentError("invalid id: addAll expects a function that returns the ID of a value");
     }
-    const delayMs = toMs(delay, "delay");
-    if (delayMs > maxDelayMs)
-      throw new InvalidArgumentError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
+    const delayMs = toDelayMs(delay);
     const dueMs = delayMs === 0 ? undefined : Math.round(this.#context.client.clock.wallMs() + delayMs);
     const items = [...values].map((value, index) => {
       const id = idOf === undefined ? generateId(this.#context.client.random) : checkedId(idOf(value, index));
@@ -230,19 +235,19 @@ export class Queue<T = string> {
    * @throws {ClosedError} The client is closed.
    */
   take(options: CallOptions = {}): Promise<QueueItem<T>> {
-    return this.#take(this.#fetcher, options);
+    return this.#take(this.#fetcher, options, warnProcess);
   }
 
   /**
    * Calls `body` for each item, `concurrency` at a time, until the consumer is closed. An item is acknowledged when
-   * `body` returns and failed when it throws.
+   * `body` returns and failed when it throws, unless `body` has settled it, for example with {@link QueueItem.release}.
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
-    const fetcher = new Fetcher(this.#context, { isolatesSuspects: true });
+    const fetcher = new Fetcher(this.#context);
     const source = {
       timing: this.#context.client,
       work: this.#context.client.work,
-      take: () => this.#take(fetcher, {}),
+      take: (warn: Warn) => this.#take(fetcher, {}, warn),
       close: () => fetcher.close(),
     };
     return new Consumer(this.name, source, body, options);
@@ -279,29 +284,15 @@ export class Queue<T = string> {
     );
   }
 
-  #take(fetcher: Fetcher, options: CallOptions): Promise<QueueItem<T>> {
+  #take(fetcher: Fetcher, options: CallOptions, warn: Warn): Promise<QueueItem<T>> {
     const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
       for (;;) {
-        const item = await this.#decode(await fetcher.take(deadline), deadline);
+        const item = await this.#decoder.decode(await fetcher.take(deadline), deadline, warn);
         if (item !== undefined) return item;
       }
     };
     const subject = `an item in queue ${this.name}`;
     return waitForOthers(this.#context.client, subject, options, next);
-  }
-
-  /** Decodes a claimed item. If decoding fails, dead-letters it and returns `undefined`. */
-  async #decode(claim: Claim, deadline: WaitDeadline): Promise<QueueItem<T> | undefined> {
-    try {
-      return new QueueItem(this.#context, claim, await this.#codec.decode(claim.value));
-    } catch (error) {
-      process.emitWarning(
-        `failed to decode item ${claim.record.id} of queue ${this.name}; moving it to the dead-letter queue: ${reasonOf(error)}`,
-        "QuorateJobWarning",
-      );
-      await raceAbort(new QueueItem(this.#context, claim, undefined).deadLetter(error), deadline.cleanupSignal);
-      return undefined;
-    }
   }
 
   #encode(value: T): Uint8Array {

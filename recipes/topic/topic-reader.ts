@@ -19,6 +19,7 @@ import {
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { reasonOf } from "../errors.ts";
+import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import {
   backoff,
   isRetryable,
@@ -52,7 +53,11 @@ export interface TopicReadOptions {
    * outages only pause the reader. Default: `"30s"`.
    */
   readonly timeout?: Duration | undefined;
-  /** Called for messages that the codec cannot decode, which are skipped. Default: a process warning. */
+  /**
+   * Called for messages that the codec cannot decode, which are skipped. For 30 minutes, a named reader does not save a
+   * position beyond such a message, so that a newer version that replaces it receives the message. Default: a process
+   * warning.
+   */
   readonly onInvalid?: (error: unknown, position: bigint) => void;
   /**
    * Called with the number of messages that expired before this reader got them, for example to rebuild a cache. The
@@ -91,6 +96,15 @@ interface Step {
   readonly missed?: number;
 }
 
+/** Keeps the saved position before messages that could not be decoded. */
+interface Hold {
+  readonly cursor: Cursor;
+  /** Monotonic time. */
+  readonly untilMs: number;
+}
+
+/** Messages that fail within this time share a hold, which limits the number of holds. */
+const holdSpacingMs = 60_000;
 /** Keys per list request. The server sorts all retained messages for each one, so a backlog needs large pages. */
 const maxListedKeys = 20_000;
 /** Messages per read, within the server's default of 128 operations per transaction. */
@@ -132,6 +146,8 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   /** The position after the last message that was received from the server. */
   #received: Cursor = { position: 0n, count: 0 };
   #saved: Cursor | undefined;
+  /** In the order of their positions. */
+  #holds: Hold[] = [];
   #hasSaveFailed = false;
   #saving: Promise<void> | undefined;
 
@@ -229,11 +245,13 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       const { cursor, kv, missed = 0 } = step;
       if (missed > 0) await this.#reportMissed(missed);
       this.#waiting.shift();
+      const before: Cursor = this.#returned;
       this.#returned = cursor;
       if (kv === undefined) continue;
       try {
         return { done: false, value: { position: kv.createRevision, value: await this.#codec.decode(kv.value) } };
       } catch (error) {
+        this.#hold(before);
         this.#reportInvalid(error, kv.createRevision);
       }
     }
@@ -246,6 +264,13 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     warn(
       `${reader} of topic ${this.#name} missed ${count} expired message(s); increase the retention, or handle onMissed`,
     );
+  }
+
+  #hold(cursor: Cursor): void {
+    if (this.#options.name === undefined) return;
+    const untilMs = this.#client.clock.nowMs() + rollingDeployMs;
+    const last = this.#holds.at(-1);
+    if (last === undefined || untilMs - last.untilMs >= holdSpacingMs) this.#holds.push({ cursor, untilMs });
   }
 
   #reportInvalid(error: unknown, position: bigint): void {
@@ -394,13 +419,19 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   }
 
   get #isSaved(): boolean {
-    return this.#read === undefined || this.#read === this.#saved;
+    return this.#read === undefined || this.#cursorToSave() === this.#saved;
+  }
+
+  #cursorToSave(): Cursor | undefined {
+    const nowMs = this.#client.clock.nowMs();
+    this.#holds = this.#holds.filter(({ untilMs }) => untilMs > nowMs);
+    return this.#holds[0]?.cursor ?? this.#read;
   }
 
   async #save(): Promise<void> {
     const { signal } = this.#closed;
     for (let attempt = 1; !this.#isSaved && !signal.aborted; ) {
-      const cursor = this.#read!;
+      const cursor = this.#cursorToSave()!;
       try {
         await this.#store(cursor, signal);
         this.#saved = cursor;

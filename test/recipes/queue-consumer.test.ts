@@ -4,10 +4,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { OwnershipLostError, openSession, Queue, type QueueItem } from "../../recipes/index.ts";
-import type { Client } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
-import { waitFor } from "../support/wait.ts";
-import { assertDelivers, emptyCounts } from "./queue-support.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { assertDelivers, crash, emptyCounts } from "./queue-support.ts";
 import { connectThroughProxy, eachTarget, isSettled } from "./support.ts";
 
 /** A handler whose calls run until the test finishes them. */
@@ -23,14 +22,6 @@ class Handlers {
     waitFor(`exactly ${values} run`, () => String([...this.running.keys()].sort()) === String(values));
 
   finish = (value: string): void => this.running.get(value)!.finish();
-}
-
-/** Claims `count` items and lets their session expire. */
-async function crash(client: Client, name: string, count: number): Promise<void> {
-  const session = await openSession(client, { ttl: "60s" });
-  const queue = new Queue(client, name, { session });
-  for (let taken = 0; taken < count; taken++) await queue.take();
-  await client.lease.revoke(session.id);
 }
 
 eachTarget((world) => {
@@ -126,7 +117,7 @@ eachTarget((world) => {
   });
 });
 
-simulate("a suspect runs alone in its consumer, and one at a time across queues", async (world) => {
+simulate("suspects run one at a time, across queues", async (world) => {
   const client = await world.connect();
   const [name, otherName] = ["mails", "sms"];
   const queue = new Queue(client, name, { retry: { maxAttempts: 1 } });
@@ -141,19 +132,20 @@ simulate("a suspect runs alone in its consumer, and one at a time across queues"
   await client.lease.revoke(session.id);
   await waitFor("both are requeued", async () => (await queue.inspect()).delayed === 2);
   await queue.add("next");
-  handlers.finish("running");
-  await handlers.waitFor("suspect 1");
+  await handlers.waitFor("next", "running", "suspect 1");
+  for (const value of ["next", "running"]) handlers.finish(value);
 
   await other.addAll(["other suspect", "other"]);
   await crash(await world.connect(), otherName, 1);
   other.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
   await handlers.waitFor("other", "suspect 1");
-  handlers.finish("suspect 1");
-  await handlers.waitFor("other", "suspect 2");
-  handlers.finish("suspect 2");
-  await handlers.waitFor("next", "other");
   handlers.finish("other");
-  await handlers.waitFor("next", "other suspect");
-  for (const value of ["next", "other suspect"]) handlers.finish(value);
+  const suspects = new Set(["suspect 1", "suspect 2", "other suspect"]);
+  while (suspects.size > 0) {
+    await sleep(1000);
+    const [value = "", ...more] = handlers.running.keys();
+    assert.deepEqual([suspects.delete(value), more], [true, []]);
+    handlers.finish(value);
+  }
   await handlers.waitFor();
 });

@@ -32,7 +32,7 @@ eachTarget((world) => {
       // first read, whereas one that is already watching does so after a random delay, and only for a pending `take`.
       const sweeper = new Queue(client, queue.name);
       await sweeper.take({ timeout: 0 }).then(
-        (item) => item.release(),
+        (item) => item.release({ delay: 0 }),
         (error) => assert.equal(error.code, "TIMEOUT"),
       );
       assert.equal((await queue.inspect()).claimed, 0);

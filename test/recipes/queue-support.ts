@@ -1,6 +1,7 @@
 // Helpers for the queue tests.
 import assert from "node:assert/strict";
-import type { Queue } from "../../recipes/index.ts";
+import { openSession, Queue } from "../../recipes/index.ts";
+import type { Client } from "../../sdk/index.ts";
 
 export const emptyCounts = { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 } as const;
 
@@ -12,4 +13,12 @@ export async function assertDelivers(queue: Queue, expected: readonly string[]):
     await item.done();
   }
   await assert.rejects(queue.take({ timeout: 0 }), { code: "TIMEOUT" });
+}
+
+/** Claims `count` items and lets their session expire. */
+export async function crash(client: Client, name: string, count: number): Promise<void> {
+  const session = await openSession(client, { ttl: "60s" });
+  const queue = new Queue(client, name, { session });
+  for (let taken = 0; taken < count; taken++) await queue.take();
+  await client.lease.revoke(session.id);
 }

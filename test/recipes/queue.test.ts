@@ -272,7 +272,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     const codec = jsonCodec(z.object({ to: z.string() }));
-    const queue = new Queue(client, name, { codec, retry: { maxAttempts: 1 } });
+    const queue = new Queue(client, name, { codec, decodeTimeout: 0 });
     await client.kv.put(`${name}/00100/0000000000000000`, "not json");
     const taking = queue.take({ timeout: "30s" });
     await waitFor("it is put aside", async () => (await queue.inspect()).deadLetters === 1);

@@ -1,0 +1,59 @@
+// Decodes claimed items. A consumer cannot tell an invalid item from one that a newer version has added, so it leaves the
+// item to other consumers for a while. That uses no attempts: they last for seconds, and a deploy takes minutes.
+
+import { type Codec, CodecError } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
+import { reasonOf } from "../errors.ts";
+import type { WaitDeadline } from "../internal/waiting.ts";
+import type { QueueContext, Warn } from "./context.ts";
+import { type Claim, QueueItem } from "./item.ts";
+
+/** Bounds of the delay before the next delivery, which is half the time since the first failure. */
+const retryDelay = { minMs: 1000, maxMs: 60_000 } as const;
+/** Minimum interval between the warnings about postponed items, of which a deploy can produce thousands. */
+const warningIntervalMs = 60_000;
+
+export class Decoder<T> {
+  readonly #context: QueueContext;
+  readonly #codec: Codec<T>;
+  readonly #timeoutMs: number;
+  #warnedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(context: QueueContext, codec: Codec<T>, timeoutMs: number) {
+    this.#context = context;
+    this.#codec = codec;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Returns `undefined` if the item cannot be decoded. It is then postponed or dead-lettered. */
+  async decode(claim: Claim, deadline: WaitDeadline, warn: Warn): Promise<QueueItem<T> | undefined> {
+    try {
+      return new QueueItem(this.#context, claim, await this.#codec.decode(claim.value));
+    } catch (error) {
+      await raceAbort(this.#reject(claim, error, warn), deadline.cleanupSignal);
+      return undefined;
+    }
+  }
+
+  #reject(claim: Claim, error: unknown, warn: Warn): Promise<void> {
+    const { client, name } = this.#context;
+    const item = new QueueItem(this.#context, claim, undefined);
+    const report = (action: string): void => {
+      const text = `failed to decode item ${item.id} of queue ${name}; ${action}: ${reasonOf(error)}`;
+      warn(new CodecError(text, { cause: error }), text);
+    };
+    const nowMs = Math.floor(client.clock.wallMs());
+    const sinceMs = claim.record.undecodableSinceMs ?? nowMs;
+    const remainingMs = sinceMs + this.#timeoutMs - nowMs;
+    if (remainingMs <= 0) {
+      report("moving it to the dead-letter queue");
+      return item.requeue(() => item.deadLetter(error), warn);
+    }
+    if (client.clock.nowMs() - this.#warnedAtMs >= warningIntervalMs) {
+      this.#warnedAtMs = client.clock.nowMs();
+      report("leaving it to other workers until decodeTimeout elapses");
+    }
+    const backoffMs = Math.min(Math.max((nowMs - sinceMs) / 2, retryDelay.minMs), retryDelay.maxMs);
+    return item.requeue(() => item.postponeUndecodable(sinceMs, Math.min(backoffMs, remainingMs)), warn);
+  }
+}
