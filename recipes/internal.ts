@@ -1,5 +1,8 @@
 // The parts of the recipes that the server's tools use, but that are not public. The packages do not export it.
-export { parseConfigDocument, parseValue } from "./config/config-value.ts";
+export { requirePath } from "./config/check-paths.ts";
+export { parsePath, pathText } from "./config/config-path.ts";
+export { decodeText, parseConfigDocument, parseSetting } from "./config/config-value.ts";
+export { findQuotedPath } from "./config/releases/release-edits.ts";
 export { encryptionKeysVariable, splitKeys } from "./config/releases/release-secrets.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";

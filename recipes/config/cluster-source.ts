@@ -173,8 +173,10 @@ class ClusterFeed implements LiveFeed {
 async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<ConfigSourceState, "revision">> {
   const [value] = values.values();
   if (value === undefined) return { tree: {}, problems: [] };
+  const text = textOf(value);
+  if (text === undefined) return { tree: {}, problems: [{ path: [], message: "expected UTF-8 text" }] };
   try {
-    return { ...(await parseDocument(textOf(value) ?? "")), problems: [] };
+    return { ...(await parseDocument(text)), problems: [] };
   } catch (error) {
     return { tree: {}, problems: [{ path: [], message: reasonOf(error) }] };
   }

@@ -5,7 +5,7 @@ import { brand } from "../../sdk/internal/copies.ts";
 
 /** One validation problem in a configuration. */
 export interface ConfigIssue {
-  /** Dot-separated path of the value; empty for the root. */
+  /** Path of the value, such as `db.port` or `limits."a.example.com"`; empty for the root. */
   readonly path: string;
   readonly message: string;
   /** Where the problem was found: the source that supplied the value, or the schema that objects to a release. */

@@ -41,7 +41,7 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
 
 /** One changed value. */
 export interface ConfigDifference {
-  /** Dot-separated path of the value. */
+  /** Path of the value, such as `db.port` or `limits."a.example.com"`. */
   readonly path: string;
   /** The old value, with secrets masked. */
   readonly before: unknown;

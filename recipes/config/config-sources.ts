@@ -6,7 +6,7 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Timing } from "../internal/waiting.ts";
 import type { ConfigError } from "./config-error.ts";
 import { type ConfigTree, isTree, type Path, pathId, problemOf } from "./config-tree.ts";
-import { parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
+import { decodeText, parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
 
 /**
  * An entry of {@link ConfigOptions.sources}. Create one with {@link defaultsSource}, {@link fileSource},
@@ -153,19 +153,30 @@ export function fileSource(
 ): ConfigSource {
   checkOptions(options, ["optional", "parse"], "fileSource");
   return staticSource(`file ${path}`, async () => {
-    let text: string;
+    let text: string | undefined;
     try {
-      text = await readFile(path, "utf8");
+      text = decodeText(await readFile(path));
     } catch (error) {
       if (options.optional && (error as NodeJS.ErrnoException).code === "ENOENT") return emptyState;
       throw error;
     }
+    if (text === undefined) throw new TypeError("the file is not UTF-8 text; convert it");
     if (options.parse === undefined) return { ...(await parseDocument(text)), problems: [], revision: noRevision };
     // Strip the byte order mark that some editors write.
-    const parsed = options.parse(text.replace(/^\uFEFF/, ""));
+    const parsed = parseWith(options.parse, text.replace(/^\uFEFF/, ""));
     if (!isTree(parsed)) throw new TypeError(`invalid config file ${path}: expected an object`);
     return { tree: parsed, problems: [], revision: noRevision };
   });
+}
+
+/** The errors of most parsers quote the text, which may contain secrets, so only the name and the line are kept. */
+function parseWith(parse: (text: string) => unknown, text: string): unknown {
+  try {
+    return parse(text);
+  } catch (error) {
+    const { name = "an error", line } = (error ?? {}) as { name?: string; line?: unknown };
+    throw new TypeError(`\`parse\` threw ${name}${typeof line === "number" ? ` in line ${line}` : ""}`);
+  }
 }
 
 const emptyState: ConfigSourceState = { tree: {}, problems: [], revision: noRevision };

@@ -1,18 +1,18 @@
-// Merging, comparing, masking and freezing of unvalidated configuration trees. A path is an array of property names and
-// is displayed with dots.
+// Merging, comparing, masking and freezing of unvalidated configuration trees.
 import { isDeepStrictEqual } from "node:util";
+import { anyName, type Path, type Pattern, parseStoredPattern, pathText } from "./config-path.ts";
+
+export { type Path, pathText };
 
 /** Unvalidated configuration: an object whose values are nested objects or other JSON values. */
 export interface ConfigTree {
   readonly [name: string]: unknown;
 }
 
-export type Path = readonly string[];
-
-export const pathText = (path: Path): string => path.join(".");
-
 /** Property names that would allow prototype pollution. */
 const forbidden: ReadonlySet<string> = new Set(["__proto__", "constructor", "prototype"]);
+
+export const isReserved = (name: string): boolean => forbidden.has(name);
 
 /** Returns why a path is invalid, or `undefined` if it is valid. */
 export function problemOf(path: Path): string | undefined {
@@ -113,17 +113,17 @@ export const pathId = (path: Path): string => JSON.stringify(path);
 
 /**
  * Matches paths against patterns such as `db.password` or `services.*.token`. A pattern also matches all descendants.
- * A name with dots, such as the key `"db.password"`, matches as it is displayed too.
+ * The key `"db.password"` also matches the pattern without the quotes, so that forgetting them unmasks no secret.
  */
 export class PathPatterns {
   /** A tree, so that a match does not take longer with many patterns: applications register them. */
   readonly #root: PatternNode = { isEnd: false, children: new Map() };
 
   constructor(patterns: readonly (string | Path)[]) {
-    for (const pattern of patterns) this.add(typeof pattern === "string" ? pattern.split(".") : pattern);
+    for (const pattern of patterns) this.add(typeof pattern === "string" ? parseStoredPattern(pattern) : pattern);
   }
 
-  add(path: Path): void {
+  add(path: Pattern): void {
     let node = this.#root;
     for (const name of path) {
       if (!node.children.has(name)) node.children.set(name, { isEnd: false, children: new Map() });
@@ -147,18 +147,18 @@ export class PathPatterns {
       if (node === undefined || node.isEnd) return node !== undefined;
       const name = path[depth];
       if (name === undefined) return mayBeLonger && node.children.size > 0;
-      return visit(node.children.get(name), depth + 1) || (name !== "*" && visit(node.children.get("*"), depth + 1));
+      return visit(node.children.get(name), depth + 1) || visit(node.children.get(anyName), depth + 1);
     };
     return (
       visit(this.#root, 0) ||
-      (path.some((name) => name.includes(".")) && this.#matches(pathText(path).split("."), mayBeLonger))
+      (path.some((name) => name.includes(".")) && this.#matches(path.join(".").split("."), mayBeLonger))
     );
   }
 }
 
 interface PatternNode {
   isEnd: boolean;
-  readonly children: Map<string, PatternNode>;
+  readonly children: Map<Pattern[number], PatternNode>;
 }
 
 /** Placeholder for secret values. */

@@ -1,4 +1,5 @@
 // Lossless parsing of configuration values: a string is converted only if no information is lost.
+import { isUtf8 } from "node:buffer";
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
 import {
@@ -11,6 +12,13 @@ import {
   valueAt,
   withValueAt,
 } from "./config-tree.ts";
+import {
+  describeDuplicateKey,
+  describeEnvFile,
+  describeJsonError,
+  describeYamlError,
+  lineAt,
+} from "./document-errors.ts";
 
 /**
  * The other reading of values that were parsed from text, by `pathId`. Text does not say whether `483920` is a number
@@ -82,24 +90,29 @@ async function readDocument(source: string): Promise<{ readonly tree: ConfigTree
   // Strip the byte order mark that some editors write.
   const text = source.replace(/^\uFEFF/, "");
   // Malformed JSON is often valid YAML with another meaning, so it is never parsed as YAML.
-  const { typed, literal } = /^\s*\{/.test(text) ? readJson(text) : await readYaml(text);
-  if (!isTree(typed)) throw invalidDocument("");
+  const { typed, literal } = isJsonLike(text) ? readJson(text) : await readYaml(text);
+  if (!isTree(typed)) throw invalidDocument(describeEnvFile(text) ?? "the document has no keys at its top level");
   const paths = findPaths(literal, (inner, path) => typeof inner === "string" && inner !== valueAt(typed, path));
   const scalars = paths.map((path) => ({ path, text: valueAt(literal, path) as string, value: valueAt(typed, path) }));
   return { tree: typed, scalars };
 }
 
-const invalidDocument = (detail: string): ConfigError =>
-  ConfigError.of([{ path: "", message: `expected a JSON object or a YAML mapping${detail}` }]);
+/** Whether the text starts with a brace, possibly after comments in the style of JavaScript. */
+const isJsonLike = (text: string): boolean =>
+  /^\s*\{/.test(text) || (/^\s*\/[/*]/.test(text) && /(^|\*\/)[ \t]*\{/m.test(text));
+
+const invalidDocument = (reason: string): ConfigError =>
+  ConfigError.of([{ path: "", message: `expected a JSON object or a YAML mapping: ${reason}` }]);
 
 /** How the JSON serializers of other languages print floats: `1.0`, `1e-07` and `1.0E10`. */
 const serializedFloat = /^-?(\d{1,15}\.0|\d(\.\d{1,16})?(e[+-]|E[+-]?)\d+)$/;
 
 function readJson(text: string): Readings {
   const typed = parseValue(text);
+  if (!isTree(typed)) throw invalidDocument(describeJsonError(text));
   const isChanged = (token: string): boolean =>
     isOutOfRange(token) || (String(Number(token)) !== token && !serializedFloat.test(token));
-  return { typed, literal: isTree(typed) ? parseQuoting(text, isChanged) : undefined };
+  return { typed, literal: parseQuoting(text, isChanged) };
 }
 
 async function readYaml(text: string): Promise<Readings> {
@@ -107,7 +120,8 @@ async function readYaml(text: string): Promise<Readings> {
   const document = yaml.parseDocument(text, { merge: true, stringKeys: true, logLevel: "error" });
   // The parser's messages quote the text, which may contain secrets. An unknown tag is only a warning to the parser.
   const [error] = [...document.errors, ...document.warnings];
-  if (error !== undefined) throw invalidDocument(`: ${error.code} in line ${error.linePos?.[0].line}`);
+  if (error !== undefined)
+    throw invalidDocument(describeEnvFile(text) ?? describeYamlError(text, error.pos[0], error.code));
   // Editing the nodes, instead of the result, also covers aliases and merged mappings.
   const withTexts = (isReplaced: (source: string) => boolean): unknown => {
     yaml.visit(document, {
@@ -124,7 +138,17 @@ async function readYaml(text: string): Promise<Readings> {
     JSON.stringify(typed);
     return { typed, literal: withTexts(() => true) };
   } catch (cause) {
-    throw invalidDocument(/alias|circular/i.test(reasonOf(cause)) ? ": invalid alias" : "");
+    if (!/alias|circular/i.test(reasonOf(cause)))
+      throw invalidDocument("a merge key (<<) or a tag has an invalid value");
+    let line = "";
+    yaml.visit(document, {
+      Alias(_, node) {
+        if (node.resolve(document) !== undefined) return undefined;
+        line = `line ${lineAt(text, node.range?.[0] ?? 0)}: `;
+        return yaml.visit.BREAK;
+      },
+    });
+    throw invalidDocument(`${line}invalid alias; quote a value that starts with *`);
   }
 }
 
@@ -153,10 +177,16 @@ const maxListedScalars = 20;
  * strings. Any other unquoted value that would lose its text, such as `1.10`, `000415` or `0x1F`, is rejected: only
  * its author knows whether it is a string.
  *
- * @throws {ConfigError} `CONFIG_INVALID` for such a value and for any other text. The message does not quote it.
+ * @throws {ConfigError} `CONFIG_INVALID` for such a value, for a duplicate key and for any other text. The message does
+ *   not quote it.
  */
 export async function parseConfigDocument(text: string): Promise<ConfigTree> {
+  // YAML would read the line `A=b: c` as the key `A=b`.
+  const envFile = describeEnvFile(text);
+  if (envFile !== undefined) throw invalidDocument(envFile);
   const { tree, scalars } = await readDocument(text);
+  const duplicate = isJsonLike(text) ? describeDuplicateKey(text) : undefined;
+  if (duplicate !== undefined) throw invalidDocument(duplicate);
   const issues = scalars.filter(isLossy).map(({ path, value }) => {
     // The value may be a secret, so the message shows an example instead.
     const [reading, form] =
@@ -168,4 +198,17 @@ export async function parseConfigDocument(text: string): Promise<ConfigTree> {
   });
   if (issues.length > 0) throw ConfigError.of(issues.slice(0, maxListedScalars));
   return tree;
+}
+
+/** Parses the value to publish at `path` like {@link parseValue}. Objects and arrays have the rules of a document. */
+export async function parseSetting(path: Path, text: string): Promise<unknown> {
+  const value = parseValue(text);
+  if (typeof value !== "object" || value === null) return value;
+  const document = path.reduceRight((inner, name) => `{${JSON.stringify(name)}:${inner}}`, text);
+  return valueAt(await parseConfigDocument(document), path);
+}
+
+/** Decodes UTF-8 and keeps a byte order mark. Returns `undefined` for other bytes, instead of replacing them. */
+export function decodeText(bytes: Uint8Array): string | undefined {
+  return isUtf8(bytes) ? Buffer.from(bytes).toString() : undefined;
 }

@@ -3,6 +3,7 @@
 import { InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
+import { checkPaths } from "./check-paths.ts";
 import { Config } from "./config.ts";
 import type { ConfigOptions } from "./config-options.ts";
 import type { ClusterLocation, ConfigSource, ReservedPrefix, SourceImplementation } from "./config-sources.ts";
@@ -41,6 +42,7 @@ export async function loadConfig<S extends StandardSchema>(
     "loadConfig",
   );
   checkSchema(options?.schema);
+  checkPaths(options, ["secrets", "restartRequired"]);
   const sources = implementationsOf(options.sources);
   for (const source of sources) {
     if (source.kind === "live") checkSameVersion((source.location ?? source.reserved)?.client, "source's client");

@@ -4,10 +4,12 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { z } from "zod";
 import { ConfigError } from "../../recipes/config/config-error.ts";
 import { clusterSource, defaultsSource, envSource, fileSource, loadConfig } from "../../recipes/index.ts";
 import { parseConfigDocument } from "../../recipes/internal.ts";
+import { rejection } from "../sdk/harness.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -84,6 +86,36 @@ test("a document to publish is rejected if a value would lose its text", async (
     rest: [1.5, -3, "1.10", 1.1, null, true],
   });
   assert.deepEqual(await parseConfigDocument(`{"a": [1.0, 1e-07, 2.5E10, ${id}]}`), { a: [1, 1e-7, 2.5e10, id] });
+});
+
+test("a malformed document is rejected with the line and the reason, and is not quoted", async () => {
+  for (const [text, expected] of [
+    ["# app\nexport PASSWORD=hunter2\nB=1", /line 2: .*\.env file/],
+    ["PASSWORD=hunter2: x", /line 1: .*\.env file/],
+    ['{\n"a": "//",\n// hunter2\n"b": 1}', /line 3: JSON has no comments/],
+    ['/* hunter2 */\n{"a": 1}', /line 1: JSON has no comments/],
+    ['{\n"a": ["hunter2",\n]}', /line 2: .*trailing comma/],
+    ['{\n"a": hunter2}', /line 2: .*double quotes/],
+    ['{"a": "hunter2"\n"b": 1}', /line 2: invalid JSON/],
+    ['{"a": {"a": 1, "b": 1}, "b": "hunter2",\n"\\u0061": 2}', /line 2: duplicate key/],
+    ["a: hunter2\na: 2", /line 2: duplicate key/],
+    ["a: 1\nb: *hunter2", /line 2: invalid alias/],
+    ["a: 1\nb: !hunter2", /line 2: unknown tag/],
+  ] as const) {
+    const error = await rejection(parseConfigDocument(text));
+    assert.match(error.message, expected);
+    assert.doesNotMatch(inspect(error), /hunter2/);
+  }
+});
+
+test("file: bytes that are not UTF-8 are rejected, and an error of `parse` is not quoted", async (t) => {
+  const path = join(tempDir(t), "app");
+  writeFileSync(path, Buffer.from("a: gr\xfcn", "latin1"));
+  await assert.rejects(loadConfig({ schema: anything, sources: [fileSource(path)] }), /not UTF-8/);
+  writeFileSync(path, '{"a": hunter2}');
+  const error = await rejection(loadConfig({ schema: anything, sources: [fileSource(path, { parse: JSON.parse })] }));
+  assert.match(error.message, /threw SyntaxError/);
+  assert.doesNotMatch(inspect(error), /hunter2/);
 });
 
 test("file: a number keeps its text, unless the schema requires a number", async (t) => {

@@ -1,8 +1,9 @@
 // Tests of changing single values, and of comparing and copying releases between environments.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ConfigReleases, generateEncryptionKey } from "../../recipes/index.ts";
-import { assertFails, beforeWrite, startInstance, waitForStatus } from "./releases-support.ts";
+import { z } from "zod";
+import { ConfigReleases, type CopyOptions, generateEncryptionKey } from "../../recipes/index.ts";
+import { assertFails, beforeWrite, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
 
 const name = "shop";
@@ -22,7 +23,7 @@ eachTarget((world) => {
     const { shop } = await environment();
     await assertFails(shop.set({ n: 1 }, { create: false }), "NOT_FOUND", /it has no release/);
     await shop.set({ n: 1, hosts: ["a", "b"], log: { "file.name": "x" }, "db.old": true });
-    await shop.set({ "hosts.1": "c", "log.file.name": "y", "db.pool.size": 5 });
+    await shop.set({ "hosts.1": "c", 'log."file.name"': "y", "db.pool.size": 5 });
     await shop.unset(["db.old"]);
     const values = { n: 1, hosts: ["a", "c"], log: { "file.name": "y" }, db: { pool: { size: 5 } } };
     const { message, values: found } = (await shop.get())!;
@@ -36,6 +37,38 @@ eachTarget((world) => {
       await assertFails(shop.set(invalid), "INVALID_ARGUMENT", /^invalid (path|value)/);
     }
     assert.equal((await shop.get())?.version, 3);
+  });
+
+  test("a printed path can be set, and a path that lacks its quotes is rejected", async () => {
+    const { shop } = await environment();
+    const names = ["a.example.com", "*", "", 'x"\\y', "0]", "é \u007f"];
+    const limitsOf = (value: number) => ({ limits: Object.fromEntries(names.map((key) => [key, value])) });
+    await shop.publish(limitsOf(1));
+    await assertFails(shop.set({ "limits.b.example.com": 3 }), "CONFIG_INVALID", /write 'limits."b.example.com"'/);
+    await assertFails(shop.set({ "limits.a.example.com": 3 }), "CONFIG_INVALID", /write 'limits."a.example.com"'/);
+    await assertFails(shop.set({ "hosts[0]": 3 }), "INVALID_ARGUMENT", /invalid path/);
+    const { differences } = await shop.diff(limitsOf(2));
+    await shop.set(Object.fromEntries(differences.map(({ path, after }) => [path, after])), {
+      secrets: ['limits."*"'],
+    });
+    assert.deepEqual([await revealed(shop), (await shop.get())?.secrets], [limitsOf(2), ['limits."*"']]);
+  });
+
+  test("copy rejects a misspelled override, and an override can set null", async () => {
+    const [staging, production] = [await environment(), await environment()];
+    await staging.shop.publish({ mail: { host: "staging" }, proxy: "p", debug: true });
+    const copy = (options: CopyOptions) => production.shop.copy(staging.shop, options);
+    const misspelled = { overrides: { mail: { hots: "production" } } };
+    await assertFails(copy(misspelled), "CONFIG_INVALID", /mail.hots: the override replaces no value/);
+    await assertFails(copy({ unset: ["debgu"] }), "CONFIG_INVALID", /debgu: there is no such value/);
+    await copy({ ...misspelled, force: true });
+    const schema = z.looseObject({ mail: z.object({ host: z.string(), port: z.number().optional() }) });
+    await using _a = await startWith(schema, production.client, name);
+    await assertFails(copy(misspelled), "CONFIG_INVALID", /mail.hots: the override replaces no value/);
+    await assertFails(copy({ overrides: { prxy: null } }), "CONFIG_INVALID", /prxy: the override replaces no value/);
+    const overrides = { mail: { host: "production", port: 25 }, proxy: null };
+    await copy({ overrides, unset: ["debug"] });
+    assert.deepEqual(await revealed(production.shop), overrides);
   });
 
   test("set is validated and rolled out, and never overwrites or inherits a concurrent release", async () => {
@@ -73,7 +106,7 @@ eachTarget((world) => {
   test("a secret is recognized at its former path and in an override, and is not encrypted with a foreign key", async () => {
     const [staging, production] = [await environment(), await environment()];
     await staging.shop.publish({ pass: "hunter2hunter2" });
-    await staging.shop.publish({ password: "hunter2hunter2" }, { secrets: ["password"] });
+    await staging.shop.publish({ password: "hunter2hunter2", url: "" }, { secrets: ["password"] });
     await production.shop.publish({ token: "hunter-t" }, { secrets: ["token"] });
     assert.doesNotMatch(JSON.stringify(await production.shop.diff(staging.shop, { version: 1 })), /hunter/);
     await assertFails(production.shop.copy(staging.shop, { version: 1 }), "CONFIG_INVALID", /no secret to keep/);
@@ -100,8 +133,8 @@ eachTarget((world) => {
     await staging.shop.publish(from, { secrets: ["license", "db.password"] });
     const own = { password: "hunter-own", pin: "hunter-own-pin" };
     await production.shop.publish({ n: 1, db: { host: "p", ...own } }, { secrets: ["db.password", "db.pin"] });
-    const overrides = { debug: null, db: { host: "p" } };
-    const options = { overrides, copySecrets: ["license"] };
+    const [overrides, unset] = [{ db: { host: "p" } }, ["debug"]];
+    const options = { overrides, unset, copySecrets: ["license"] };
     const failures = [
       [staging.shop, { overrides, force: true }, /license: the target has no secret to keep/],
       [staging.keyless, options, /license: .* not in `encryptionKeys`.*\(in the source\)/],
@@ -131,7 +164,7 @@ eachTarget((world) => {
     assert.deepEqual(await revealed(production.shop), { n: 2, license: "hunter-l", db: { host: "p", ...own } });
     assert.equal((await production.shop.get())?.message, `Copy version 1 of ${staging.namespace}shop`);
     assert.equal((await production.shop.copy(staging.shop, options)).state, "unchanged");
-    assert.equal((await production.keyless.copy(staging.keyless, { overrides })).state, "unchanged");
+    assert.equal((await production.keyless.copy(staging.keyless, { overrides, unset })).state, "unchanged");
     assert.doesNotMatch(await production.stored(), /hunter/);
 
     const fresh = await environment();

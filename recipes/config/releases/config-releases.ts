@@ -7,12 +7,12 @@ import { callOptionNames, checkChoice, checkOptions } from "../../../sdk/interna
 import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
 import { withOutcome } from "../../errors.ts";
 import { checkClient } from "../../internal/check-client.ts";
-import type { ConfigTree } from "../config-tree.ts";
+import { checkPaths, requirePath } from "../check-paths.ts";
+import { type ConfigTree, isTree, pathText } from "../config-tree.ts";
 import { CallTimeout, Publisher } from "./publisher.ts";
 import {
   checkInteger,
   checkMessage,
-  checkPaths,
   checkPublishOptions,
   checkSelector,
   checkWait,
@@ -23,7 +23,7 @@ import { promoteCanary, widenCanary } from "./release-canary.ts";
 import { draftCopy } from "./release-copy.ts";
 import { compareConfigs, diffDraft, diffVersion } from "./release-diff.ts";
 import { copyValues, draftValues } from "./release-draft.ts";
-import { checkEdits, draftEdits, type Edit } from "./release-edits.ts";
+import { assignment, checkEdits, draftEdits, type Edit } from "./release-edits.ts";
 import { publishRelease } from "./release-publish.ts";
 import { readRelease, readSourceRelease } from "./release-read.ts";
 import { rollBack } from "./release-rollback.ts";
@@ -149,10 +149,10 @@ export class ConfigReleases {
       return compareConfigs(this.#publisher, other, options);
     }
     checkOptions(options, [...names, "secrets", "plainText"], "diff");
-    checkOptions(copy, ["overrides", "copySecrets"], "copy");
+    checkOptions(copy, ["overrides", "unset", "copySecrets"], "copy");
     checkInteger(options.from, "from", 0);
     const content = { ...copy, secrets: options.secrets, plainText: options.plainText };
-    checkPaths(content, ["secrets", "plainText", "copySecrets"]);
+    checkPaths(content, ["secrets", "plainText", "unset", "copySecrets"]);
 
     const timeout = new CallTimeout(this.#publisher, options);
     const source = await readSourceRelease(other, options.version, options);
@@ -179,10 +179,11 @@ export class ConfigReleases {
 
   /**
    * Publishes the stable release with the given values changed, like {@link publish}. The names in `values` are paths,
-   * such as `db.port` or `servers.0`. Each value replaces the one at its path, and missing parents are created.
+   * such as `db.port`, `servers.0` or `limits."a.example.com"`. Each value replaces the one at its path, and missing
+   * parents are created.
    *
-   * @throws {ConfigError} As `publish`, and if a path leads through a value that is no object, or past the end of an
-   *   array.
+   * @throws {ConfigError} As `publish`, and if a path leads through a value that is no object, leads past the end of an
+   *   array, or would create an object next to a key with dots, which suggests that quotes are missing.
    * @throws {QuorateError} As `publish`, and `CONFLICT` if the rollout of the stable release is unfinished.
    *
    * @example
@@ -190,11 +191,9 @@ export class ConfigReleases {
    */
   async set(values: { readonly [path: string]: unknown }, options: PublishOptions = {}): Promise<PublishResult> {
     checkPublishOptions(options, "set");
-    const copy = copyValues(values);
-    // The copy drops `undefined`, which would otherwise be ignored silently.
-    const missing = Object.keys(values).find((path) => !Object.hasOwn(copy, path));
-    if (missing !== undefined) throw new InvalidArgumentError(`invalid value at ${missing}: expected a JSON value`);
-    return this.#edit("Set", Object.entries(copy), options);
+    if (!isTree(values)) throw new InvalidArgumentError("invalid values: expected a plain object");
+    const edits = Object.entries(values).map(([text, value]) => assignment(requirePath(text), value));
+    return this.#edit("Set", edits, options);
   }
 
   /**
@@ -206,13 +205,14 @@ export class ConfigReleases {
   async unset(paths: readonly string[], options: PublishOptions = {}): Promise<PublishResult> {
     checkPublishOptions(options, "unset");
     checkPaths({ paths }, ["paths"]);
-    const removals = paths.map((path): Edit => [path, undefined]);
+    const removals = paths.map((path): Edit => [requirePath(path), undefined]);
     return this.#edit("Unset", removals, options);
   }
 
   #edit(verb: string, edits: readonly Edit[], options: PublishOptions): Promise<PublishResult> {
     checkEdits(edits);
-    const message = options.message ?? `${verb} ${listIds(edits.map(([path]) => path))}`.slice(0, maxMessageLength);
+    const message =
+      options.message ?? `${verb} ${listIds(edits.map(([path]) => pathText(path)))}`.slice(0, maxMessageLength);
     const publisher = this.#publisher;
     return publishRelease(publisher, (context) => draftEdits(publisher, context, edits, options), {
       ...options,
@@ -226,7 +226,7 @@ export class ConfigReleases {
    * the path.
    *
    * @throws {ConfigError} As `publish`, and if there is no secret to keep, a secret to copy cannot be decrypted, or,
-   *   without `force`, the release has not completed its rollout in `other`.
+   *   without `force`, an override looks misspelled or the release has not completed its rollout in `other`.
    * @throws {QuorateError} As `publish`, and `NOT_FOUND` if `other` does not have the release.
    *
    * @example
@@ -238,8 +238,8 @@ export class ConfigReleases {
     if (!(other instanceof ConfigReleases)) {
       throw new InvalidArgumentError("invalid configuration to copy: expected a ConfigReleases");
     }
-    checkPublishOptions(options, "copy", ["version", "overrides", "copySecrets"]);
-    checkPaths(options, ["copySecrets"]);
+    checkPublishOptions(options, "copy", ["version", "overrides", "unset", "copySecrets"]);
+    checkPaths(options, ["unset", "copySecrets"]);
     checkInteger(options.version, "version", 1);
 
     const timeout = new CallTimeout(this.#publisher, options);

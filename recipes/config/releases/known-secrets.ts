@@ -1,4 +1,5 @@
 // What has been a secret in a configuration, and how a secret is recognized at another path.
+import { patternAsPath } from "../config-path.ts";
 import {
   type ConfigTree,
   findPaths,
@@ -6,7 +7,6 @@ import {
   type Path,
   PathPatterns,
   pathId,
-  pathText,
   quotesAny,
   textsOf,
   valueAt,
@@ -50,7 +50,7 @@ export function remember(
 /** Removes the paths and patterns that `plainText` covers. */
 export const forget = (record: SecretRecord, plainText: PathPatterns): SecretRecord => ({
   version: record.version,
-  patterns: record.patterns.filter((pattern) => !plainText.has(pattern.split("."))),
+  patterns: record.patterns.filter((pattern) => !plainText.has(patternAsPath(pattern))),
   secrets: record.secrets.filter(({ path }) => !plainText.has(path)),
 });
 
@@ -92,10 +92,10 @@ export interface MovedSecret {
 
 const isIndex = (name: string | undefined): boolean => /^\d+$/.test(name ?? "");
 const simplify = (text: string): string => text.toLowerCase().replace(/[\s._-]/g, "");
-const lastName = (path: Path): string => simplify(pathText(path).split(".").at(-1)!);
+const lastName = (path: Path): string => simplify(path.join(".").split(".").at(-1)!);
 /** Equal for `dbs.0.password` and `dbs.1.password`, and for `db.password` and `DB_PASSWORD`. */
 const shapeOf = (path: Path): string =>
-  simplify(pathText(path.map((name, index) => (isIndex(name) && index < path.length - 1 ? "*" : name))));
+  simplify(path.map((name, index) => (isIndex(name) && index < path.length - 1 ? "*" : name)).join("."));
 
 /**
  * Finds the plain-text values that would disclose a known secret. A value that `base` has at the same path discloses

@@ -1,6 +1,7 @@
 // Run-time checks of the arguments of `ConfigReleases`. They run before anything is read or written.
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import { callOptionNames, checkOptions } from "../../../sdk/internal/options.ts";
+import { checkPaths } from "../check-paths.ts";
 import { isTree } from "../config-tree.ts";
 import type { CanarySelector, PublishOptions } from "./release-types.ts";
 
@@ -61,14 +62,6 @@ export function checkWait({ wait, autoPromote }: Pick<PublishOptions, "wait" | "
 export function checkInteger(value: number | undefined, name: string, min: number, max = 2 ** 32): void {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return;
   throw new InvalidArgumentError(`invalid ${name}: expected an integer from ${min} to ${max}, got ${value}`);
-}
-
-export function checkPaths<Options>(options: Options, names: readonly (keyof Options & string)[]): void {
-  for (const name of names) {
-    const paths: unknown = options[name] ?? [];
-    if (Array.isArray(paths) && paths.every((path) => typeof path === "string")) continue;
-    throw new InvalidArgumentError(`invalid ${name}: expected an array of paths`);
-  }
 }
 
 export function checkMessage(message: string | undefined): void {

@@ -1,5 +1,6 @@
 // Compares and copies releases between configurations, usually those of one application in two environments. A path that
 // is a secret in either configuration is treated as a secret in both.
+import { requirePath } from "../check-paths.ts";
 import type { ConfigIssue } from "../config-error.ts";
 import {
   type ConfigTree,
@@ -19,7 +20,8 @@ import {
 } from "../config-tree.ts";
 import type { RevealedSecret } from "./known-secrets.ts";
 import { copyValues, type Draft, draftValues, issueOf, type SecretOptions, secretsOf } from "./release-draft.ts";
-import { encryptedPaths, type Keyring, unmask } from "./release-secrets.ts";
+import { objectionTo } from "./release-edits.ts";
+import { encryptedPaths, isEncrypted, type Keyring, unmask } from "./release-secrets.ts";
 import type { Snapshot } from "./release-snapshot.ts";
 import type { CopyOptions, ReleaseDiff, ReleaseInfo } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
@@ -67,7 +69,7 @@ export async function compareReleases(
 export async function draftCopy(
   context: DraftContext,
   source: SourceRelease,
-  options: Pick<CopyOptions, "overrides" | "copySecrets"> & SecretOptions,
+  options: Pick<CopyOptions, "overrides" | "unset" | "copySecrets"> & SecretOptions,
 ): Promise<Draft> {
   const { copySecrets = [], secrets = [], plainText = [] } = options;
   const overrides = copyValues(options.overrides ?? {});
@@ -90,7 +92,13 @@ export async function draftCopy(
       problems.push(issueOf({ path, message: "a secret that is kept cannot be overridden in part; use `set`" }));
     } else values = withValueAt(values, path, masked);
   }
-  values = mergePatch(values, overrides);
+  for (const path of (options.unset ?? []).map(requirePath)) {
+    const isOverridden = valueAt(overrides, path) !== undefined;
+    const message = isOverridden ? "the path to remove is overridden too" : objectionTo(values, path, true);
+    if (message === undefined) values = withValueAt(values, path, undefined);
+    else problems.push(issueOf({ path, message }));
+  }
+  values = copyValues(mergeTrees([values, overrides]));
 
   const hidden = secretPaths([values, base], source.secrets, own);
   // What the source protects is encrypted here too, unless the target has its own rule for the path.
@@ -120,11 +128,17 @@ export async function draftCopy(
   ].map((cause) => ({ path: "", message: `${cause}; use force to copy it` }));
   // The draft would report the same secrets again, with remedies that do not apply to a copy.
   if (problems.length > 0) return { ...draft, problems, objections };
-  return { ...draft, objections: [...objections, ...draft.objections] };
+  return { ...draft, objections: [...objections, ...draft.objections], additions: additionsOf(tree, overrides) };
 }
 
-/** Applies a JSON merge patch (RFC 7386). */
-function mergePatch(values: ConfigTree, patch: ConfigTree): ConfigTree {
-  const removed = findPaths(patch, (value) => !isTree(value)).filter((path) => valueAt(patch, path) === null);
-  return copyValues(removed.reduce((tree, path) => withValueAt(tree, path, undefined), mergeTrees([values, patch])));
+/** Returns the paths of the values in `overrides` that replace nothing in `source`. */
+function additionsOf(source: ConfigTree, overrides: ConfigTree): Path[] {
+  const replacesValue = (path: Path): boolean => {
+    const old = valueAt(source, path);
+    return old !== undefined && (!isTree(old) || isEncrypted(old));
+  };
+  const isLeaf = (value: unknown): boolean => !isTree(value) || Object.keys(value).length === 0;
+  return findPaths(overrides, (value, path) => isLeaf(value) || replacesValue(path)).filter(
+    (path) => valueAt(source, path) === undefined,
+  );
 }

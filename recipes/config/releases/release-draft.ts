@@ -3,12 +3,14 @@ import { isDeepStrictEqual } from "node:util";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../config-error.ts";
 import type { ConfigDifference } from "../config-options.ts";
+import { patternAsPath } from "../config-path.ts";
 import type { SourceProblem } from "../config-sources.ts";
 import {
   type ConfigTree,
   differenceAt,
   differingPaths,
   findPaths,
+  isReserved,
   isTree,
   masked,
   mergeTrees,
@@ -56,6 +58,8 @@ export interface Draft {
   readonly secrets: readonly RevealedSecret[];
   /** The paths that messages and diffs must mask. */
   readonly hidden: PathPatterns;
+  /** The paths that the overrides of a copy add to its source. Each may be the misspelling of one to replace. */
+  readonly additions?: readonly Path[];
 }
 
 /** Drafts a release from the snapshot that its transaction compares. It runs again after a lost race. */
@@ -68,6 +72,10 @@ export const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ pat
 /** Returns a copy of `values`, and rejects anything that JSON would change. */
 export function copyValues(values: ConfigTree): ConfigTree {
   if (!isTree(values)) throw new InvalidArgumentError("invalid values: expected a plain object");
+  const [reserved] = findPaths(values, (_, path) => isReserved(path.at(-1)!));
+  if (reserved !== undefined) {
+    throw new InvalidArgumentError(`invalid value at ${pathText(reserved)}: the name is reserved; rename the key`);
+  }
   const copy = mergeTrees([values]);
   const isJson = (value: unknown): boolean =>
     value === null ||
@@ -223,7 +231,7 @@ async function draftOf(
     if (encryptedPaths(stored).some((at) => pattern.touches(at))) {
       const message = "the path stays encrypted; give the value of the whole secret, and do not name it in `secrets`";
       problems.push({ path, message });
-    } else if (!isUsed(path, values) && !known.touches(path.split("."))) {
+    } else if (!isUsed(path, values) && !known.touches(patternAsPath(path))) {
       problems.push({ path, message: "the plain-text path matches no value and no known secret" });
     }
   }
@@ -242,7 +250,13 @@ async function draftOf(
 }
 
 export async function validateDraft(context: DraftContext, draft: Draft): Promise<Validation> {
-  const { objections, warnings } = await validateValues(context, draft.values, draft.plain, draft.hidden);
+  const { objections, warnings } = await validateValues(
+    context,
+    draft.values,
+    draft.plain,
+    draft.hidden,
+    draft.additions,
+  );
   return { objections: [...draft.objections, ...objections], warnings };
 }
 

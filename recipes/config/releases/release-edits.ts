@@ -1,31 +1,30 @@
 // Drafts a release that differs from the stable one in single values.
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../config-error.ts";
-import {
-  type ConfigTree,
-  isTree,
-  isWithin,
-  type Path,
-  pathText,
-  problemOf,
-  valueAt,
-  withValueAt,
-} from "../config-tree.ts";
+import { type ConfigTree, isTree, isWithin, type Path, pathText, valueAt, withValueAt } from "../config-tree.ts";
 import type { Publisher } from "./publisher.ts";
 import { copyValues, type Draft, draftValues, isUnchanged, type SecretOptions } from "./release-draft.ts";
 import { isEncrypted } from "./release-secrets.ts";
 import type { DraftContext } from "./release-validation.ts";
 
 /** The value `undefined` removes the path. */
-export type Edit = readonly [path: string, value: unknown];
+export type Edit = readonly [path: Path, value: unknown];
+
+/** Returns the edit that sets `path` to a copy of `value`. */
+export function assignment(path: Path, value: unknown): Edit {
+  const copy = valueAt(copyValues(withValueAt({}, path, value)), path);
+  // The copy drops `undefined`, which would otherwise remove the value.
+  if (copy === undefined) throw new InvalidArgumentError(`invalid value at ${pathText(path)}: expected a JSON value`);
+  return [path, copy];
+}
 
 export function checkEdits(edits: readonly Edit[]): void {
   if (edits.length === 0) throw new InvalidArgumentError("invalid paths: expected at least one");
-  const paths = edits.map(([text]) => text.split("."));
+  const paths = edits.map(([path]) => path);
   for (const path of paths) {
     const outer = paths.find((other) => other !== path && isWithin(path, other));
-    const problem = problemOf(path) ?? (outer && `it overlaps ${pathText(outer)}`);
-    if (problem !== undefined) throw new InvalidArgumentError(`invalid path "${pathText(path)}": ${problem}`);
+    if (outer !== undefined)
+      throw new InvalidArgumentError(`invalid path ${pathText(path)}: it overlaps ${pathText(outer)}`);
   }
 }
 
@@ -53,33 +52,45 @@ async function applyEdits(context: DraftContext, edits: readonly Edit[], options
   let values = context.snapshot.current.stable?.values ?? {};
   const { tree: plain } = await context.keyring.decrypt(values);
   const problems: ConfigIssue[] = [];
-  for (const [text, value] of edits) {
-    const path = resolve(plain, text.split("."));
+  for (const [path, value] of edits) {
     const parents = path.map((_, depth) => path.slice(0, depth));
     // A secret is encrypted as a whole, so a change within it needs its other values. The draft encrypts it again.
     const secret = parents.find((parent) => isEncrypted(valueAt(values, parent)));
     if (secret !== undefined) values = withValueAt(values, secret, valueAt(plain, secret));
     const message = objectionTo(values, path, value === undefined);
     if (message === undefined) values = withValueAt(values, path, value);
-    else problems.push({ path: text, message });
+    else problems.push({ path: pathText(path), message });
   }
   // The copy drops the properties that are `undefined`.
   const draft = await draftValues(context, copyValues(values), options);
   return { ...draft, problems: [...problems, ...draft.problems] };
 }
 
-/** Groups `names` into the keys of `value`, because a key may contain dots, as in `{ "db.url": "" }`. */
-function resolve(value: unknown, names: Path): Path {
-  for (let count = names.length; count > 0; count--) {
-    const key = pathText(names.slice(0, count));
-    const inner = valueAt(value, [key]);
-    if (inner !== undefined) return [key, ...resolve(inner, names.slice(count))];
+/**
+ * Returns the path that was probably meant, if `path` has no value and its dots may be part of a key: the key exists, or
+ * an object would be created next to a key with dots. A shell removes quotes, so they are easily lost.
+ */
+export function findQuotedPath(values: ConfigTree, path: Path): Path | undefined {
+  if (valueAt(values, path) !== undefined) return undefined;
+  for (let start = 0; start < path.length - 1; start++) {
+    const parent = valueAt(values, path.slice(0, start));
+    if (!isTree(parent) || isEncrypted(parent)) continue;
+    const joinedTo = (end: number): Path => [
+      ...path.slice(0, start),
+      path.slice(start, end).join("."),
+      ...path.slice(end),
+    ];
+    for (let end = path.length; end > start + 1; end--) {
+      if (Object.hasOwn(parent, joinedTo(end)[start]!)) return joinedTo(end);
+    }
+    const hasDottedKey = Object.keys(parent).some((key) => key.includes("."));
+    if (hasDottedKey && !Object.hasOwn(parent, path[start]!)) return joinedTo(path.length);
   }
-  return names;
+  return undefined;
 }
 
 /** Returns why the edit would have no effect, or would change more than its path. */
-function objectionTo(values: ConfigTree, path: Path, isRemoval: boolean): string | undefined {
+export function objectionTo(values: ConfigTree, path: Path, isRemoval: boolean): string | undefined {
   for (const [depth, name] of path.entries()) {
     const [parent, at] = [valueAt(values, path.slice(0, depth)), pathText(path.slice(0, depth))];
     if (isEncrypted(parent)) return `it is part of the secret ${at}, which cannot be decrypted; pass its key`;
@@ -89,6 +100,12 @@ function objectionTo(values: ConfigTree, path: Path, isRemoval: boolean): string
       if (isRemoval && depth === path.length - 1) return `it is an element of the array ${at}; set the whole array`;
     } else if (parent !== undefined && parent !== null && !isTree(parent))
       return `${at} is not an object; replace it as a whole`;
+  }
+  const quoted = findQuotedPath(values, path);
+  if (quoted !== undefined) {
+    const remedy = `for a key with dots, write '${pathText(quoted)}'`;
+    if (isRemoval) return `there is no such value; ${remedy}`;
+    return `the path is ambiguous next to keys with dots; ${remedy}, and for nested objects, set the outermost new one to JSON`;
   }
   return isRemoval && valueAt(values, path) === undefined ? "there is no such value; check the path" : undefined;
 }

@@ -54,7 +54,7 @@ export interface ReleaseInfo {
 export interface Release extends ReleaseInfo {
   /** The values, with secrets in the `secretFormat` that was passed to {@link ConfigReleases.get}. */
   readonly values: ConfigTree;
-  /** Dot-separated paths of the encrypted values. */
+  /** Paths of the encrypted values. */
   readonly secrets: readonly string[];
 }
 
@@ -72,7 +72,7 @@ export interface DiffOptions extends CallOptions {
    * Only for another configuration: compares with the values that {@link ConfigReleases.copy} would publish with these
    * options, which may be empty. Default: compares with the other configuration's own values.
    */
-  readonly copy?: Pick<CopyOptions, "overrides" | "copySecrets"> | undefined;
+  readonly copy?: Pick<CopyOptions, "overrides" | "unset" | "copySecrets"> | undefined;
   /** See {@link PublishOptions.secrets}. With another configuration, it requires `copy`. */
   readonly secrets?: readonly string[] | undefined;
   /** See {@link PublishOptions.plainText}. With another configuration, it requires `copy`. */
@@ -182,10 +182,13 @@ export interface CopyOptions extends PublishOptions {
   /** The version of the other configuration to copy. Default: its stable release. */
   readonly version?: number | undefined;
   /**
-   * Values that replace the copied ones, as a JSON merge patch (RFC 7386): objects are merged, `null` removes a value,
-   * and anything else replaces it. `"***"` keeps a secret that only this configuration has. Default: none.
+   * Values that replace the copied ones: objects are merged, and anything else, including `null`, replaces the value.
+   * `"***"` keeps a secret that only this configuration has. A path that the source lacks counts as misspelled, unless a
+   * registered schema names it or this configuration already has it. Default: none.
    */
   readonly overrides?: ConfigTree | undefined;
+  /** Paths of the source that are not copied. Each must have a value. Default: none. */
+  readonly unset?: readonly string[] | undefined;
   /**
    * Secrets to copy, such as `license.key`, or `*` for all. They are decrypted with the `encryptionKeys` of the other
    * configuration and encrypted with those of this one. Each path must match a secret. Default: none.

@@ -1,7 +1,7 @@
 // Checks values against what the applications have registered: their schemas and their keys.
 import type { WaitDeadline } from "../../internal/waiting.ts";
 import type { ConfigIssue } from "../config-error.ts";
-import { type ConfigTree, type Path, PathPatterns, pathText } from "../config-tree.ts";
+import { type ConfigTree, type Path, PathPatterns, pathId, pathText, valueAt } from "../config-tree.ts";
 import { encryptedPaths, type Keyring, keyIdAt } from "./release-secrets.ts";
 import { type DraftSnapshot, schemasInUse } from "./release-snapshot.ts";
 import { listIds } from "./release-status.ts";
@@ -44,6 +44,7 @@ export async function validateValues(
   stored: ConfigTree,
   plain: ConfigTree,
   hidden: PathPatterns,
+  additions: readonly Path[] = [],
 ): Promise<Validation> {
   const objections = [...missingKeys(snapshot, stored)];
   const registered = [...schemasInUse(snapshot)].flatMap(([hash, ids]) => {
@@ -53,7 +54,8 @@ export async function validateValues(
     objections.push({ path: "", message: "the schema is missing or malformed; restart the instance", source });
     return [];
   });
-  const job = { schemas: registered.map(({ schema }) => schema), values: plain, opaque: encryptedPaths(plain) };
+  const schemas = registered.map(({ schema }) => schema);
+  const job = { schemas, values: plain, opaque: encryptedPaths(plain), additions };
   const { verdicts, failure } = await checkSchemas(keyring.absoluteName, job, deadline.signal).catch(() => {
     throw deadline.error;
   });
@@ -70,8 +72,26 @@ export async function validateValues(
   }
   // The keys within a secret are part of it.
   const unknown = unknownToAll(verdicts).filter((path) => !hidden.has(path.slice(0, -1)));
+  const misspelled = unconfirmedAdditions(additions, verdicts, snapshot.current.stable?.values ?? {});
+  for (const path of misspelled.filter((path) => !hidden.has(path.slice(0, -1))).slice(0, maxWarnings)) {
+    const cause = "the override replaces no value of the source, and no registered schema names it";
+    objections.push({ path: pathText(path), message: `${cause}; check its spelling, or use force to add it` });
+  }
   const message = "no registered schema has this key; check its spelling";
   return { objections, warnings: unknown.slice(0, maxWarnings).map((path) => ({ path: pathText(path), message })) };
+}
+
+/** An addition is intended if a schema names it, or if the stable release has it and the schemas do not contradict that. */
+function unconfirmedAdditions(
+  additions: readonly Path[],
+  verdicts: readonly SchemaVerdict[],
+  base: ConfigTree,
+): Path[] {
+  const named = new Set(verdicts.flatMap(({ namedKeys = [] }) => namedKeys.map(pathId)));
+  const unknown = new PathPatterns(unknownToAll(verdicts));
+  return additions.filter(
+    (path) => !named.has(pathId(path)) && (valueAt(base, path) === undefined || unknown.has(path)),
+  );
 }
 
 /** Returns the outermost paths that are unknown to every schema. */

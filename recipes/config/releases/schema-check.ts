@@ -17,6 +17,8 @@ export interface SchemaVerdict {
   readonly problems: readonly SchemaProblem[];
   /** The outermost paths that the schema does not describe. */
   readonly unknownKeys: readonly Path[];
+  /** The `additions` that the schema lists as properties. */
+  readonly namedKeys?: readonly Path[];
 }
 
 export interface SchemaJob {
@@ -24,10 +26,13 @@ export interface SchemaJob {
   readonly values: ConfigTree;
   /** Paths whose values are not known here. */
   readonly opaque: readonly Path[];
+  /** Paths to look up in the schema. */
+  readonly additions?: readonly Path[];
 }
 
 /** The values at `opaque`, and those that the application's other sources supply, are assumed to be valid. */
-export function checkSchema({ jsonSchema, below, above }: Requirements, { values, opaque }: SchemaJob): SchemaVerdict {
+export function checkSchema({ jsonSchema, below, above }: Requirements, job: SchemaJob): SchemaVerdict {
+  const { values, opaque, additions = [] } = job;
   try {
     const supplied = [...below.filter((path) => !isOverridden(values, path)), ...above];
     const merged = supplied.reduce((tree, path) => withValueAt(tree, path, null), values);
@@ -35,16 +40,16 @@ export function checkSchema({ jsonSchema, below, above }: Requirements, { values
     const relaxed = { ...relax(root, [...supplied, ...opaque], root), $defs: root["$defs"] };
     const { errors } = new Validator(JSON.parse(JSON.stringify(relaxed)) as Schema, "2020-12", false).validate(merged);
     const visible = opaque.reduce((tree, path) => withValueAt(tree, path, null), values);
-    return { problems: problemsOf(errors), unknownKeys: unknownKeysOf(visible, [root], root, []) };
+    const namedKeys = additions.filter((path) => isNamed(path, [root], root));
+    return { problems: problemsOf(errors), unknownKeys: unknownKeysOf(visible, [root], root, []), namedKeys };
   } catch (error) {
     const message = `failed to evaluate the registered schema: ${(error as Error).message.split("\n")[0]}`;
     return { problems: [{ path: [], message }], unknownKeys: [] };
   }
 }
 
-/** Returns the keys below `value` that none of `schemas` describes. A schema that lists no properties describes all. */
-function unknownKeysOf(value: unknown, schemas: readonly unknown[], root: Schema, at: Path): Path[] {
-  if (!isTree(value) && !Array.isArray(value)) return [];
+/** Returns `schemas` and the subschemas that apply to the same value. */
+function branchesOf(schemas: readonly unknown[], root: Schema): Schema[] {
   const branches = new Set(schemas.filter(isTree) as Schema[]);
   // A set's iterator also visits what is added meanwhile, and each schema once.
   for (const { $ref, allOf, anyOf, oneOf, then, else: otherwise, dependentSchemas } of branches) {
@@ -52,9 +57,24 @@ function unknownKeysOf(value: unknown, schemas: readonly unknown[], root: Schema
     const parts = [target, allOf, anyOf, oneOf, then, otherwise, Object.values(dependentSchemas ?? {})].flat();
     for (const part of parts.filter(isTree)) branches.add(part as Schema);
   }
-  const isClosed = isTree(value) && [...branches].some(({ properties }) => properties !== undefined);
+  return [...branches];
+}
+
+/** Returns whether the last name of the path is a listed property. A map accepts any name, including a misspelled one. */
+function isNamed([name = "", ...rest]: Path, schemas: readonly unknown[], root: Schema): boolean {
+  const branches = branchesOf(schemas, root);
+  if (rest.length === 0) return branches.some(({ properties }) => valueAt(properties, [name]) !== undefined);
+  const children = branches.flatMap((schema) => childrenOf(schema, name, false));
+  return isNamed(rest, children, root);
+}
+
+/** Returns the keys below `value` that none of `schemas` describes. A schema that lists no properties describes all. */
+function unknownKeysOf(value: unknown, schemas: readonly unknown[], root: Schema, at: Path): Path[] {
+  if (!isTree(value) && !Array.isArray(value)) return [];
+  const branches = branchesOf(schemas, root);
+  const isClosed = isTree(value) && branches.some(({ properties }) => properties !== undefined);
   return Object.entries(value).flatMap(([name, inner]) => {
-    const children = [...branches].flatMap((schema) => childrenOf(schema, name, Array.isArray(value)));
+    const children = branches.flatMap((schema) => childrenOf(schema, name, Array.isArray(value)));
     if (children.length === 0) return isClosed ? [[...at, name]] : [];
     return unknownKeysOf(inner, children, root, [...at, name]);
   });

@@ -100,6 +100,11 @@ export class FlagValues {
     return parseDurationMs(this.string(name))!;
   }
 
+  /** Returns the value of each occurrence of the flag, with its commas. */
+  occurrences(name: string): readonly string[] {
+    return this.#found(name) ?? [];
+  }
+
   /** Returns the comma-separated values of all occurrences of the flag. */
   list(name: string): readonly string[] {
     const values = this.#found(name) ?? [this.#flags.get(name)!.default];

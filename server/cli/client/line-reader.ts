@@ -1,11 +1,10 @@
 // Reads a stream line by line. Unlike readline, it reads only on demand and distinguishes an unterminated last line
-// from a complete one.
-import { StringDecoder } from "node:string_decoder";
+// from a complete one. Bytes that are not UTF-8 are kept, as in arguments (`raw-text.ts`).
+import { fromBytes } from "../../lib/lossless-utf8.ts";
 
 export class LineReader {
   readonly #chunks: AsyncIterator<Buffer | string>;
-  readonly #decoder = new StringDecoder("utf8");
-  #rest = "";
+  #rest = Buffer.alloc(0);
   #isEnded = false;
 
   constructor(stream: NodeJS.ReadableStream) {
@@ -17,21 +16,19 @@ export class LineReader {
     for (;;) {
       const at = this.#rest.indexOf("\n");
       if (at >= 0) {
-        const line = this.#rest.slice(0, at);
-        this.#rest = this.#rest.slice(at + 1);
+        const line = fromBytes(this.#rest.subarray(0, at));
+        this.#rest = this.#rest.subarray(at + 1);
         return line.endsWith("\r") ? line.slice(0, -1) : line;
       }
       if (this.#isEnded) return undefined;
       const { done, value } = await this.#chunks.next();
-      if (done) {
-        this.#isEnded = true;
-        this.#rest += this.#decoder.end();
-      } else this.#rest += typeof value === "string" ? value : this.#decoder.write(value);
+      if (done) this.#isEnded = true;
+      else this.#rest = Buffer.concat([this.#rest, Buffer.from(value)]);
     }
   }
 
   /** The input after the last line terminator. */
   get unterminated(): string {
-    return this.#rest;
+    return fromBytes(this.#rest);
   }
 }

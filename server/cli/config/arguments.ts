@@ -37,6 +37,10 @@ export function readCount({ flags }: CommandContext, name: string): number | und
   return value;
 }
 
+/** Returns the paths of a list flag. A comma within double quotes is part of a name. */
+export const readPaths = ({ flags }: CommandContext, name: string): string[] =>
+  flags.occurrences(name).flatMap((list) => list.match(/(?:"(?:[^"\\]|\\.)*"|[^,])+/g) ?? []);
+
 /** Parses a list flag of `name=value` pairs. */
 export function readLabels({ flags }: CommandContext, name: string): Record<string, string> {
   const pairs = flags.list(name).map((pair) => {

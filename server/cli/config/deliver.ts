@@ -10,6 +10,7 @@ import {
   loadConfig,
   releaseSource,
 } from "../../../recipes/index.ts";
+import { decodeText } from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -153,7 +154,13 @@ const render = configCommand({
     if (!flags.isSet("reload-command") && !flags.isSet("check-command")) {
       rejectProgramFlags(context, "--reload-command or --check-command");
     }
-    const templateText = readInputFile(templatePath).toString();
+    const templateText = decodeText(readInputFile(templatePath));
+    if (templateText === undefined) {
+      throw new CommandError(
+        `failed to parse ${templatePath}: it is not UTF-8 text; convert it with iconv`,
+        exitStatus.invalidInput,
+      );
+    }
     const template = orInvalid(`parse ${templatePath}`, () => parseTemplate(templateText));
     const file = {
       path,

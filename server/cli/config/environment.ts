@@ -1,5 +1,5 @@
 // Converts configuration values to environment variables for `config exec`. The names are those that `envSource` reads.
-import { isTree } from "../../../recipes/config/config-tree.ts";
+import { isTree, pathText } from "../../../recipes/config/config-tree.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
 
 /** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */
@@ -18,7 +18,7 @@ export function toVariables(values: ConfigTree, prefix: string): Record<string, 
       return;
     }
     if (value === null) return;
-    const [name, path] = [prefix + segments.map(toSnakeCase).join("__"), segments.join(".")];
+    const [name, path] = [prefix + segments.map(toSnakeCase).join("__"), pathText(segments)];
     const text = typeof value === "string" ? value : JSON.stringify(value);
     const other = variables.get(name);
     if (other !== undefined) throw new Error(`${other.path} and ${path} both map to the variable ${name}`);

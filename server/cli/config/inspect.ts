@@ -1,7 +1,7 @@
 // `config list|get|diff|history|status`: the commands that only read releases.
-import { text as readText } from "node:stream/consumers";
+import { buffer } from "node:stream/consumers";
 import { stringify } from "yaml";
-import { valueAt } from "../../../recipes/config/config-tree.ts";
+import { masked, valueAt } from "../../../recipes/config/config-tree.ts";
 import {
   type ConfigIssue,
   ConfigReleases,
@@ -9,14 +9,15 @@ import {
   listConfigs,
   type ReleaseDiff,
 } from "../../../recipes/index.ts";
-import { parseConfigDocument } from "../../../recipes/internal.ts";
+import { decodeText, findQuotedPath, parseConfigDocument, pathText, requirePath } from "../../../recipes/internal.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { escapeControls, print, table } from "../printers/report.ts";
-import { configCommand, keysFlag, readCount, readKeys, toCommandError } from "./arguments.ts";
+import { configCommand, keysFlag, readCount, readKeys, readPaths, toCommandError } from "./arguments.ts";
 import { diffText, historyText, statusText, suggestCommand, timeText } from "./output.ts";
 import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 
@@ -40,9 +41,11 @@ const malformed = (path: string, cause: string): CommandError =>
     exitStatus.invalidInput,
   );
 
-/** Reads a file, or stdin if `path` is `-`. */
+/** Returns the exact text of a file, or of stdin if `path` is `-`. */
 export async function readInput({ io }: CommandContext, path: string): Promise<string> {
-  const text = path === "-" ? await readText(io.input) : readInputFile(path).toString();
+  const text = decodeText(path === "-" ? await buffer(io.input) : readInputFile(path));
+  if (text === undefined)
+    throw malformed(path, "it is not UTF-8 text; convert text with iconv, or encode binary data with base64");
   // An empty input usually means that the command before the pipe failed.
   if (text.trim() === "") throw malformed(path, "it is empty");
   return text;
@@ -66,8 +69,11 @@ export async function printDiff(context: CommandContext, result: ReleaseDiff, is
   throw new CommandError(`the release would be rejected:\n  ${issues.join("\n  ")}`, exitStatus.invalidInput);
 }
 
+const plainKeysHint = (prefix: string): string =>
+  `Plain keys, which clusterSource reads, are not releases; show them with quorate get --prefix ${shellQuotePositional(prefix)}`;
+
 export const notFound = (name: string): CommandError =>
-  new CommandError(`${name} has no release: run quorate config list to see all names`);
+  new CommandError(`${name} has no release: run quorate config list to see all names\n${plainKeysHint(name)}`);
 
 const list: Command = {
   name: "config list",
@@ -85,6 +91,7 @@ const list: Command = {
       const latest = canary ?? stable;
       return [name, stable?.version ?? "", canary?.version ?? "", timeText(latest?.publishedAt), latest?.author ?? ""];
     });
+    if (configs.length === 0) context.warn(`No configuration has a release. ${plainKeysHint(prefix || "PREFIX")}`);
     await print(context, configs, () => table(["Name", "Stable", "Canary", "Published", "Author"], rows));
   },
 };
@@ -100,21 +107,34 @@ const get = configCommand({
   flags: [
     flag.integer("version", "Version to print; by default the stable release"),
     flag.boolean("reveal", "Decrypt secrets and print them"),
+    flag.boolean("raw", "Print the string at [path] exactly, without quotes or an added newline"),
     keysFlag,
   ],
   async run(context, name) {
-    const [, path] = context.args;
+    const [, text] = context.args;
+    const path = text === undefined ? [] : requirePath(text);
     const version = readCount(context, "version");
     const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: readKeys(context) });
     const secretFormat = context.flags.boolean("reveal") ? "decrypted" : "masked";
     const release = await releases.get({ version, secretFormat, ...context.callOptions });
     if (release === undefined) {
+      if ((await releases.history({ limit: 1, ...context.callOptions })).length === 0) throw notFound(name);
       const missing = version === undefined ? "stable release" : `version ${version}`;
       throw new CommandError(`${name} has no ${missing}: run ${suggestCommand(context, "history", name)}`);
     }
-    const value = path === undefined ? release.values : valueAt(release.values, path.split("."));
-    if (value === undefined) throw new CommandError(`version ${release.version} of ${name} has no value at ${path}`);
-    const heading = path === undefined ? `# version ${release.version}\n` : "";
+    const value = valueAt(release.values, path);
+    if (value === undefined) {
+      const quoted = findQuotedPath(release.values, path);
+      const remedy = quoted === undefined ? "" : `; for a key with dots, write '${pathText(quoted)}'`;
+      throw new CommandError(`version ${release.version} of ${name} has no value at ${pathText(path)}${remedy}`);
+    }
+    if (context.flags.boolean("raw")) {
+      if (typeof value !== "string") throw badArguments("--raw requires the path of a string");
+      // The output usually goes to a file, where the placeholder would pass for the secret.
+      if (value === masked && secretFormat === "masked") throw badArguments("--raw requires --reveal for a secret");
+      return context.out.write(value);
+    }
+    const heading = text === undefined ? `# version ${release.version}\n` : "";
     await print(context, value, () => (typeof value === "string" ? `${value}\n` : heading + stringify(value)));
   },
 });
@@ -145,7 +165,7 @@ const diff = configCommand({
     }
     const target = source ?? to ?? (await readDocument(context, path!));
     const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: readKeys(context) });
-    const paths = { secrets: context.flags.list("secret"), plainText: context.flags.list("plain-text") };
+    const paths = { secrets: readPaths(context, "secret"), plainText: readPaths(context, "plain-text") };
     if (target instanceof ConfigReleases) {
       if (paths.secrets.length + paths.plainText.length > 0)
         throw badArguments("--secret and --plain-text do not apply to a comparison of environments");

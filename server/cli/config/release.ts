@@ -9,7 +9,7 @@ import {
   type ReleaseStatus,
   type RolloutOptions,
 } from "../../../recipes/index.ts";
-import { encryptionKeysVariable, parseValue } from "../../../recipes/internal.ts";
+import { encryptionKeysVariable, parseSetting, requirePath } from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -18,7 +18,7 @@ import type { CommandContext } from "../client/context.ts";
 import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
-import { configCommand, keysFlag, readCount, readKeys, readLabels } from "./arguments.ts";
+import { configCommand, keysFlag, readCount, readKeys, readLabels, readPaths } from "./arguments.ts";
 import { notFound, plainTextFlag, printDiff, readDocument, readInput, secretFlag, warnAbout } from "./inspect.ts";
 import { diffText, resultText, suggestCommand } from "./output.ts";
 import { openSource, sourceChoices, sourceFlags } from "./source.ts";
@@ -176,8 +176,8 @@ function readPublishOptions(context: CommandContext): PublishFlags {
     bakeTime: flags.isSet("bake-time") ? flags.durationMs("bake-time") : undefined,
     ...readWaitOptions(context),
     create: flags.boolean("create"),
-    secrets: flags.list("secret"),
-    plainText: flags.list("plain-text"),
+    secrets: readPaths(context, "secret"),
+    plainText: readPaths(context, "plain-text"),
     force: flags.boolean("force"),
     maxHistory: readCount(context, "max-history"),
   };
@@ -216,21 +216,31 @@ const publish = configCommand({
   },
 });
 
-/** Splits `path=text`. The error does not quote the argument, which may be a secret. */
+/** Splits `path=text` at the first `=` outside quotes. The error does not quote the argument, which may be a secret. */
 function splitAssignment(argument: string, expected: string): [path: string, text: string] {
-  const at = argument.indexOf("=");
-  if (at < 1) throw badArguments(`invalid argument: expected ${expected}`);
-  return [argument.slice(0, at), argument.slice(at + 1)];
+  const [, path, text] = /^((?:"(?:[^"\\]|\\.)*"|[^="])+)=(.*)$/s.exec(argument) ?? [];
+  if (path === undefined || text === undefined) throw badArguments(`invalid argument: expected ${expected}`);
+  return [path, text];
 }
 
 async function readAssignments(context: CommandContext): Promise<Record<string, unknown>> {
-  const entries = context.args.slice(1).map((argument): [string, unknown] => {
+  const entries: [string, unknown][] = [];
+  for (const argument of context.args.slice(1)) {
     const [path, text] = splitAssignment(argument, "path=value, such as db.poolSize=20");
-    return [path, parseValue(text)];
-  });
-  for (const argument of context.flags.list("from-file")) {
+    // A lone surrogate stands for a byte of the command line that is not UTF-8.
+    if (/\p{Surrogate}/u.test(argument))
+      throw badArguments(`invalid value at ${path}: it is not UTF-8; encode it with base64`);
+    entries.push([path, await parseSetting(requirePath(path), text)]);
+  }
+  for (const argument of context.flags.occurrences("from-file")) {
     const [path, file] = splitAssignment(argument, "--from-file path=file");
-    entries.push([path, (await readInput(context, file)).replace(/\r?\n$/, "")]);
+    const text = await readInput(context, file);
+    if (text.indexOf("\n") === text.length - 1) {
+      warnAbout(context, [
+        { path, message: "the value ends with a newline, which is kept; to omit it, write the input with printf %s" },
+      ]);
+    }
+    entries.push([path, text]);
   }
   if (entries.length === 0) throw badArguments("config set requires path=value or --from-file");
   const values = Object.fromEntries(entries);
@@ -243,13 +253,17 @@ const set = configCommand({
   usage: "<name> [path=value]...",
   summary: "Publishes the stable release with single values changed",
   details:
+    "A name with dots needs double quotes, which the shell must not remove: 'limits.\"a.example.com\"=3'. " +
     "A value is read as JSON, or else as a string: 20 is a number, and '\"20\"' a string. So is 1.10, whose zero a number would lose. Other users can read a " +
     "command line, so pass secrets with --from-file. The release is validated and rolled out as by config publish. " +
     `A concurrent release is never overwritten.\n\n${exitStatuses}\n\n` +
     "Example: quorate config set releases/shop db.poolSize=20 --canary-percent 10 --wait",
   maxArguments: Number.POSITIVE_INFINITY,
   flags: [
-    flag.list("from-file", "Strings to read from files, as path=file, without the final newline; the file - is stdin"),
+    flag.list(
+      "from-file",
+      "Sets a path to the exact text of a UTF-8 file, as path=file; the file - is stdin; repeatable",
+    ),
     ...publishFlags,
   ],
   async run(context, name) {
@@ -284,7 +298,8 @@ const copy = configCommand({
     "Example: quorate --context production config copy releases/shop --source-context staging --overrides production.yaml",
   flags: [
     ...sourceFlags,
-    flag.string("overrides", "JSON or YAML file that is merged over the source's values; null removes a value"),
+    flag.string("overrides", "JSON or YAML file that is merged over the source's values"),
+    flag.list("unset", "Paths of the source to leave out"),
     flag.list("copy-secrets", "Secrets to take from the source and encrypt with this environment's key; * for all"),
     flag.boolean("dry-run", "Print and validate the changes, and publish nothing"),
     ...publishFlags,
@@ -297,7 +312,8 @@ const copy = configCommand({
     const content = {
       // An empty file name, as from an unset shell variable, must not drop the overrides.
       overrides: flags.isSet("overrides") ? await readDocument(context, flags.string("overrides")) : undefined,
-      copySecrets: flags.list("copy-secrets"),
+      unset: readPaths(context, "unset"),
+      copySecrets: readPaths(context, "copy-secrets"),
     };
     const target = await openReleases(context, name);
     const preview = await target.diff(source, {
@@ -399,7 +415,7 @@ const rollback = configCommand({
     const options = {
       to: readCount(context, "to"),
       message: flags.string("message") || undefined,
-      plainText: flags.list("plain-text"),
+      plainText: readPaths(context, "plain-text"),
       version: readCount(context, "version"),
       force: flags.boolean("force"),
       wait: flags.boolean("wait"),

@@ -1,7 +1,9 @@
 // Mustache templates for `config render`. Unlike standard Mustache, nothing is HTML-escaped and a missing value is an
 // error: an empty string in a configuration file is often valid, and wrong.
 import Mustache, { type TemplateSpans } from "mustache";
+import { valueAt } from "../../../recipes/config/config-tree.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
+import { parsePath } from "../../../recipes/internal.ts";
 
 /** Renders a template. Its errors name paths, but never contain values. */
 export type Template = (values: ConfigTree) => string;
@@ -14,7 +16,7 @@ export function parseTemplate(text: string): Template {
   const optional = new Set(tags.filter(([type]) => type === "^").map(([, name]) => name));
   return (values) => {
     const writer = new StrictWriter(optional);
-    const result = writer.render(text, values);
+    const result = writer.render(text, new PathContext(values));
     if (writer.missing.size > 0) throw new Error(`no value for ${[...writer.missing].join(", ")}`);
     return result;
   };
@@ -22,6 +24,20 @@ export function parseTemplate(text: string): Template {
 
 const flatten = (spans: TemplateSpans): TemplateSpans =>
   spans.flatMap((span) => [span, ...(Array.isArray(span[4]) ? flatten(span[4]) : [])]);
+
+/** Adds quoted names, as in `limits."a.example.com"`, to the dotted names of Mustache. */
+class PathContext extends Mustache.Context {
+  override push(view: unknown): Mustache.Context {
+    return new PathContext(view, this);
+  }
+
+  override lookup(name: string): unknown {
+    const path = name.includes('"') ? parsePath(name) : undefined;
+    if (path === undefined) return super.lookup(name);
+    const value = valueAt(this.view, path);
+    return value === undefined ? this.parent?.lookup(name) : value;
+  }
+}
 
 class StrictWriter extends Mustache.Writer {
   readonly missing = new Set<string>();

@@ -1,8 +1,11 @@
 // The templates of `quorate config render` and the variables of `quorate config exec`.
 import assert from "node:assert/strict";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import type { ConfigSource, StaticConfigSource } from "../../../recipes/config/config-sources.ts";
 import { envSource } from "../../../recipes/index.ts";
+import { LineReader } from "../../../server/cli/client/line-reader.ts";
+import { toBytes } from "../../../server/cli/client/raw-text.ts";
 import { toVariables } from "../../../server/cli/config/environment.ts";
 import { parseTemplate } from "../../../server/cli/config/template.ts";
 
@@ -26,6 +29,17 @@ test("templates insert values unescaped, or as JSON", () => {
   ] as const) {
     assert.equal(parseTemplate(template)(values), expected);
   }
+});
+
+test("templates accept quoted names", () => {
+  const template = parseTemplate('{{limits."a.b"}} {{#limits}}{{"a.b"}} {{json "c.d"}}{{/limits}}');
+  assert.equal(template({ limits: { "a.b": 1 }, "c.d": "x" }), '1 1 "x"');
+});
+
+test("the lines of stdin keep bytes that are not UTF-8, and characters that span chunks", async () => {
+  const line = Buffer.concat([Buffer.from("é"), Buffer.from([0xff])]);
+  const lines = new LineReader(Readable.from([line.subarray(0, 1), line.subarray(1), Buffer.from("\n")]));
+  assert.deepEqual(toBytes((await lines.next())!), line);
 });
 
 test("templates reject missing values, missing sections and partials", () => {

@@ -246,7 +246,7 @@ for (const target of targets()) {
       const [name, env] = ["config/set", { QUORATECTL_ENCRYPTION_KEYS: await keygen() }];
       assert.equal((await run("deploy", ["set", name, "a=1"])).status, 1);
       await json(["set", name, "--create", "a=1", 'b.c="2"', "d=1.10", "e=x=y,z", 'f=["g"]', "old=true"]);
-      await json(["set", name, "--from-file=pin=-", "--secret=pin"], { input: "1234\n", env });
+      await json(["set", name, "--from-file=pin=-", "--secret=pin"], { input: "1234", env });
       await json(["unset", name, "old"]);
       const values = { a: 1, b: { c: "2" }, d: "1.10", e: "x=y,z", f: ["g"], pin: "1234" };
       assert.deepEqual(await json(["get", name, "--reveal"], { env }), values);
@@ -263,6 +263,53 @@ for (const target of targets()) {
         const result = await run("deploy", [verb, name, ...args]);
         assert.deepEqual([result.status, result.stderr.includes("hunter2")], [status, false], result.stderr);
       }
+    });
+
+    test("set stores a file exactly or rejects it, and get --raw returns it", async (t) => {
+      const { json, run } = cluster;
+      const [name, env] = ["config/exact", { QUORATECTL_ENCRYPTION_KEYS: await keygen() }];
+      const file = join(tempDir(t), "key,1");
+      for (const text of ["-----BEGIN-----\r\nabc\r\n", "\uFEFFtoken\n"]) {
+        const input = text.replace("\n", " secret\n");
+        writeFileSync(file, text);
+        await json(["set", name, "--create", "--from-file=piped=-", "--secret=piped"], { input, env });
+        assert.equal(await json(["get", name, "piped", "--reveal"], { env }), input);
+        await json(["set", name, `--from-file=key=${file}`], { env });
+        assert.equal((await run("deploy", ["get", name, "key", "--raw"])).stdout, text);
+        await json(["unset", name, "key"], { env });
+      }
+    });
+
+    test("set, publish and render reject input that they would change", async (t) => {
+      const name = "config/changed";
+      const file = join(tempDir(t), "latin1");
+      writeFileSync(file, Buffer.from("a: gr\xfcn", "latin1"));
+      for (const [message, verb, ...args] of [
+        [/not UTF-8.*base64/, "set", `--from-file=a=${file}`, "--create"],
+        [/not UTF-8/, "publish", file, "--create"],
+        [/not UTF-8/, "render", `--template=${file}`, `--output=${file}.out`],
+        [/not UTF-8/, "set", "a=gr\udcfcn", "--create"],
+        [/a.v: the unquoted value/, "set", 'a={"v":1.10}', "--create"],
+        [/duplicate key/, "set", 'a={"v":1,"v":2}', "--create"],
+        [/a.__proto__: the name is reserved/, "set", 'a={"__proto__":1}', "--create"],
+        [/has no release.*\n.*quorate get --prefix config\/changed/, "get"],
+      ] as const) {
+        const { status, stderr } = await cluster.run("deploy", [verb, name, ...args]);
+        assert.match(stderr, message);
+        assert.notEqual(status, 0);
+      }
+    });
+
+    test("a quoted path names the same value in set, get, --secret and unset", async () => {
+      const { json, run } = cluster;
+      const [name, env] = ["config/paths", { QUORATECTL_ENCRYPTION_KEYS: await keygen() }];
+      const path = 'limits."a.example.com,b=c"';
+      await json(["set", name, "--create", `${path}=3`, `--secret=${path}`], { env });
+      assert.deepEqual(await json(["get", name]), { limits: { "a.example.com,b=c": "***" } });
+      assert.equal(await json(["get", name, path, "--reveal"], { env }), 3);
+      assert((await run("deploy", ["get", name, path.replaceAll('"', "")])).stderr.includes(`write '${path}'`));
+      await json(["unset", name, path]);
+      assert.deepEqual(await json(["get", name]), { limits: {} });
     });
 
     test("diff and copy read another namespace, or another cluster through its context", async (t) => {

@@ -61,7 +61,9 @@ const selectorPatterns = {
   labels: "[^=,]+=[^,]*(,[^=,]+=[^,]*)*",
 };
 
-const splitList = (list: string): string[] => list.split(",").flatMap((part) => part.trim() || []);
+/** A comma within double quotes, as in a path, separates nothing. */
+const splitList = (list: string): string[] =>
+  (list.match(/(?:"(?:[^"\\]|\\.)*"|[^,])+/g) ?? []).flatMap((part) => part.trim() || []);
 
 function toCanary(audience: Audience, selector: string): CanaryRequest | undefined {
   if (audience === "all") return undefined;

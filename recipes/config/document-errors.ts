@@ -1,0 +1,75 @@
+// Explains why a text is not a configuration document. A description has a line and a reason, and never quotes the
+// text, which may contain secrets. That rules out the messages of the parsers.
+
+export const lineAt = (text: string, offset: number): number => text.slice(0, offset).split("\n").length;
+
+/** A string, a literal, the start of a comment, or any other character. */
+const jsonToken = /"(?:[^"\\\n]|\\.)*"|-?\d[\d.eE+-]*|true|false|null|\/[/*]|\S/g;
+
+/** Describes the first error in a text that `JSON.parse` rejects. */
+export function describeJsonError(text: string): string {
+  const reported = reportedOffset(text);
+  let previous = { token: "", index: 0 };
+  for (const { 0: token, index } of text.matchAll(jsonToken)) {
+    if (reported !== undefined && index > reported) break;
+    const at = (reason: string, offset = index): string => `line ${lineAt(text, offset)}: ${reason}`;
+    if (token === "//" || token === "/*" || token === "#") return at("JSON has no comments; remove them, or use YAML");
+    if (previous.token === "," && /^[}\]]$/.test(token)) return at("JSON allows no trailing comma", previous.index);
+    if (/^[:,]$/.test(previous.token) && /^[:,}\]]$/.test(token)) return at("a value is missing");
+    if (/^[^\d{}[\]:,]$/.test(token)) return at("a name or string is not enclosed in double quotes");
+    previous = { token, index };
+  }
+  const reason = "invalid JSON; check the commas, brackets and escapes";
+  return reported === undefined ? reason : `line ${lineAt(text, reported)}: ${reason}`;
+}
+
+/** V8 reports an offset for most errors, but not for an unexpected token. */
+function reportedOffset(text: string): number | undefined {
+  try {
+    JSON.parse(text);
+    return undefined;
+  } catch (error) {
+    const { message } = error as Error;
+    if (message.startsWith("Unexpected end")) return text.trimEnd().length;
+    const offset = / JSON at position (\d+)/.exec(message)?.[1];
+    return offset === undefined ? undefined : Number(offset);
+  }
+}
+
+/** Describes the first key that an object of valid JSON has twice. `JSON.parse` keeps only its last value. */
+export function describeDuplicateKey(text: string): string | undefined {
+  const openObjects: Set<string>[] = [];
+  let previous = "";
+  for (const { 0: token, index } of text.matchAll(jsonToken)) {
+    if (token === "{") openObjects.push(new Set());
+    if (token === "}") openObjects.pop();
+    if (token === ":") {
+      const [keys, key] = [openObjects.at(-1)!, JSON.parse(previous) as string];
+      if (keys.has(key)) return `line ${lineAt(text, index)}: ${yamlReasons["DUPLICATE_KEY"]}`;
+      keys.add(key);
+    }
+    previous = token;
+  }
+  return undefined;
+}
+
+/** Describes a text that starts like a `.env` file. */
+export function describeEnvFile(text: string): string | undefined {
+  const lines = text.split("\n");
+  const first = lines.findIndex((line) => !/^\s*(#|$)/.test(line));
+  if (!/^\s*(export\s+)?[A-Za-z_][\w.-]*\s*=/.test(lines[first] ?? "")) return undefined;
+  return `line ${first + 1}: NAME=value, as in a .env file, is not supported; write NAME: "value"`;
+}
+
+const yamlReasons: { readonly [code: string]: string } = {
+  DUPLICATE_KEY: "duplicate key; remove one of the two",
+  MULTIPLE_DOCS: "a second document starts here; remove it",
+  TAB_AS_INDENT: "YAML is indented with spaces, not tabs",
+  TAG_RESOLVE_FAILED: "unknown tag; quote a value that starts with !",
+  BLOCK_AS_IMPLICIT_KEY: "unexpected mapping; check the indentation, and quote a value that contains a colon",
+  MISSING_CHAR: "a colon, comma, quote or bracket is missing",
+};
+
+/** Describes an error of the `yaml` package by its code, such as `BAD_INDENT`. */
+export const describeYamlError = (text: string, offset: number, code: string): string =>
+  `line ${lineAt(text, offset)}: ${yamlReasons[code] ?? `invalid YAML (${code.toLowerCase().replaceAll("_", " ")})`}`;
