@@ -64,8 +64,10 @@ export interface ClientOptions {
   readonly endpoints: string | readonly string[];
   /**
    * Whether the client reads the member list every 5 s, and falls back to the members' advertised client URLs while none
-   * of the `endpoints` works. A fallback must belong to the same cluster, must use TLS unless all `endpoints` are
-   * `http:`, and always has its certificate verified. Set `false` to address only the given members. Default `true`.
+   * of the `endpoints` works. It does so only if the `endpoints` are known to serve the members' own keys: never behind a
+   * proxy with a namespace, and on etcd only if one of them is a member's advertised URL. A fallback must belong to the
+   * same cluster, must use TLS unless all `endpoints` are `http:`, and always has its certificate verified. Set `false`
+   * to address only the given members. Default `true`.
    */
   readonly followMembership?: boolean | undefined;
   /**

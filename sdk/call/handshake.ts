@@ -1,7 +1,7 @@
 // Identifies the store and the member on a new connection, before any request is sent on it.
 import { type ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Connection } from "../connection/connection.ts";
-import type { Endpoint, MemberIdentity } from "../connection/endpoint.ts";
+import type { Endpoint, HandshakeResult } from "../connection/endpoint.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import type { StoreMismatchError } from "../errors.ts";
 import type { ClientOptions } from "../options.ts";
@@ -16,12 +16,12 @@ export interface HandshakeOptions extends Pick<ClientOptions, "credentials" | "t
 
 const empty = new Uint8Array(0);
 
-/** Returns the member's identity if it is available. Throws {@link StoreMismatchError} if the member must not be used. */
+/** Throws {@link StoreMismatchError} if the member must not be used. */
 export async function handshake(
   connection: Connection,
   { mismatch: previousMismatch, isFallback }: Pick<Endpoint, "mismatch" | "isFallback">,
   options: HandshakeOptions,
-): Promise<MemberIdentity | undefined> {
+): Promise<HandshakeResult> {
   const { invoker, timeoutMs } = options;
   const { guard } = invoker;
   const revisionSeen = guard.revision;
@@ -34,7 +34,9 @@ export async function handshake(
   const [status, lineage] = await Promise.all([request(maintenanceMethods.status.path), request(lineageMethod.path)]);
   const { url } = connection.address;
   const found = lineage && lineageMethod.response.decode(lineage);
-  if (found !== undefined) guard.checkLineage(found, url);
+  const hasLineage = found !== undefined;
+  // A fallback must match the lineage of the configured endpoints. If they reported none, it must not define one.
+  if (hasLineage) guard.checkLineage(found, url, { mayAdopt: !isFallback });
   const member = status && StatusResponse.decode(status);
   // A fallback gets no password or token until it has identified itself. A configured address may have been reassigned
   // too, which is checked as soon as the client could do without it.
@@ -48,13 +50,13 @@ export async function handshake(
   if (member === undefined) {
     // The first real response will verify the store.
     if (previousMismatch !== undefined) await verifyStore(connection, previousMismatch, options);
-    return undefined;
+    return { identity: undefined, hasLineage };
   }
   const { header, version, isLearner } = member;
   guard.check(header, url, "notApplied");
   const mismatch = isBehind(header, revisionSeen) ? await invoker.verifyRevision(connection, revisionSeen) : undefined;
   if (mismatch !== undefined) throw mismatch;
-  return { memberId: header?.memberId ?? 0n, version, isLearner };
+  return { identity: { memberId: header?.memberId ?? 0n, version, isLearner }, hasLineage };
 }
 
 /** With auth enabled, the rejection of a watch is the only response with a header that etcd gives an anonymous client. */

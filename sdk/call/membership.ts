@@ -1,9 +1,13 @@
 // Reads the member list in the background, and gives the pool those advertised URLs that are safe to try. The calls bypass
 // the invoker, so that their failures cause no failover, use no retry budget and do not keep the process alive.
+//
+// A proxy with a namespace may return the list of the members behind it, although they serve other keys. The list is
+// therefore used only if there is evidence that the configured endpoints serve the same keys as the members.
 
 import type { MemberListResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Address, parseAddress } from "../connection/address.ts";
 import type { Connection } from "../connection/connection.ts";
+import type { Endpoint } from "../connection/endpoint.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import type { Timer } from "../internal/clock.ts";
@@ -25,6 +29,8 @@ const isOnOwnMachine = ({ target }: Address): boolean => "host" in target && dia
 
 const portOf = ({ target }: Address): number | undefined => ("port" in target ? target.port : undefined);
 
+const withoutLocalhost = ({ url }: Address): string => url.replace("//localhost:", "//127.0.0.1:");
+
 /** Omits invalid URLs, and Unix sockets, whose paths are meaningful only on the member's host. */
 function tcpAddresses(urls: readonly string[]): readonly Address[] {
   return urls.flatMap((url) => {
@@ -42,6 +48,8 @@ export class Membership {
   readonly #invoker: UnaryInvoker;
   readonly #timeoutMs: number;
   #timer: Timer | undefined;
+  /** The configured endpoints whose address a member has advertised as its own. */
+  readonly #advertised = new WeakSet<Endpoint>();
   /** Whether the members' loopback addresses are known to be those of this host. */
   #sharesLoopback = false;
   /** The last request that failed authentication. Repeating it would only fill the member's audit log. */
@@ -97,7 +105,21 @@ export class Membership {
     }
   }
 
-  /** Replaces the pool's fallbacks with the client URLs in `list`. */
+  /** Whether the member that advertises `address` is known to serve the same keys as the configured endpoints. */
+  #servesSameKeys(address: Address): boolean {
+    const { pool, guard } = this.#invoker;
+    // A fallback has passed this check. A clone may begin on one, and never reach its configured endpoints.
+    if (pool.isOnFallback) return true;
+    // No proxy with a namespace forwards the request for the lineage. The handshake repeats this check on the fallback.
+    if (guard.lineageId !== undefined) return pool.endpoints.some(({ hasLineage }) => hasLineage);
+    // etcd's proxy imitates a member, so an endpoint must be a member's own address. A loopback address is evidence only
+    // about this host: a proxy may listen on the port that a member advertises for its own host.
+    return pool.endpoints.some(
+      (endpoint) => this.#advertised.has(endpoint) && (isOnOwnMachine(address) || !isOnOwnMachine(endpoint.address)),
+    );
+  }
+
+  /** Replaces the pool's fallbacks with those client URLs in `list` that are safe to use. */
   adopt({ header, members }: MemberListResponse): void {
     const { pool, guard } = this.#invoker;
     // Without a cluster ID, no fallback could be told from a stranger.
@@ -108,6 +130,8 @@ export class Membership {
     const own = tcpAddresses(members.find(({ ID }) => ID === header?.memberId)?.clientURLs ?? []);
     if (reached !== undefined && isOnOwnMachine(reached))
       this.#sharesLoopback ||= own.some((address) => isOnOwnMachine(address) && portOf(address) === portOf(reached));
+    for (const endpoint of pool.endpoints)
+      if (own.map(withoutLocalhost).includes(withoutLocalhost(endpoint.address))) this.#advertised.add(endpoint);
     const allowsPlaintext = pool.endpoints.every(({ address }) => address.url.startsWith("http:"));
     const isSafe = (address: Address): boolean =>
       (address.isTls || allowsPlaintext) && (this.#sharesLoopback || !isOnOwnMachine(address));
@@ -115,7 +139,7 @@ export class Membership {
       members
         .filter((member) => member.isLearner === isLearner)
         .flatMap(({ clientURLs }) => tcpAddresses(clientURLs))
-        .filter(isSafe);
+        .filter((address) => isSafe(address) && this.#servesSameKeys(address));
     // Start at a random voter, so that clients spread over the members. A learner may be a voter when it is needed.
     const voters = addressesOf(false);
     const first = Math.floor(this.#invoker.random.next() * voters.length);

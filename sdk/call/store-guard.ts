@@ -75,13 +75,17 @@ export class StoreGuard {
     return lineageId === (this.#lineageId ?? Number(this.#clusterId >> 32n));
   }
 
-  /** Like {@link check}, and also rejects another lineage: clusters that were started with equal flags have equal IDs. */
-  checkLineage({ header, lineageId }: LineageResponse, endpoint: string): void {
+  /**
+   * Like {@link check}, and also rejects another lineage: clusters that were started with equal flags have equal IDs.
+   *
+   * @param options.mayAdopt Whether this lineage becomes the expected one if none is known yet.
+   */
+  checkLineage({ header, lineageId }: LineageResponse, endpoint: string, options: { mayAdopt: boolean }): void {
     if (header === undefined) return;
     const found = { ...header, lineageId };
     this.#checkCluster(found, endpoint, "notApplied");
-    this.#lineageId ??= lineageId;
-    if (lineageId === this.#lineageId) return;
+    if (options.mayAdopt) this.#lineageId ??= lineageId;
+    if (this.#lineageId === undefined || lineageId === this.#lineageId) return;
     const text = `${endpoint} belongs to another cluster with the same cluster ID, or has been started again without its data`;
     const code = isBehind(header, this.#revision) ? "REVISION_REGRESSED" : "CLUSTER_MISMATCH";
     throw new StoreMismatchError(code, text, found, { endpoint, outcome: "notApplied" });

@@ -17,15 +17,20 @@ export interface MemberIdentity {
   readonly isLearner: boolean;
 }
 
+export interface HandshakeResult {
+  readonly identity: MemberIdentity | undefined;
+  /** Whether the endpoint reported a lineage ID. Quorate does; etcd and proxies with a namespace do not. */
+  readonly hasLineage: boolean;
+}
+
 /** Identifies the member on a new connection. Throws {@link StoreMismatchError} if it must not be used. */
 export type Handshake = (
   connection: Connection,
   endpoint: Pick<Endpoint, "mismatch" | "isFallback">,
-) => Promise<MemberIdentity | undefined>;
+) => Promise<HandshakeResult>;
 
-interface Opened {
+interface Opened extends HandshakeResult {
   readonly connection: Connection;
-  readonly identity: MemberIdentity | undefined;
 }
 
 /** Reconnect backoff. The maximum is short, because a lease may depend on a single member. */
@@ -53,6 +58,7 @@ export class Endpoint {
   #lastFailure: Error | undefined;
   #mismatch: StoreMismatchError | undefined;
   #identity: MemberIdentity | undefined;
+  #hasLineage = false;
   #livenessFactor = 1;
   readonly #closing = new AbortController();
 
@@ -77,6 +83,11 @@ export class Endpoint {
 
   get identity(): MemberIdentity | undefined {
     return this.#identity;
+  }
+
+  /** The result of the last handshake; see {@link HandshakeResult.hasLineage}. */
+  get hasLineage(): boolean {
+    return this.#hasLineage;
   }
 
   get isConnecting(): boolean {
@@ -144,6 +155,7 @@ export class Endpoint {
     this.#isDown = false;
     this.#failures = 0;
     this.#identity = opened.identity ?? this.#identity;
+    this.#hasLineage = opened.hasLineage;
     if (this.#mismatch !== undefined) this.#lastFailure = undefined;
     this.#mismatch = undefined;
     this.#connection = opened.connection;
@@ -196,14 +208,14 @@ export class Endpoint {
     const opened = connection;
     const stopListening = onAbort(signal, () => opened.close());
     try {
-      const identity = await this.#handshake(opened, this);
+      const result = await this.#handshake(opened, this);
       if (!opened.isUsable)
         throw new CallFailure(
           grpcStatus.unavailable,
           `${this.address.url}: connection closed during the handshake`,
           "unsent",
         );
-      return { connection: opened, identity };
+      return { ...result, connection: opened };
     } catch (error) {
       opened.close();
       throw error;

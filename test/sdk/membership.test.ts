@@ -8,8 +8,11 @@ import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { publish } from "../../server/bootstrap/publish.ts";
 import { silentLogger } from "../../server/lib/logger.ts";
 import type { SimMember } from "../robustness/sim/sim-member.ts";
+import { startProxy } from "../server/tools/proxy/support.ts";
+import { startLocalMember } from "../support/local-member.ts";
 import { targets } from "../support/server-under-test.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
+import { tempDir } from "../support/temp-dir.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { rejection } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
@@ -180,9 +183,34 @@ describe("which advertised URLs are used", () => {
 
   test("no plaintext after TLS, no Unix socket, and no loopback address through a tunnel", async () => {
     await using given = await ScriptedServer.start({ tls });
+    serveLineage(given, 1);
     const others = ["http://10.0.0.2:2379", "https://10.0.0.2:2379", "unixs:///run/q", "https://[::1]:1", "ftp://x"];
     await using client = await learn(given, "https://localhost:2379", others, { tls: { ca: testCertificate } });
     assert.deepEqual(fallbacksOf(client), ["https://10.0.0.2:2379"]);
+  });
+
+  test("no URL from an endpoint that may be a namespace proxy in front of etcd", async () => {
+    await using given = await ScriptedServer.start();
+    const samePort = given.endpoint.replace("127.0.0.1", "127.0.0.2");
+    // In the last case the proxy is a sidecar, at the loopback address that the member advertises on its own host.
+    for (const own of ["http://10.0.0.1:2379", samePort, given.endpoint]) {
+      await using client = await learn(given, own, ["http://10.0.0.2:2379"]);
+      assert.deepEqual(fallbacksOf(client), [], own);
+    }
+  });
+
+  test("no URL from a namespace proxy, even if an earlier endpoint was a member", async (t) => {
+    const member = await startLocalMember(tempDir(t), undefined, ["--advertise-client-urls=http://10.0.0.1:2379"]);
+    t.after(() => member.close());
+    const url = member.clientUrls[0]!;
+    const proxy = await startProxy(t, url, { namespace: Buffer.from("staging/") });
+    const nested = await startProxy(t, proxy.url);
+    await using client = await connect({ endpoints: url, connectTimeout: "60s" });
+    assert((await client.refreshEndpoints()).includes("http://10.0.0.1:2379"));
+    for (const endpoint of [proxy.url, nested.url]) {
+      client.setEndpoints([endpoint]);
+      assert.deepEqual(await client.refreshEndpoints(), [endpoint]);
+    }
   });
 
   test("a fallback's certificate is verified even if that of a configured endpoint is not", async () => {
@@ -197,6 +225,7 @@ describe("which advertised URLs are used", () => {
     ["another etcd cluster with auth", (other) => requireAuth(Object.assign(other, { clusterId: 8n })), /cluster 8/],
     ["a server that names no cluster", (other) => (other.clusterId = 0n), /not identified/],
     ["etcd with this cluster's ID", (_, given) => serveLineage(given, 1), /not identified/],
+    ["Quorate, unlike the configured endpoint", (other) => serveLineage(other, 1), /not identified/],
     [
       "another lineage with this cluster's ID",
       (other, given) => [other, given].forEach((server, index) => void serveLineage(server, index + 1)),

@@ -34,7 +34,7 @@ const grpcProxyFlags = [
     "127.0.0.1:23790",
   ),
   flag.string("namespace", "Prefix added to all keys; clients cannot access keys outside it"),
-  flag.string("resolver-prefix", "Key prefix under which proxies register themselves"),
+  flag.string("resolver-prefix", "Key prefix, within the namespace, under which proxies register themselves"),
   flag.integer("resolver-ttl", "TTL in seconds of the proxy's registration"),
   flag.string("metrics-addr", "Additional URL that serves /metrics and the health endpoints"),
   allowedHostsFlag,

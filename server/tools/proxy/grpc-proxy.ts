@@ -80,6 +80,7 @@ export class GrpcProxy implements AsyncDisposable {
     const { client, clock, logger, advertiseAddress, resolver, endpoints } = options;
     const metrics = new PrometheusMetrics({ described: proxyDescriptions });
     const upstream = new Upstream(client);
+    const resolverPrefix = resolver === undefined ? "" : `${Buffer.from(options.namespace)}${resolver.prefix}`;
     const namespace = options.namespace.length === 0 ? undefined : createNamespace(options.namespace);
     const rewrites = namespace?.rewrites ?? new Map();
     const { request: prefixRange = same, response: stripRange = same } = rewrites.get(rangePath) ?? {};
@@ -144,7 +145,7 @@ export class GrpcProxy implements AsyncDisposable {
           answer: async (request: Uint8Array, context) => {
             const answer = await upstream.unary(memberListPath, request, context);
             if (advertiseAddress === "") return answer;
-            return withMembers(answer, await listProxies(client, resolver?.prefix ?? "", advertiseAddress));
+            return withMembers(answer, await listProxies(client, resolverPrefix, advertiseAddress));
           },
         },
       ],
@@ -171,8 +172,8 @@ export class GrpcProxy implements AsyncDisposable {
     if (options.metricsUrl !== undefined) await metricsMux.listen(options.metricsUrl, "http");
     if (resolver !== undefined) {
       const own = logger.child("proxy/registration");
-      const { prefix, ttlSeconds } = resolver;
-      void register({ client, prefix, ttlSeconds, address: advertiseAddress, clock, logger: own }, stopping.signal);
+      const registration = { prefix: resolverPrefix, ttlSeconds: resolver.ttlSeconds, address: advertiseAddress };
+      void register({ ...registration, client, clock, logger: own }, stopping.signal);
     }
     return proxy;
   }

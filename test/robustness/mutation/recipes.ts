@@ -28,6 +28,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/membership", "no plaintext after TLS"],
   },
   {
+    name: "recipes/namespace-proxy-bypassed",
+    description: "A client of a namespace proxy falls back to a member, which serves the keys outside the namespace.",
+    file: "sdk/call/membership.ts",
+    line: "isSafe(address) && this.#servesSameKeys(address)",
+    broken: "isSafe(address)",
+    killedBy: ["../sdk/membership", "no URL from an endpoint that may be a namespace proxy"],
+  },
+  {
     name: "recipes/unverified-fallback",
     description: "A client that skips certificate verification also skips it for advertised URLs.",
     file: "sdk/connection/endpoint-pool.ts",

@@ -230,7 +230,7 @@ describe("snapshot restore", { concurrency: true }, () => {
 test("a restore is followed only if it is ahead of every revision that the client has seen", () => {
   const guard = new StoreGuard();
   const header = { clusterId: 1n, memberId: 1n, revision: 100n, raftTerm: 1n };
-  guard.checkLineage({ header, lineageId: 7 }, "a");
+  guard.checkLineage({ header, lineageId: 7 }, "a", { mayAdopt: true });
   guard.see(100n);
   const isRestore = (revision: bigint) =>
     guard.isRestore(new StoreMismatchError("CLUSTER_MISMATCH", "", { clusterId: 2n, revision, lineageId: 7 }));

@@ -1,5 +1,6 @@
 // Implements `--resolver-prefix`. Each proxy registers under a leased key, in the format of etcd's endpoint manager,
-// and MemberList returns the registered proxies.
+// and MemberList returns the registered proxies. As in etcd, the keys are inside the proxy's namespace, so a client that
+// follows the list reaches only proxies that serve the same keys.
 import { hostname } from "node:os";
 import { ClusterDefinition, Member, MemberListResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../../sdk/index.ts";

@@ -230,13 +230,21 @@ test("stalled range streams are dropped when the queues are full", async (t) => 
 test("MemberList returns the registered proxies, and /health reports the cluster", async (t) => {
   const member = await startMemberHere(t);
   const direct = await connectTo(t, member.clientUrls[0]!);
-  const start = (address: string): Promise<GrpcProxy> =>
+  const start = (address: string, namespace = ""): Promise<GrpcProxy> =>
     startProxy(t, member.clientUrls[0]!, {
+      namespace: Buffer.from(namespace),
       advertiseAddress: address,
       resolver: { prefix: "proxies", ttlSeconds: 10 },
     });
   const [one] = [await start("one:1"), await start("two:2")];
-  await waitFor("both proxies are registered", async () => (await direct.kv.count({ prefix: "proxies/" })) === 2);
+  // A client that took this proxy from the list of the others would see different keys.
+  const staging = await start("three:3", "staging/");
+  await waitFor("all proxies are registered", async () => (await direct.kv.count({ prefix: "" })) === 3);
+  const listed = await (await connectTo(t, staging.url)).cluster.list();
+  assert.deepEqual(
+    listed.members.flatMap(({ clientUrls }) => clientUrls),
+    ["three:3"],
+  );
   const { members } = await (await connectTo(t, one.url)).cluster.list();
   assert.deepEqual(
     members.map(({ name, clientUrls }) => [name, ...clientUrls]),
