@@ -1,9 +1,20 @@
 // Runs a task, such as a migration, to completion once per cluster.
 //   <name>   completion marker: JSON with the host, process and time. The task is skipped while it exists.
 
-import { type CallOptions, type Client, compare, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  compare,
+  type Duration,
+  type Op,
+  op,
+  QuorateError,
+  type Txn,
+} from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { backoff, isRetryable, readFromCluster } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../lock/mutex.ts";
@@ -19,7 +30,8 @@ import { runOwning } from "../ownership/run-owning.ts";
  * @returns Whether this call ran the task.
  * @throws {OwnershipLostError} The lock was lost while the task was running, so another instance may have started it.
  * @throws {TimeoutError} `timeout` elapsed before the lock was acquired. By default the call waits 30 s for the
- *   cluster, and without limit for an instance that is running the task.
+ *   cluster, and without limit for an instance that is running the task. Also if the task exceeded `runTimeout`
+ *   and stopped without calling `done`; `outcome` is then `unknown`.
  *
  * @experimental
  * @example
@@ -33,8 +45,9 @@ export async function runOnce(
   name: string,
   body: (context: {
     /**
-     * Aborts when the lock is lost and another instance may start the task, or when a shutdown tells the task to stop.
-     * A task that uses the signal may then return early, so it counts as completed only if it calls `done`.
+     * Aborts when the lock is lost and another instance may start the task, when `runTimeout` elapses, or when a shutdown
+     * tells the task to stop. A task that uses the signal may then return early, so it counts as completed only if it
+     * calls `done`.
      */
     readonly signal: AbortSignal;
     /** The lock held while the task runs. Use it to guard intermediate writes. */
@@ -47,11 +60,19 @@ export async function runOnce(
      */
     readonly done: (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>) => Promise<void>;
   }) => unknown,
-  options: LockOptions & CallOptions = {},
+  options: LockOptions &
+    CallOptions & {
+      /**
+       * Time limit of the task. When it elapses, the task's signal aborts. The lock is held until the task returns.
+       * Default: no limit; a task that takes 5 minutes is reported as the process warning `QuorateJobWarning`.
+       */
+      readonly runTimeout?: Duration;
+    } = {},
 ): Promise<boolean> {
   checkClient(client);
-  checkOptions(options, ["session", "label", "signal", "timeout"], "runOnce");
-  const { session, label, ...waitOptions } = options;
+  checkOptions(options, ["session", "label", "runTimeout", "signal", "timeout"], "runOnce");
+  const { session, label, runTimeout, ...waitOptions } = options;
+  const timeoutMs = toRunTimeoutMs(runTimeout);
   if (await isDone(client, name, waitOptions)) return false;
   const lock = await new Mutex(client, name, { session, label }).acquire(waitOptions);
   return runOwning(lock, async () => {
@@ -66,13 +87,27 @@ export async function runOnce(
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };
-    await body({
-      get signal() {
-        return lock.signal;
-      },
-      lock,
-      done,
+    const monitor = new RunMonitor({
+      clock: client.clock,
+      kind: "once",
+      name,
+      subject: `task ${name}`,
+      timeoutMs,
+      abort: (error) => lock.interrupt(error),
+      warn: (warning) => process.emitWarning(warning.message, "QuorateJobWarning"),
     });
+    onAbort(lock.endSignal, () => monitor.onAborted());
+    try {
+      await body({
+        get signal() {
+          return lock.signal;
+        },
+        lock,
+        done,
+      });
+    } finally {
+      monitor[Symbol.dispose]();
+    }
     if (isFinished) return true;
     lock.throwIfToldToStop();
     await done(client.txn());

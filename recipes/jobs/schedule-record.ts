@@ -1,4 +1,4 @@
-// The value of a schedule's key: one flat JSON object with the last run and the pattern in effect.
+// The values of a schedule's keys. Its own key has one flat JSON object with the last run and the pattern in effect.
 
 /**
  * The stored record of a run.
@@ -9,8 +9,8 @@ export interface ScheduleRun {
   /** The scheduled time of the run. */
   readonly scheduledAt: Date;
   /**
-   * `interrupted` if the run's signal aborted at the end of the grace period. Stays `running` if the instance crashed or
-   * lost leadership during the run.
+   * `failed` if the run threw or exceeded `runTimeout`. `interrupted` if its signal aborted at the end of the grace period.
+   * Stays `running` if the instance crashed or lost leadership during the run.
    */
   readonly state: "running" | "done" | "failed" | "interrupted";
   readonly startedAt: Date;
@@ -25,11 +25,36 @@ export interface ScheduleRecord {
   readonly run: ScheduleRun | undefined;
   /** The cron pattern and time zone of the last leader, separated by a space. */
   readonly pattern: string | undefined;
-  /** When `pattern` took effect. */
+  /** When `pattern` took effect, or the last slot that was skipped since. No slot up to this time is run any more. */
   readonly since: Date | undefined;
   /** How many earlier runs of the last slot ended without a record. */
   readonly crashes: number;
+  /** Whether the last run exceeded `runTimeout`. */
+  readonly timedOut: true | undefined;
+  /** When the leader resigned although it could have continued. Cleared by the next run. */
+  readonly handedOverAt: Date | undefined;
 }
+
+/** What a candidate's key holds in the field `schedule`, beside the description of its process. */
+export interface CandidateRecord {
+  /** As in {@link ScheduleRecord}. */
+  readonly pattern: string;
+  /** See placement.ts. */
+  readonly ordinal: number;
+  /** `undefined` if runs have no time limit. */
+  readonly runTimeoutMs: number | undefined;
+}
+
+/** Returns `undefined` for the value of any other contender. */
+export function decodeCandidate(text: string): CandidateRecord | undefined {
+  const { pattern, ordinal, runTimeoutMs } = (parseObject(text)["schedule"] ?? {}) as ReturnType<typeof parseObject>;
+  if (typeof pattern !== "string" || typeof ordinal !== "number") return undefined;
+  return { pattern, ordinal, runTimeoutMs: typeof runTimeoutMs === "number" ? runTimeoutMs : undefined };
+}
+
+/** Returns the time up to which every slot has been started or skipped. */
+export const positionOf = ({ run, since }: ScheduleRecord): Date =>
+  new Date(Math.max(run?.scheduledAt.getTime() ?? 0, since?.getTime() ?? 0));
 
 export function encodeRecord({ run, ...rest }: ScheduleRecord): string {
   if (run === undefined) return JSON.stringify(rest);
@@ -39,7 +64,8 @@ export function encodeRecord({ run, ...rest }: ScheduleRecord): string {
 
 /** Decodes a stored value. Unrelated data counts as an empty record, which the first leader overwrites. */
 export function decodeRecord(text: string | undefined): ScheduleRecord {
-  const { slot, outcome, startedAt, finishedAt, by, pattern, since, crashes } = parseObject(text);
+  const { slot, outcome, startedAt, finishedAt, by, pattern, since, crashes, timedOut, handedOverAt } =
+    parseObject(text);
   const slotDate = toDate(slot);
   return {
     run: slotDate && {
@@ -52,6 +78,8 @@ export function decodeRecord(text: string | undefined): ScheduleRecord {
     pattern: typeof pattern === "string" ? pattern : undefined,
     since: toDate(since),
     crashes: typeof crashes === "number" ? crashes : 0,
+    timedOut: timedOut === true ? true : undefined,
+    handedOverAt: toDate(handedOverAt),
   };
 }
 

@@ -1,7 +1,7 @@
 // Distributed cron: each slot runs once per cluster. An elected instance runs the job and records each start and
 // finish, so that its successor knows where to continue.
 //   <name>           the last run and the pattern in effect; see schedule-record.ts
-//   <name>/<lease>   election candidates
+//   <name>/<lease>   election candidates; see placement.ts for which of them leads
 
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
@@ -16,15 +16,25 @@ import {
   QuorateError,
 } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
-import { sleep } from "../../sdk/internal/clock.ts";
+import { repeat, sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
-import { toMs } from "../../sdk/internal.ts";
+import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import type { Leadership } from "../election/election.ts";
-import { reasonOf } from "../errors.ts";
+import { reasonOf, toQuorateError } from "../errors.ts";
+import { checkClient } from "../internal/check-client.ts";
+import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { readFromCluster, retry, WaitDeadline, waitForCompletion } from "../internal/waiting.ts";
+import { anySignal, readFromCluster, retry, WaitDeadline, waitForCompletion } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
-import { decodeRecord, encodeRecord, type ScheduleRecord, type ScheduleRun } from "./schedule-record.ts";
+import { Placement, takeOrdinal } from "./placement.ts";
+import {
+  type CandidateRecord,
+  decodeRecord,
+  encodeRecord,
+  positionOf,
+  type ScheduleRecord,
+  type ScheduleRun,
+} from "./schedule-record.ts";
 import {
   isCausedByAbort,
   Singleton,
@@ -32,6 +42,7 @@ import {
   type SingletonOptions,
   type SingletonState,
 } from "./singleton.ts";
+import { SlotCursor } from "./slot-cursor.ts";
 
 /**
  * Options of {@link startSchedule}.
@@ -48,6 +59,7 @@ export interface ScheduleOptions extends SingletonOptions {
    * - `none`: skip them and wait for the next slot.
    *
    * Slots from before the schedule was first deployed, or before its pattern or time zone changed, are never run.
+   * Skipped slots are reported as a `warning`.
    */
   readonly missed?: "latest" | "all" | "none";
   /**
@@ -58,6 +70,12 @@ export interface ScheduleOptions extends SingletonOptions {
   readonly retryInterrupted?: boolean;
   /** How long a run in progress may continue after `close()` before its signal aborts. Default: `"10s"`; during the shutdown of a service, as long as its grace period allows. */
   readonly gracePeriod?: Duration;
+  /**
+   * Time limit of a run. When it elapses, the run's signal aborts with a `TimeoutError` and the run counts as failed. The
+   * next run waits up to 30 s for it to return. It has a new leadership, so the late run cannot commit.
+   * Default: no limit; a run that takes 5 minutes is reported as a `warning`.
+   */
+  readonly runTimeout?: Duration;
 }
 
 /**
@@ -68,6 +86,8 @@ export interface ScheduleOptions extends SingletonOptions {
 export interface ScheduleContext extends SingletonContext {
   /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
   readonly scheduledAt: Date;
+  /** Aborts when the run must stop: it exceeded `runTimeout`, leadership was lost, or the grace period of `close()` ended. */
+  readonly signal: AbortSignal;
 }
 
 const defaultGracePeriodMs = 10_000;
@@ -77,6 +97,8 @@ const sleepMs = 10_000;
 const maxClockDifferenceMs = 60_000;
 /** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */
 const maxCrashes = 3;
+/** How long a handover may take without losing slots. It outlasts the session of a successor that has just crashed. */
+const maxHandoverMs = 60_000;
 
 /**
  * A scheduled job, returned by {@link startSchedule}.
@@ -92,10 +114,15 @@ export class Schedule
     /** Emitted after a run on this instance has finished and was recorded. */
     run: [run: ScheduleRun];
     /**
-     * A run threw, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
+     * A run threw or timed out, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
      * becomes a process warning.
      */
     failure: [error: unknown, scheduledAt: Date | undefined];
+    /**
+     * Slots were skipped, or a run takes long or ignores its signal (`RUN_OVERDUE`). Without a listener, this becomes a
+     * process warning.
+     */
+    warning: [warning: QuorateError];
   }>
   implements AsyncDisposable
 {
@@ -106,13 +133,16 @@ export class Schedule
   /** The pattern and its time zone, as stored. */
   readonly #pattern: string;
   readonly #body: (context: ScheduleContext) => unknown;
-  readonly #missed: "latest" | "all" | "none";
+  readonly #slots: SlotCursor;
+  readonly #runTimeoutMs: number;
   readonly #retriesInterrupted: boolean;
   readonly #gracePeriodMs: number | undefined;
   readonly #singleton: Singleton;
   /** Settles when the run in progress has been recorded. */
   #running: Promise<unknown> = Promise.resolve();
   #closing: Promise<boolean> | undefined;
+  /** Keeps reporting the last run that was abandoned. Earlier ones are dropped, so that their timers do not accumulate. */
+  #abandoned: RunMonitor | undefined;
   /** The mod revision of the record when this instance last wrote it or found it changed. */
   #revision = 0n;
 
@@ -127,26 +157,48 @@ export class Schedule
     super();
     checkOptions(
       options,
-      ["timeZone", "missed", "retryInterrupted", "gracePeriod", "session", "label", "restartDelay"],
+      ["timeZone", "missed", "retryInterrupted", "gracePeriod", "runTimeout", "session", "label", "restartDelay"],
       "startSchedule",
     );
-    const { timeZone = "UTC", missed = "latest", retryInterrupted = false, gracePeriod, ...singletonOptions } = options;
+    const {
+      timeZone = "UTC",
+      missed = "latest",
+      retryInterrupted = false,
+      gracePeriod,
+      runTimeout,
+      ...singletonOptions
+    } = options;
     checkChoice(missed, ["latest", "all", "none"], "missed");
+    checkClient(client);
     this.name = name;
     this.#client = client;
     this.#cron = parsed(pattern, timeZone);
     this.#pattern = `${pattern.trim().replace(/\s+/g, " ")} ${timeZone}`;
     this.#body = body;
-    this.#missed = missed;
+    this.#slots = new SlotCursor(client.clock, name, this.#cron, missed, (warning) => this.#warn(warning));
+    this.#runTimeoutMs = toRunTimeoutMs(runTimeout);
     this.#retriesInterrupted = retryInterrupted;
     this.#gracePeriodMs = gracePeriod === undefined ? undefined : toMs(gracePeriod, "gracePeriod");
-    this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions, {
-      label: `job ${name}`,
-      // The shutdown interrupts the run when its own time is up.
-      stop: () => (this.#closing ??= this.#close(this.#gracePeriodMs ?? Number.POSITIVE_INFINITY)),
-    });
+    const { ordinal, release } = takeOrdinal(client, name);
+    const runTimeoutMs = Number.isFinite(this.#runTimeoutMs) ? this.#runTimeoutMs : undefined;
+    try {
+      this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions, {
+        job: {
+          label: `job ${name}`,
+          // The shutdown interrupts the run when its own time is up.
+          stop: () => (this.#closing ??= this.#close(this.#gracePeriodMs ?? Number.POSITIVE_INFINITY)),
+        },
+        details: { schedule: { pattern: this.#pattern, ordinal, runTimeoutMs } satisfies CandidateRecord },
+      });
+    } catch (error) {
+      release();
+      throw error;
+    }
     this.#singleton.on("state", (state, previous) => safeEmit(() => this.emit("state", state, previous)));
-    this.#singleton.on("close", (error) => safeEmit(() => this.emit("close", error)));
+    this.#singleton.on("close", (error) => {
+      release();
+      safeEmit(() => this.emit("close", error));
+    });
     this.#singleton.on("failure", (error) => this.#reportFailure(error, undefined));
   }
 
@@ -207,35 +259,80 @@ export class Schedule
     );
   }
 
-  /** Runs slots while this instance is the leader. */
+  /** Runs slots while this instance is the leader. Returning resigns. */
   async #lead(context: SingletonContext): Promise<void> {
     const { signal, leadership } = context;
+    const record = await this.#takeOver(leadership, signal);
+    const placement = new Placement(this.#client, leadership, this.#pattern, (error) =>
+      this.#warn(toQuorateError(error), `failed to watch the instances of job ${this.name}: ${reasonOf(error)}`),
+    );
+    try {
+      await this.#runSlots(record, placement, context);
+    } finally {
+      placement.close();
+    }
+  }
+
+  async #runSlots(found: ScheduleRecord, placement: Placement, context: SingletonContext): Promise<void> {
+    const { signal, leadership } = context;
+    let record = found;
+    let mustResign = false;
+    if (record.run !== undefined) {
+      this.#checkClockSkew(record.run);
+      const retried = await this.#retryIfInterrupted(record.run, record, context);
+      mustResign = retried?.timedOut === true;
+      record = retried ?? record;
+    }
+    while (!signal.aborted) {
+      const slot = this.#closing === undefined ? this.#slots.next() : undefined;
+      if (slot === undefined) return new Promise((resolve) => onAbort(signal, resolve));
+      const { position } = this.#slots;
+      if (position > positionOf(record)) {
+        // Otherwise the next leader would report these skipped slots again, or run them.
+        record = { ...record, since: position };
+        await this.#write(record, leadership);
+      }
+      if (!mustResign) await this.#waitForSlot(slot, signal, placement.misplaced);
+      if (signal.aborted) return;
+      if (mustResign || placement.misplaced.aborted) {
+        return this.#write({ ...record, handedOverAt: this.#now() }, leadership);
+      }
+      if (slot > this.#now()) continue;
+      const ended = await this.#start(slot, { ...record, crashes: 0 }, context);
+      // A run that timed out may have left work behind. Only a new leadership, with a new token, fences that work.
+      mustResign = ended?.timedOut === true;
+      record = ended ?? record;
+    }
+  }
+
+  /** Reads the record, stores this instance's pattern, and continues where the previous leader stopped. */
+  async #takeOver(leadership: Leadership, signal: AbortSignal): Promise<ScheduleRecord> {
     const stored = await this.#read({ signal, timeout: Number.POSITIVE_INFINITY });
-    const since = this.#effectiveSince(stored);
-    const record = { ...stored, pattern: this.#pattern, since };
+    const record = { ...stored, pattern: this.#pattern, since: this.#effectiveSince(stored) };
     if (stored.pattern !== this.#pattern) await this.#write(record, leadership);
-    const last = stored.run;
-    if (last !== undefined) {
-      await this.#retryIfInterrupted(last, record, context);
-      if (last.scheduledAt.getTime() - this.#client.clock.wallMs() > maxClockDifferenceMs) {
-        const text = `clock skew detected: the last run, on ${last.by}, was for ${last.scheduledAt.toISOString()}, which is in the future`;
-        this.#reportFailure(
-          new QuorateError("FAILED_PRECONDITION", `${text}. No slot will run before that time`),
-          last.scheduledAt,
-        );
-      }
+    // The previous leader was available during a handover, so the slots that passed meanwhile do not count as missed.
+    const { handedOverAt } = stored;
+    this.#slots.reset(positionOf(record), handedOverAt && new Date(handedOverAt.getTime() + maxHandoverMs));
+    return record;
+  }
+
+  #checkClockSkew({ scheduledAt, by }: ScheduleRun): void {
+    if (scheduledAt.getTime() - this.#client.clock.wallMs() <= maxClockDifferenceMs) return;
+    const text = `clock skew detected: the last run, on ${by}, was for ${scheduledAt.toISOString()}, which is in the future`;
+    this.#reportFailure(
+      new QuorateError("FAILED_PRECONDITION", `${text}. No slot will run before that time`),
+      scheduledAt,
+    );
+  }
+
+  /** Returns when the slot is due or one of the signals has aborted. */
+  async #waitForSlot(slot: Date, ...signals: readonly AbortSignal[]): Promise<void> {
+    const { clock } = this.#client;
+    const scope = anySignal(...signals);
+    while (slot.getTime() > clock.wallMs() && !scope.signal.aborted) {
+      await sleep(clock, Math.min(slot.getTime() - clock.wallMs(), sleepMs), scope.signal, { ref: false });
     }
-    for (let after = last !== undefined && last.scheduledAt > since ? last.scheduledAt : since; !signal.aborted; ) {
-      const slot = this.#nextSlot(after);
-      if (slot === undefined || this.#closing !== undefined) return new Promise((resolve) => onAbort(signal, resolve));
-      while (slot.getTime() > this.#client.clock.wallMs() && !signal.aborted) {
-        await sleep(this.#client.clock, Math.min(slot.getTime() - this.#client.clock.wallMs(), sleepMs), signal, {
-          ref: false,
-        });
-      }
-      await this.#start(slot, { ...record, crashes: 0 }, context);
-      after = slot;
-    }
+    scope.stop();
   }
 
   /** Returns when this instance's pattern took effect. Its earlier slots were never scheduled, so they were not missed. */
@@ -244,37 +341,32 @@ export class Schedule
     return pattern === this.#pattern && since !== undefined && since < now ? since : now;
   }
 
-  async #retryIfInterrupted(last: ScheduleRun, record: ScheduleRecord, context: SingletonContext): Promise<void> {
-    if (!this.#retriesInterrupted || last.state === "done" || last.state === "failed") return;
+  /** Returns the new record, or `undefined` if it is unchanged. */
+  async #retryIfInterrupted(
+    last: ScheduleRun,
+    record: ScheduleRecord,
+    context: SingletonContext,
+  ): Promise<ScheduleRecord | undefined> {
+    if (!this.#retriesInterrupted || last.state === "done" || last.state === "failed") return undefined;
     const crashes = record.crashes + (last.state === "running" ? 1 : 0);
     if (crashes < maxCrashes) return this.#start(last.scheduledAt, { ...record, crashes }, context);
-    await this.#write(
-      { ...record, crashes, run: { ...last, state: "failed", finishedAt: this.#now() } },
-      context.leadership,
-    );
+    const failed: ScheduleRecord = { ...record, crashes, run: { ...last, state: "failed", finishedAt: this.#now() } };
+    await this.#write(failed, context.leadership);
     const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
     this.#reportFailure(new QuorateError("RUN_INTERRUPTED", text, { outcome: "unknown" }), last.scheduledAt);
+    return failed;
   }
 
-  /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
-  #nextSlot(after: Date): Date | undefined {
-    const now = this.#now();
-    const following = this.#cron.nextRun(after) ?? undefined;
-    if (this.#missed === "all" || following === undefined || following > now) return following;
-    const [latest] = this.#cron.previousRuns(1, new Date(now.getTime() + 1));
-    if (this.#missed === "latest" && latest !== undefined && latest > after) return latest;
-    return this.#cron.nextRun(now) ?? undefined;
-  }
-
-  /** Runs the slot, unless this instance is stopping. It then stays due for the next leader. */
-  async #start(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<void> {
-    if (context.signal.aborted || this.#closing !== undefined) return;
-    const running = this.#run(slot, record, context);
+  /** Runs the slot and returns the new record, unless this instance is stopping. The slot then stays due for the next leader. */
+  async #start(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<ScheduleRecord | undefined> {
+    if (context.signal.aborted || this.#closing !== undefined) return undefined;
+    this.#slots.onStarted(slot);
+    const running = this.#run(slot, { ...record, timedOut: undefined, handedOverAt: undefined }, context);
     this.#running = Promise.allSettled([running]);
-    await running;
+    return running;
   }
 
-  async #run(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<void> {
+  async #run(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<ScheduleRecord> {
     const by = `${hostname()} ${process.pid}`;
     const run: ScheduleRun = {
       scheduledAt: slot,
@@ -284,19 +376,69 @@ export class Schedule
       by,
     };
     await this.#write({ ...record, run }, context.leadership);
-    let failure: { readonly error: unknown } | undefined;
-    try {
-      await this.#body({ ...context, scheduledAt: slot });
-    } catch (error) {
-      failure = { error };
-    }
+    const { failure, isTimedOut } = await this.#callBody(slot, context);
     // A job may react to its signal by returning, so a normal return does not show that it has finished.
-    const state = context.signal.aborted ? "interrupted" : failure === undefined ? "done" : "failed";
+    let state: ScheduleRun["state"] = failure === undefined ? "done" : "failed";
+    if (context.signal.aborted) state = "interrupted";
+    if (isTimedOut) state = "failed";
     const end: ScheduleRun = { ...run, state, finishedAt: this.#now() };
-    await this.#write({ ...record, run: end }, context.leadership);
+    const ended: ScheduleRecord = { ...record, run: end, timedOut: isTimedOut || undefined };
+    await this.#write(ended, context.leadership);
     safeEmit(() => this.emit("run", end));
-    if (failure !== undefined && !isCausedByAbort(context.signal, failure.error))
-      this.#reportFailure(failure.error, slot);
+    if (failure !== undefined) this.#reportFailure(failure.error, slot);
+    return ended;
+  }
+
+  /**
+   * Calls the job and waits until it has settled or is abandoned. `failure` is what it threw, unless that was caused by
+   * its signal. A timeout is reported at once, because the job may never settle.
+   */
+  async #callBody(slot: Date, { signal, leadership }: SingletonContext) {
+    const { clock } = this.#client;
+    // Reading the leader's signal checks the session deadline, and aborts this one through the listener below.
+    const own = createDeadlineSignal(() => void signal.aborted);
+    const monitor = new RunMonitor({
+      clock,
+      kind: "schedule",
+      name: this.name,
+      subject: `the run of job ${this.name} for ${slot.toISOString()}`,
+      timeoutMs: this.#runTimeoutMs,
+      abort: (error) => {
+        own.abort(error);
+        this.#reportFailure(error, slot);
+      },
+      warn: (warning) => this.#warn(warning),
+    });
+    const stopListening = onAbort(signal, () => {
+      own.abort(signal.reason);
+      // A closing instance keeps its leadership for the run, so a time limit must stay in force.
+      if (leadership.lost !== undefined || !Number.isFinite(this.#runTimeoutMs)) monitor.onAborted();
+    });
+    // Slots are reported as they are skipped, not only when the run ends.
+    const skipping = repeat(clock, sleepMs, () => signal.aborted || this.#slots.next());
+    let failure: { readonly error: unknown } | undefined;
+    const call = async (): Promise<"settled"> => {
+      try {
+        await this.#body({ signal: own.signal, leadership, scheduledAt: slot });
+      } catch (error) {
+        if (!isCausedByAbort(own.signal, error)) failure = { error };
+      }
+      monitor[Symbol.dispose]();
+      return "settled";
+    };
+    const abandon = async (): Promise<"abandoned"> => {
+      await monitor.stuck;
+      // Without a timeout, nothing has permitted an overlap for as long as this instance is the leader.
+      if (monitor.timeout === undefined) await new Promise<void>((resolve) => onAbort(leadership.endSignal, resolve));
+      return "abandoned";
+    };
+    if ((await Promise.race([call(), abandon()])) === "abandoned") {
+      this.#abandoned?.[Symbol.dispose]();
+      this.#abandoned = monitor;
+    }
+    skipping.cancel();
+    stopListening();
+    return { failure, isTimedOut: monitor.timeout !== undefined };
   }
 
   /**
@@ -325,6 +467,10 @@ export class Schedule
     const when = slot === undefined ? "" : ` at ${slot.toISOString()}`;
     emitOrWarn(this, "failure", [error, slot], `job ${this.name} failed${when}: ${reasonOf(error)}`);
   }
+
+  #warn(warning: QuorateError, text: string = warning.message): void {
+    emitOrWarn(this, "warning", [warning], text);
+  }
 }
 
 function parsed(pattern: string, timeZone: string): Cron {
@@ -346,8 +492,9 @@ function parsed(pattern: string, timeZone: string): Cron {
  * Runs `body` on a cron schedule, once per slot, on one of the instances that call this function. The pattern has five
  * fields (minute, hour, day, month, weekday), or six with a leading seconds field.
  *
- * Runs do not overlap: a slot that becomes due during a run counts as missed. If an instance crashes during a run,
- * another instance continues with the following slots.
+ * A slot that becomes due during a run counts as missed. Runs overlap only if one ignores its signal, which is reported.
+ * If an instance crashes during a run, another instance continues with the following slots. The schedules of a client are
+ * spread evenly over the instances, and move only between runs.
  *
  * @throws {InvalidArgumentError} The pattern or time zone is invalid.
  *

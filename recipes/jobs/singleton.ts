@@ -2,7 +2,7 @@
 // stops, crashes or is partitioned.
 
 import { EventEmitter } from "node:events";
-import type { CallOptions, Client, Duration } from "../../sdk/index.ts";
+import type { CallOptions, Client, Duration, QuorateError } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
@@ -11,6 +11,7 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
+import { RunMonitor } from "../internal/run-monitor.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
@@ -59,6 +60,14 @@ export interface SingletonContext {
   readonly leadership: Leadership;
 }
 
+/** @internal What a schedule adds to the singleton that elects its instance. */
+export interface Scheduler {
+  /** How a shutdown stops it. */
+  readonly job: Job;
+  /** Further fields of the candidate's value. */
+  readonly details: object;
+}
+
 const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
@@ -75,6 +84,11 @@ export class Singleton
     close: [error: unknown];
     /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a process warning. */
     failure: [error: unknown];
+    /**
+     * The task is still running 30 s after its signal aborted (`RUN_OVERDUE`). This instance does not campaign again until
+     * it returns. Repeated at growing intervals. Without a listener, this becomes a process warning.
+     */
+    warning: [warning: QuorateError];
   }>
   implements AsyncDisposable
 {
@@ -86,17 +100,18 @@ export class Singleton
   readonly #session: SessionInit | undefined;
   readonly #label: string | undefined;
   readonly #restartDelayMs: number;
+  readonly #scheduler: Scheduler | undefined;
   readonly #closing = new AbortController();
   readonly #running: Promise<void>;
   #state: SingletonState = "waiting";
 
-  /** @internal Use {@link startSingleton}. `job` is how a shutdown stops it. */
+  /** @internal Use {@link startSingleton}. */
   constructor(
     client: Client,
     name: string,
     body: (context: SingletonContext) => unknown,
     options: SingletonOptions = {},
-    job: Job = { label: `job ${name}`, stop: () => this.close().then(() => true) },
+    scheduler?: Scheduler,
   ) {
     super();
     checkOptions(options, ["session", "label", "restartDelay"], "startSingleton");
@@ -107,6 +122,8 @@ export class Singleton
     this.#session = options.session;
     this.#label = options.label;
     this.#restartDelayMs = toMs(options.restartDelay ?? "1s", "restartDelay");
+    this.#scheduler = scheduler;
+    const job = scheduler?.job ?? { label: `job ${name}`, stop: () => this.close().then(() => true) };
     // Keep the process alive both on standby and while running.
     client.work.jobs.add(job);
     this.#running = keepAliveDuring(this.#run().finally(() => client.work.jobs.delete(job)));
@@ -139,9 +156,12 @@ export class Singleton
     for (let failures = 0; !signal.aborted; ) {
       try {
         this.#report("waiting");
-        const leadership = await this.#election.campaign(describeHolder(this.#client, this.#label), { signal });
-        await this.#lead(leadership);
+        const value = describeHolder(this.#client, this.#label, this.#scheduler?.details);
+        const leadership = await this.#election.campaign(value, { signal });
+        const wasAborted = await this.#lead(leadership);
         failures = 0;
+        // A schedule that has handed over rejoins at once, because the next leader counts the candidates.
+        if (this.#scheduler !== undefined && !wasAborted) continue;
       } catch (error) {
         if ((signal.aborted || this.#client.isClosing) && !(error instanceof BodyFailure)) break;
         failures += 1;
@@ -171,7 +191,8 @@ export class Singleton
     }
   }
 
-  async #lead(leadership: Leadership): Promise<void> {
+  /** Runs the task and resigns. Returns whether the task's signal had aborted when it returned. */
+  async #lead(leadership: Leadership): Promise<boolean> {
     const deadlineSignal = createDeadlineSignal(() => {
       if (leadership.lost !== undefined) deadlineSignal.abort(leadership.lost);
     });
@@ -180,20 +201,38 @@ export class Singleton
     const listeners = [onAbort(leadership.signal, onLost), onAbort(this.#closing.signal, onClosing)];
     const run = async (): Promise<void> => {
       this.#report("running");
+      // A schedule monitors each of its runs instead.
+      const monitor = this.#scheduler === undefined ? this.#createMonitor() : undefined;
+      listeners.push(onAbort(deadlineSignal.signal, () => monitor?.onAborted()));
       try {
         await this.#body({ signal: deadlineSignal.signal, leadership });
       } catch (error) {
         // An error caused by the abort is not a task failure.
         if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
+      } finally {
+        monitor?.[Symbol.dispose]();
       }
     };
     try {
       await leadership.runGuarded(run, { label: `job ${this.name}`, interrupt: deadlineSignal.abort });
+      return deadlineSignal.signal.aborted;
     } finally {
       for (const remove of listeners) remove();
       // An unconfirmed resignation is retried in the background, and the key expires with the session at the latest.
       await leadership.resign().catch(() => undefined);
     }
+  }
+
+  #createMonitor(): RunMonitor {
+    return new RunMonitor({
+      clock: this.#client.clock,
+      kind: "singleton",
+      name: this.name,
+      subject: `job ${this.name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      slowMs: Number.POSITIVE_INFINITY,
+      warn: (warning) => emitOrWarn(this, "warning", [warning], warning.message),
+    });
   }
 
   #reportFailure(error: unknown): void {

@@ -66,7 +66,7 @@ export const cronJobsOf = (method: object): readonly CronJob[] => Reflect.getMet
 /**
  * Runs a method of a provider or controller on a cron schedule, once per slot in the whole cluster; see
  * `startSchedule`. The method receives a {@link ScheduleContext}. The job starts when the application has
- * bootstrapped, and stops before any `onModuleDestroy` hook runs. Failures go to the NestJS logger.
+ * bootstrapped, and stops before any `onModuleDestroy` hook runs. Failures and warnings go to the NestJS logger.
  *
  * The class must have the default scope, and no two methods or providers may share a name; otherwise the application
  * fails to start.

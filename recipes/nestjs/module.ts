@@ -120,6 +120,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     for (const [name, { pattern, run, options }] of jobs) {
       const job = startSchedule(this.#service.client, name, pattern, run, options);
       job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
+      job.on("warning", (warning) => nestLogger.warn(warning.message));
     }
   }
 

@@ -58,13 +58,14 @@ export function checkedName(name: string): string {
 
 export type HolderInfo = NonNullable<LockContender["info"]>;
 
-/** Returns the value of a lock key. Other clients store an empty value and ignore this one. */
-export const describeHolder = (client: Client, label: string | undefined): string =>
+/** Returns the value of a lock key. Other clients store an empty value and ignore this one. `details` are further fields. */
+export const describeHolder = (client: Client, label: string | undefined, details: object = {}): string =>
   JSON.stringify({
     host: hostname(),
     pid: process.pid,
     since: new Date(client.clock.wallMs()).toISOString(),
     ...(label === undefined ? {} : { label }),
+    ...details,
   });
 
 /**

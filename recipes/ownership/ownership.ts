@@ -168,7 +168,7 @@ export abstract class Ownership implements AsyncDisposable {
    * @throws {ClosedError} One of them is already closing. `body` was not called.
    */
   async runGuarded<T>(body: () => Promise<T>, as: Partial<Pick<Callback, "label" | "interrupt">> = {}): Promise<T> {
-    const { label = `${this.#kind} ${this.name}`, interrupt = (reason) => this.#interrupt(reason) } = as;
+    const { label = `${this.#kind} ${this.name}`, interrupt = (reason) => this.interrupt(reason) } = as;
     // These checks and the start of the callback are one synchronous step, so no revocation can begin between them.
     if (this.session.isClosing || this.client.isClosing) {
       const subject = this.client.isClosing ? "client" : "session";
@@ -178,7 +178,8 @@ export abstract class Ownership implements AsyncDisposable {
     return this.client.work.run({ label, leaseId: this.session.id, isLeadership, interrupt }, body);
   }
 
-  #interrupt(reason: Error): void {
+  /** @internal Aborts {@link signal} without giving up ownership. */
+  interrupt(reason: Error): void {
     if (this.#lost === undefined) this.#interruption ??= reason;
     this.#deadlineSignal?.abort(reason);
   }
