@@ -80,9 +80,10 @@ export interface RecipeDiagnostics {
     readonly kind: "schedule" | "singleton" | "once" | "queue";
     /**
      * `slow`: a run without a `runTimeout` takes long. `timeout`: a run exceeded its `runTimeout`. `stuck`: a run continues
-     * although its signal has aborted. `skipped`: slots of a schedule were not run. `slow` and `stuck` are repeated.
+     * although its signal has aborted. `skipped`: slots of a schedule were not run. `waiting`: an item of a queue has
+     * waited long for a worker. `slow`, `stuck` and `waiting` are repeated.
      */
-    readonly event: "slow" | "timeout" | "stuck" | "skipped";
+    readonly event: "slow" | "timeout" | "stuck" | "skipped" | "waiting";
     /** Name of the job or queue. */
     readonly name: string;
     /** Number of skipped slots; 1 for the other events. */

@@ -3,17 +3,21 @@
 import { EventEmitter, setMaxListeners } from "node:events";
 import { type CallOptions, ClosedError, type Duration, InvalidArgumentError } from "../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../sdk/internal/abort.ts";
-import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
 import type { GuardedWork, Job } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
+import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { backoff, type Timing, WaitDeadline } from "../internal/waiting.ts";
+import { type BacklogMonitor, checkIntervalMs } from "./backlog-monitor.ts";
 import type { Warn } from "./context.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
 const maxTakeBackoffMs = 10_000;
+/** Handlers that may continue after their worker has moved on. Beyond this, a stuck handler keeps its worker. */
+const maxStuckHandlers = 100;
 
 /**
  * Options of {@link Queue.consume}.
@@ -23,6 +27,12 @@ const maxTakeBackoffMs = 10_000;
 export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
+  /**
+   * Time limit of one call of the handler. When it elapses, `item.signal` aborts with a `TimeoutError`, and the attempt
+   * fails once the handler has settled. If it has not after 30 s, the consumer emits a `warning`, fails the attempt and
+   * takes the next item; the handler may then overlap with later ones. Default: no limit, but a `warning` after 5 minutes.
+   */
+  readonly runTimeout?: Duration | undefined;
   /**
    * How long {@link Consumer.close} waits for handlers before it releases their items. Default: `"15s"`; during the
    * shutdown of a service, as long as its grace period allows.
@@ -36,6 +46,7 @@ export interface ItemSource<T> {
   readonly timing: Timing;
   readonly work: GuardedWork;
   take(warn: Warn): Promise<QueueItem<T>>;
+  monitor(warn: Warn): BacklogMonitor;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
 }
@@ -52,13 +63,14 @@ export class Consumer<T = string>
     /** The consumer has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */
     close: [error: SessionLostError | undefined];
     /**
-     * The handler threw, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
+     * The handler threw or exceeded `runTimeout`, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
      * this becomes a process warning.
      */
     failure: [error: unknown, item: QueueItem<T>];
     /**
-     * Taking, decoding or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless the queue's
-     * fixed session was lost. Without a listener, this becomes a process warning.
+     * Taking, decoding or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless
+     * the queue's fixed session was lost. The code `RUN_OVERDUE` reports a handler that takes long or ignores its signal,
+     * or an item that has waited for 5 minutes. Without a listener, this becomes a process warning.
      */
     warning: [error: unknown];
   }>
@@ -69,6 +81,7 @@ export class Consumer<T = string>
   readonly #source: ItemSource<T>;
   readonly #body: (item: QueueItem<T>) => unknown;
   readonly #gracePeriodMs: number;
+  readonly #runTimeoutMs: number;
   readonly #closing = new AbortController();
   readonly #items = new Set<QueueItem<T>>();
   /** Resolves when all workers have returned, or their items were released. */
@@ -78,16 +91,18 @@ export class Consumer<T = string>
   #state: Consumer["state"] = "running";
   #lostSession: SessionLostError | undefined;
   #hasCutOffItems = false;
+  #stuckHandlers = 0;
 
   /** @internal */
   constructor(name: string, source: ItemSource<T>, body: (item: QueueItem<T>) => unknown, options: ConsumerOptions) {
     super();
-    checkOptions(options, ["concurrency", "gracePeriod", "signal"], "consume");
+    checkOptions(options, ["concurrency", "runTimeout", "gracePeriod", "signal"], "consume");
     const { concurrency = 1, gracePeriod = "15s", signal } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new InvalidArgumentError(`invalid concurrency: expected a positive integer, got ${concurrency}`);
     }
     this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
+    this.#runTimeoutMs = toRunTimeoutMs(options.runTimeout);
     // Every worker adds a listener to this signal.
     setMaxListeners(0, this.#closing.signal);
     this.name = name;
@@ -105,11 +120,13 @@ export class Consumer<T = string>
     this.#onStopped = stopped.resolve;
     this.#stopped = stopped.promise.then(() => {
       stopListening();
+      this.#closing.abort();
       source.work.jobs.delete(job);
       this.#report("closed");
       safeEmit(() => this.emit("close", this.#lostSession));
     });
     const stopListening = onAbort(signal, () => void this.close());
+    void this.#monitorBacklog();
     const workers = Array.from({ length: concurrency }, () => this.#work());
     void Promise.all(workers)
       .then(() => source.close())
@@ -184,6 +201,16 @@ export class Consumer<T = string>
     this.#onStopped();
   }
 
+  async #monitorBacklog(): Promise<void> {
+    const { signal } = this.#closing;
+    const monitor = this.#source.monitor(this.#warn);
+    for (;;) {
+      await sleep(this.#source.timing.clock, checkIntervalMs, signal, { ref: false });
+      if (signal.aborted) return;
+      await monitor.check(signal);
+    }
+  }
+
   async #work(): Promise<void> {
     const { signal } = this.#closing;
     for (let attempt = 1; !signal.aborted; ) {
@@ -213,7 +240,7 @@ export class Consumer<T = string>
 
   async #handle(item: QueueItem<T>): Promise<void> {
     try {
-      await this.#source.work.within(`the handler of item ${item.id} of queue ${this.name}`, () => this.#body(item));
+      await this.#run(item);
       if (!item.isSettled && !this.#isInterrupted) await item.done(whileSessionLives);
     } catch (error) {
       if (this.#isInterrupted) return;
@@ -221,5 +248,38 @@ export class Consumer<T = string>
       emitOrWarn(this, "failure", [error, item], text);
       await item.requeue(() => item.fail(error, whileSessionLives), this.#warn, this.#closing.signal);
     }
+  }
+
+  /** Calls the handler. Rejects if it throws, exceeds the time limit, or is left behind because it ignores its signal. */
+  async #run(item: QueueItem<T>): Promise<void> {
+    const subject = `the handler of item ${item.id} of queue ${this.name}`;
+    const monitor = new RunMonitor({
+      clock: this.#source.timing.clock,
+      kind: "queue",
+      name: this.name,
+      subject,
+      timeoutMs: this.#runTimeoutMs,
+      abort: (error) => item.abort(error),
+      warn: (warning) => this.#warn(warning, warning.message),
+    });
+    const stopListening = onAbort(item.signal, () => monitor.onAborted());
+    const running = this.#source.work
+      .within(subject, () => this.#body(item))
+      .finally(() => {
+        stopListening();
+        monitor[Symbol.dispose]();
+      });
+    // The item stays claimed until then, so a handler that heeds its signal never overlaps with the next attempt.
+    const isStuck = await Promise.race([running.then(() => false), monitor.stuck.then(() => true)]).catch((error) => {
+      throw monitor.timeout ?? error;
+    });
+    if (isStuck && Number.isFinite(this.#runTimeoutMs) && this.#stuckHandlers < maxStuckHandlers) {
+      this.#stuckHandlers += 1;
+      const onSettled = (): void => void (this.#stuckHandlers -= 1);
+      running.then(onSettled, onSettled);
+      throw item.signal.reason;
+    }
+    if (isStuck) await running;
+    if (monitor.timeout !== undefined) throw monitor.timeout;
   }
 }

@@ -5,9 +5,10 @@ import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { QueueContext } from "./context.ts";
-import { dueImmediately, type ItemRecord } from "./layout.ts";
+import type { ItemRecord } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
 import { removeItem, type StoredItem } from "./lookup.ts";
+import { RetryAll, requeueOps } from "./retry-all.ts";
 
 export interface StoredDeadLetter {
   readonly record: ItemRecord;
@@ -113,12 +114,23 @@ export class DeadLetterQueue<T> {
     const requeue = async ({ layout, info, record }: StoredItem, signal: AbortSignal) => {
       const stored = await this.#context.client.kv.get(info.key, { codec: bytesCodec, signal });
       // If the item is gone, the transaction's condition fails.
-      if (stored === undefined) return [];
-      const reset = { ...record, failures: 0 };
-      const key = layout.delayedKey(dueImmediately, reset);
-      return [op.delete(layout.reasonKey(record)), ...layout.store(key, reset, stored.value)];
+      return stored === undefined ? [] : requeueOps(layout, record, stored.value);
     };
     return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, requeue)) === "removed";
+  }
+
+  /**
+   * Requeues all dead letters that exist now, with their failure counts reset, and returns their number. An item that
+   * fails again during the call stays a dead letter. `timeout` limits the whole call; by default, each request has 30 s.
+   * If only some items were requeued, the error's `outcome` is `unknown`, and the call can be repeated.
+   */
+  async retryAll(
+    options: {
+      /** Called after each transaction, with the items requeued so far and the dead letters at the start. */
+      readonly onProgress?: ((progress: { readonly retried: number; readonly total: number }) => void) | undefined;
+    } & CallOptions = {},
+  ): Promise<number> {
+    return new RetryAll(this.#context, checkCallOptions(options, ["onProgress"])).run(options.onProgress);
   }
 
   /** Deletes a dead letter, which frees its ID, even if the store is full. Returns `false` if it does not exist. */

@@ -3,6 +3,7 @@
 
 import { type Client, ClosedError, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
+import { RunMonitor } from "../internal/run-monitor.ts";
 import {
   connectionError,
   isRetryable,
@@ -15,11 +16,11 @@ import { type ChangedKey, follow } from "../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../ownership/contenders.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
-import type { QueueContext } from "./context.ts";
+import { type QueueContext, warnProcess } from "./context.ts";
 import { type Candidate, Finder } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
 import { type Claim, QueueItem } from "./item.ts";
-import { type QueueLayout, recordText } from "./layout.ts";
+import { type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
 
 interface Taker {
@@ -43,6 +44,7 @@ const maxSweepDelayMs = 100;
 export class Fetcher {
   readonly #context: QueueContext;
   readonly #client: Client;
+  readonly #reportsSlowItems: boolean;
   readonly #finder: Finder;
   readonly #suspectSlot: SuspectSlot;
   readonly #takers = new Set<Taker>();
@@ -61,7 +63,9 @@ export class Fetcher {
   #isSweepDue = true;
   #isClosed = false;
 
-  constructor(context: QueueContext) {
+  /** With `reportsSlowItems`, an item that is held for long is reported. A consumer monitors its handlers instead. */
+  constructor(context: QueueContext, { reportsSlowItems }: { readonly reportsSlowItems: boolean }) {
+    this.#reportsSlowItems = reportsSlowItems;
     this.#context = context;
     this.#client = context.client;
     this.#finder = new Finder(context.client);
@@ -311,7 +315,7 @@ export class Fetcher {
       )
       .else(op.get(layout.claims + text));
     const deadline = new WaitDeadline(this.#client, `queue ${this.#context.name}`, { signal: session.signal });
-    const end = this.#hold(record.isSuspect, session);
+    const end = this.#hold(record, session);
     let token: bigint | undefined;
     try {
       const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
@@ -325,19 +329,34 @@ export class Fetcher {
   }
 
   /** Counts an item as held until the returned function is called or the session is lost. */
-  #hold(isSuspect: boolean, session: Session): () => void {
+  #hold({ id, isSuspect }: ItemRecord, session: Session): () => void {
+    const monitor = this.#reportsSlowItems ? this.#monitor(id) : undefined;
     this.#held += 1;
     if (isSuspect) this.#suspectSlot.take();
     let isHeld = true;
     const end = (): void => {
       if (!isHeld) return;
       isHeld = false;
+      monitor?.[Symbol.dispose]();
       session.signal.removeEventListener("abort", end);
       this.#held -= 1;
       if (isSuspect) this.#suspectSlot.release();
     };
     session.signal.addEventListener("abort", end);
     return end;
+  }
+
+  #monitor(id: string): RunMonitor {
+    const { name } = this.#context;
+    return new RunMonitor({
+      clock: this.#client.clock,
+      kind: "queue",
+      name,
+      subject: `the processing of item ${id} of queue ${name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      remedy: "No other worker gets the item until done(), fail() or release() is called",
+      warn: (warning) => warnProcess(warning, warning.message),
+    });
   }
 
   /** Passes a claim to the first taker, or releases the item if all takers have left. */

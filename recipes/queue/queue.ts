@@ -22,6 +22,7 @@ import { retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../
 import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
+import { BacklogMonitor } from "./backlog-monitor.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
 import { type QueueContext, type Warn, warnProcess } from "./context.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
@@ -158,7 +159,7 @@ export class Queue<T = string> {
     this.#context = { name, client, sessions, layouts, maxAttempts, retryMs, idLeases };
     this.#producer = new Producer(this.#context);
     this.#producerName = `${options.keyLayout} ${name}`;
-    this.#fetcher = new Fetcher(this.#context);
+    this.#fetcher = new Fetcher(this.#context, { reportsSlowItems: true });
     this.#decoder = new Decoder(this.#context, this.#codec, toMs(decodeTimeout, "decodeTimeout"));
     this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
   }
@@ -207,6 +208,8 @@ export class Queue<T = string> {
       const record = { id, hasCustomId: idOf !== undefined, priority, failures: 0, isSuspect: false };
       return { record, value: this.#encode(value), dueMs };
     });
+    // A producer also checks, because it may be the only process that is left.
+    BacklogMonitor.shared(this.#context, warnProcess).checkIfDue();
     return producers.use(this.#context.sessions, this.#producerName, this.#producer, (producer) =>
       producer.add(items, waitOptions),
     );
@@ -235,6 +238,7 @@ export class Queue<T = string> {
    * @throws {ClosedError} The client is closed.
    */
   take(options: CallOptions = {}): Promise<QueueItem<T>> {
+    BacklogMonitor.shared(this.#context, warnProcess).checkIfDue();
     return this.#take(this.#fetcher, options, warnProcess);
   }
 
@@ -243,11 +247,12 @@ export class Queue<T = string> {
    * `body` returns and failed when it throws, unless `body` has settled it, for example with {@link QueueItem.release}.
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
-    const fetcher = new Fetcher(this.#context);
+    const fetcher = new Fetcher(this.#context, { reportsSlowItems: false });
     const source = {
       timing: this.#context.client,
       work: this.#context.client.work,
       take: (warn: Warn) => this.#take(fetcher, {}, warn),
+      monitor: (warn: Warn) => new BacklogMonitor(this.#context, warn),
       close: () => fetcher.close(),
     };
     return new Consumer(this.name, source, body, options);

@@ -286,7 +286,7 @@ function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Ins
 function jobListeners({ counter, grouped, groupLabel }: Instruments): Listeners {
   const onJob = counter(
     "job_events_total",
-    "Total number of slow, timed-out and stuck runs of jobs and queue handlers, and of skipped slots",
+    "Total number of slow, timed-out and stuck runs of jobs and queue handlers, of skipped slots, and of checks that found an old queue item",
     "kind",
     "event",
     ...grouped,

@@ -1,12 +1,14 @@
 // Tests that a queue neither stops nor starves silently: postponed, undecodable, suspected and hung items.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mock } from "node:test";
 import { z } from "zod";
-import { Queue, Topic } from "../../recipes/index.ts";
-import { type Client, jsonCodec } from "../../sdk/index.ts";
+import { Queue, type QueueItem, Topic } from "../../recipes/index.ts";
+import { listen } from "../../recipes/telemetry/listen.ts";
+import { type Client, jsonCodec, type QuorateError } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
-import { sleep } from "../support/wait.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers, crash, emptyCounts } from "./queue-support.ts";
 
 const minuteMs = 60_000;
@@ -56,7 +58,7 @@ simulate("an item that an old worker cannot decode reaches a new worker with all
   const old = new Queue(await world.connect(), "jobs", { codec: oldCodec, retry }).consume(({ value }) =>
     seen.push(value),
   );
-  await sleep(5 * minuteMs);
+  await sleep(3 * minuteMs);
   assert.deepEqual(seen, ["mail"]);
   assert.match(world.warnings[0] ?? "", /failed to decode item .* of queue jobs/);
   await old.close();
@@ -134,4 +136,103 @@ simulate("a suspect that crashes beside other items gets three more deliveries",
     deadLetters.push((await queue.inspect()).deadLetters);
   }
   assert.deepEqual(deadLetters, [0, 0, 1]);
+});
+
+simulate("retryAll requeues each dead letter once, in batches, although they fail again meanwhile", async (world) => {
+  const { client, faults } = await world.start();
+  const queue = new Queue(await world.connect(), "jobs", { retry: { maxAttempts: 1 } });
+  await queue.addAll(named("custom", 30), { id: (value) => value });
+  await queue.addAll(named("generated", 32));
+  const attempts: number[] = [];
+  queue.consume((item) => item.fail(attempts.push(item.attempt)), { concurrency: 16 });
+  await waitFor("all items are dead letters", async () => (await queue.inspect()).deadLetters === 62);
+
+  const progress: string[] = [];
+  faults.holdResponse("KV/Txn").drop();
+  const retried = await new Queue(client, "jobs").deadLetters.retryAll({
+    onProgress: ({ retried, total }) => progress.push(`${retried}/${total}`),
+  });
+  assert.deepEqual([retried, progress.at(-1)], [62, "62/62"]);
+  assert(progress.length === 3, String(progress));
+  await sleep(5000);
+  assert.deepEqual(attempts, Array(124).fill(1));
+  assert.deepEqual(await queue.inspect(), { ...emptyCounts, deadLetters: 62 });
+  assert.equal((await queue.add("again", { id: "custom0" })).isDuplicate, true);
+
+  const stop = new AbortController();
+  await assert.rejects(queue.deadLetters.retryAll({ signal: stop.signal, onProgress: () => stop.abort() }), {
+    code: "ABORTED",
+    outcome: "unknown",
+    message: /\d+ of 62 were requeued/,
+  });
+});
+
+simulate("runTimeout aborts a handler, and its item is retried only after it has returned", async (world) => {
+  const queue = new Queue(await world.connect(), "jobs", { retry: { maxAttempts: 2, backoff: 0 } });
+  await queue.add("hangs");
+  const events: string[] = [];
+  const handle = async ({ attempt, signal }: QueueItem): Promise<void> => {
+    events.push(`start ${attempt}`);
+    await once(signal, "abort");
+    await sleep(3000);
+    events.push(`${signal.reason.name} ${attempt}`);
+  };
+  queue.consume(handle, { runTimeout: "2s", concurrency: 2 });
+  await sleep(15_000);
+  assert.deepEqual(events, ["start 1", "TimeoutError 1", "start 2", "TimeoutError 2"]);
+  assert.match((await queue.deadLetters.list())[0]?.reason ?? "", /exceeded its runTimeout of 2000 ms/);
+  assert.throws(() => queue.consume(handle, { runTimeout: 0 }), /invalid runTimeout/);
+});
+
+simulate("a handler that ignores its signal is reported before the consumer moves on", async (world) => {
+  const queue = new Queue(await world.connect(), "jobs");
+  await queue.addAll(["hangs", "next"]);
+  const events: string[] = [];
+  const items: QueueItem[] = [];
+  const consumer = queue.consume(
+    async (item) => {
+      events.push(`${item.value} ${item.attempt}`);
+      if (items.push(item) === 1) await new Promise(() => undefined);
+    },
+    { runTimeout: "2s" },
+  );
+  const record = (error: unknown) => events.push((error as QuorateError).code);
+  consumer.on("warning", record).on("failure", record);
+  await sleep(40_000);
+  assert.deepEqual(events, ["hangs 1", "RUN_OVERDUE", "TIMEOUT", "next 1", "hangs 2"]);
+  await assert.rejects(items[0]!.done(), /already settled/);
+});
+
+simulate("without any option, a hung handler and items that wait for long are reported", async (world) => {
+  const client = await world.connect();
+  const hung = new Queue(client, "hung");
+  await hung.addAll(["hangs", "waits"]);
+  hung.consume(() => new Promise(() => undefined));
+  // A delay is not a wait, and neither is a backlog that moves.
+  const healthy = new Queue(client, "healthy");
+  await healthy.add("later", { delay: "1h" });
+  await healthy.addAll(["a", "b"]);
+  healthy.consume(() => sleep(minuteMs));
+  const starved = new Queue(client, "starved");
+  await starved.add("low", { priority: 200 });
+  await starved.addAll(["a", "b"]);
+  starved.consume(() => sleep(minuteMs));
+  await new Queue(client, "overdue").add("due", { delay: 1 });
+  const taken = new Queue(client, "taken");
+  await taken.addAll(["done", "forgotten"]);
+  await (await taken.take()).done();
+  await taken.take();
+  const events = new Set<string>();
+  const stop = listen({ job: ({ name, event }) => events.add(`${name} ${event}`) });
+  for (let minute = 0; minute < 8; minute++) {
+    for (const name of ["healthy", "starved", "unattended"]) await new Queue(client, name).add("more");
+    await new Queue(client, "overdue").add("later", { delay: "1h" });
+    await sleep(minuteMs + 1000);
+  }
+  stop();
+  const waiting = ["hung", "overdue", "starved", "unattended"];
+  assert.deepEqual([...events].sort(), ["hung slow", "taken slow", ...waiting.map((name) => `${name} waiting`)].sort());
+  const warned = world.warnings.flatMap((text) => /an item of queue (\w+) has waited/.exec(text)?.[1] ?? []);
+  assert.deepEqual([...new Set(warned)].sort(), waiting);
+  assert(world.warnings.some((text) => /of queue hung is still running after 300 s/.test(text)));
 });

@@ -14,6 +14,7 @@ export const commandTable: CommandTable<Command> = new Map([
   ["undo", () => import("../commands/undo.ts")],
   ["lock", () => import("../commands/lock.ts")],
   ["elect", () => import("../commands/elect.ts")],
+  ["queue", () => import("../commands/queue.ts")],
   ["context", () => import("../commands/context.ts")],
   ["endpoint", () => import("../commands/endpoint.ts")],
   ["member", () => import("../commands/member.ts")],
