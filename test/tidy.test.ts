@@ -594,7 +594,7 @@ const statePerCopy: { readonly [variable: string]: string } = {
   "sdk/call/unary-invoker.ts lastMetadata": "a cache",
   "sdk/call/unary-invoker.ts spareWriter": "a cache",
   "sdk/connection/http2-session.ts hasWarned": "limits a warning",
-  "sdk/internal/abort.ts unlimited": "a cache",
+  "sdk/internal/abort.ts abortCallbacks": "merges the listeners that this copy adds",
   "sdk/internal/random.ts pool": "a cache",
   "recipes/config/releases/release-schema.ts exported": "a cache",
   "recipes/config/releases/schema-threads.ts busy": "limits the threads that this copy starts",

@@ -155,7 +155,7 @@ export class WaitDeadline {
   readonly #given: AbortSignal | undefined;
   readonly #over = new AbortController();
   readonly #settled = new AbortController();
-  readonly #onAbort = (): void => this.#end();
+  readonly #stopListening: () => void;
   #timer: Timer | undefined;
   #warningTimer: Timer | undefined;
   #isOver = false;
@@ -180,8 +180,7 @@ export class WaitDeadline {
       };
       this.#timer = this.timing.clock.setTimer(this.#waitMs, onTimeout, { ref: true });
     }
-    if (options.signal?.aborted) this.#end();
-    else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
+    this.#stopListening = onAbort(options.signal, () => this.#end());
   }
 
   /** Aborts on timeout or cancellation. */
@@ -230,7 +229,7 @@ export class WaitDeadline {
   dispose(): void {
     this.#timer?.cancel();
     this.#warningTimer?.cancel();
-    this.#given?.removeEventListener("abort", this.#onAbort);
+    this.#stopListening();
   }
 
   #warnAfter(ms: number): void {

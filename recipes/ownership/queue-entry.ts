@@ -279,7 +279,7 @@ export class QueueEntry {
     let isUnanswered = false;
     for (let attempt = 1; this.session.lost === undefined; attempt++) {
       try {
-        const { succeeded } = await removal.commit({ signal });
+        const { succeeded } = await removal.commitUrgently({ signal });
         // An earlier attempt with an unknown outcome may have deleted it.
         return succeeded || isUnanswered ? "deleted" : "absent";
       } catch (error) {

@@ -11,8 +11,9 @@ import {
   type RpcMethod,
   watchMethod,
 } from "../call/methods.ts";
-import { isTransient, isUnprocessed } from "../call/server-errors.ts";
+import { hasEndedUnsent, isTransient, isUnprocessed } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
+import { laneOf } from "../connection/call-queue.ts";
 import type { Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
@@ -78,16 +79,18 @@ export class RawApi {
    * @throws {CallFailure} With the server's status and message, if it returned one.
    */
   async forward(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
+    // Other calls must not queue: a `Lock` waits until an `Unlock` has passed, and health checks and logins are urgent.
+    const lane = path.startsWith("/etcdserverpb.KV/") ? laneOf(message) : undefined;
     for (let attempt = 1; ; attempt++) {
       const { endpoint, connection } = await this.#acquire(options.signal);
       try {
         // The request may be a write, which must not be lost on a half-open connection.
         if (connection.needsProbe) await connection.verifyAlive(options.timeoutMs, options.signal);
-        const response = await connection.unary(path, message, options);
+        const response = await connection.unary(path, message, { ...options, lane });
         this.#invoker.pool.succeed(endpoint);
         return response;
       } catch (error) {
-        if (!(error instanceof CallFailure)) throw error;
+        if (!(error instanceof CallFailure) || hasEndedUnsent(error)) throw error;
         const mayServe = !(isUnprocessed(error) || (error.progress === "answered" && isTransient(error)));
         if (!mayServe && endpoint.connection !== undefined) this.#invoker.pool.fail(endpoint, error);
         if (!isUnprocessed(error) || attempt >= maxForwardAttempts || options.signal?.aborted) throw error;

@@ -96,6 +96,11 @@ export function isUnprocessed(failure: CallFailure): boolean {
   return failure.progress === "unsent" || rejections.some((text) => failure.message.includes(text));
 }
 
+/** Whether a timeout or a signal ended the call while it waited in the client. That is no failure of the member. */
+export function hasEndedUnsent({ progress, status }: CallFailure): boolean {
+  return progress === "unsent" && (status === grpcStatus.deadlineExceeded || status === grpcStatus.canceled);
+}
+
 /** Whether retrying a read may succeed: the connection failed, or the member is temporarily unavailable. */
 export function isTransient(failure: CallFailure): boolean {
   if (failure.status === grpcStatus.resourceExhausted) return false;

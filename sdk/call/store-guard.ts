@@ -5,10 +5,10 @@
 // that goes through Raft also returns the lower revision.
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
-import type { Connection, UnaryOptions } from "../connection/connection.ts";
+import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { type Outcome, type StoreIdentity, StoreMismatchError } from "../errors.ts";
-import { sleep } from "../internal/clock.ts";
+import { sleep, waitAtMost } from "../internal/clock.ts";
 import { kvMethods } from "./methods.ts";
 import { isTransient, isUnprocessed } from "./server-errors.ts";
 
@@ -28,6 +28,8 @@ export class StoreGuard {
   #revision = 0n;
   #generation = 0;
   #lastMismatch: StoreMismatchError | undefined;
+  /** The revision check in flight on each connection, which concurrent callers share. */
+  readonly #checks = new WeakMap<Connection, Promise<ResponseHeader | undefined>>();
 
   /** The cluster ID of the first response. */
   get clusterId(): bigint | undefined {
@@ -138,7 +140,14 @@ export class StoreGuard {
     outcome: Outcome,
     options: UnaryOptions,
   ): Promise<StoreMismatchError | undefined> {
-    const header = await linearizableHeader(connection, options);
+    const { clock } = connection;
+    const endMs = clock.nowMs() + options.timeoutMs;
+    const wait = (check: Promise<ResponseHeader | undefined>) =>
+      waitAtMost(clock, check, Math.max(0, endMs - clock.nowMs()), options.signal);
+    // A check that is already in flight may predate `revisionSeen`, so only the next one can prove a mismatch.
+    const earlier = this.#checks.get(connection);
+    if (earlier !== undefined && (await wait(earlier)) === undefined) return undefined;
+    const header = (await wait(this.#sharedCheck(connection, options.metadata)))?.value;
     if (header === undefined || header.revision >= revisionSeen) return undefined;
     const { url: endpoint } = connection.address;
     return new StoreMismatchError(
@@ -147,6 +156,16 @@ export class StoreGuard {
       header,
       { endpoint, outcome },
     );
+  }
+
+  #sharedCheck(connection: Connection, metadata: Metadata = {}): Promise<ResponseHeader | undefined> {
+    let check = this.#checks.get(connection);
+    if (check === undefined) {
+      const options = { metadata, timeoutMs: checkTimeoutMs };
+      check = linearizableHeader(connection, options).finally(() => this.#checks.delete(connection));
+      this.#checks.set(connection, check);
+    }
+    return check;
   }
 }
 
@@ -176,5 +195,7 @@ export async function linearizableHeader(
   }
 }
 
+/** A shared check has its own timeout, because it outlives the caller that started it. */
+const checkTimeoutMs = 10_000;
 const firstAttemptTimeoutMs = 500;
 const retryDelayMs = 50;

@@ -2,8 +2,7 @@
 // rejects it.
 
 import { QuorateError, TimeoutError } from "../errors.ts";
-import { createDeferred, onAbort } from "../internal/abort.ts";
-import { type Clock, sleep } from "../internal/clock.ts";
+import { type Clock, waitAtMost } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions, Credentials } from "../options.ts";
 import { authMethods } from "./methods.ts";
@@ -24,7 +23,9 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
 
   const fetchToken = async (isBackground: boolean): Promise<string> => {
     try {
-      const response = await invoker.unary(authMethods.authenticate, request, {}, { isAnonymous: true, isBackground });
+      // Urgent, because keepalives may be waiting for the token.
+      const policy = { isAnonymous: true, isUrgent: true, isBackground };
+      const response = await invoker.unary(authMethods.authenticate, request, {}, policy);
       token = response.token;
     } catch (error) {
       // Credentials may be configured before auth is enabled. Once it is, the empty token is rejected, which triggers a
@@ -87,16 +88,8 @@ export const fixedToken = (token: string): TokenSource => ({
 
 /** Applies one caller's signal and timeout to the shared login, which continues for the other callers. */
 async function within<T>(clock: Clock, promise: Promise<T>, { signal, timeout }: CallOptions): Promise<T> {
-  const { promise: over, reject } = createDeferred<never>();
-  const stopListening = onAbort(signal, () => reject(abortError(signal!, "notApplied")));
-  const done = new AbortController();
-  void sleep(clock, timeoutMsOf(timeout, Number.POSITIVE_INFINITY), done.signal, { ref: false }).then(() =>
-    reject(new TimeoutError("timed out waiting for authentication; check that the cluster has a leader")),
-  );
-  try {
-    return await Promise.race([promise, over]);
-  } finally {
-    done.abort();
-    stopListening();
-  }
+  const result = await waitAtMost(clock, promise, timeoutMsOf(timeout, Number.POSITIVE_INFINITY), signal);
+  if (result !== undefined) return result.value;
+  if (signal?.aborted) throw abortError(signal, "notApplied");
+  throw new TimeoutError("timed out waiting for authentication; check that the cluster has a leader");
 }

@@ -3,6 +3,7 @@
 // backoff, within the retry budget. A write whose response was lost is never retried. A rate-limited request is
 // retried after the delay that the member asks for.
 
+import { laneOf } from "../connection/call-queue.ts";
 import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import type { EndpointPool, Ready } from "../connection/endpoint-pool.ts";
@@ -22,6 +23,7 @@ import {
   abortError,
   type CallKind,
   closedError,
+  hasEndedUnsent,
   isTokenRejected,
   isTransient,
   isUnprocessed,
@@ -69,6 +71,8 @@ export interface UnaryPolicy {
   readonly isAnonymous?: boolean;
   /** The call does not keep the process alive. */
   readonly isBackground?: boolean;
+  /** The call does not wait behind the client's other calls, because a session or other processes depend on it. */
+  readonly isUrgent?: boolean;
   /** Overrides the method's kind, so that a read-only txn is retried like a read. */
   readonly kind?: CallKind;
   /** Sends one attempt instead of {@link Connection.unary}, for a single request on a streaming RPC. */
@@ -250,7 +254,8 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       const { generation } = guard;
       const revisionMin = this.#policy.isLinearizable ? guard.revision : 0n;
       const metadata = withToken(token);
-      const attempt = { metadata, timeoutMs: this.#timeoutMs(), signal };
+      const lane = this.#policy.isUrgent ? "urgent" : laneOf(this.#message);
+      const attempt = { metadata, timeoutMs: this.#timeoutMs(), signal, lane };
       const bytes = await (this.#policy.send?.(ready.connection, this.#message, attempt) ??
         ready.connection.unary(this.#method.path, this.#message, attempt));
       const outcome = this.#kind === "write" ? "applied" : "notApplied";
@@ -287,7 +292,8 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   }
 
   /** Includes slow calls that were aborted, since many callers implement their timeout with a signal. */
-  #isTimeout({ status }: CallFailure): boolean {
+  #isTimeout({ status, progress }: CallFailure): boolean {
+    if (progress === "unsent") return false;
     if (status === grpcStatus.deadlineExceeded) return true;
     return status === grpcStatus.canceled && this.#invoker.clock.nowMs() - this.#startMs >= slowCallMs;
   }
@@ -329,6 +335,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       if (this.#kind === "write" || this.#attempts >= maxAttempts) throw failure;
       return;
     }
+    if (hasEndedUnsent(failure)) throw this.#errorOf(failure);
     const mayRenewToken = isTokenRejected(failure) && this.#tokens?.isRenewable === true && !this.#hasNewToken;
     if (mayRenewToken) {
       this.#hasNewToken = true;

@@ -1,12 +1,13 @@
 // One gRPC connection to one member: call timeouts, liveness detection and shutdown. It never reconnects or retries.
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 import { onAbort } from "../internal/abort.ts";
-import { type Clock, nextTurn, repeat, type Timer } from "../internal/clock.ts";
-import type { Connect, Transport } from "../internal/transport.ts";
+import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
+import type { Connect, PendingCall, Transport } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
+import { CallQueue, type Lane } from "./call-queue.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
-import { CallFailure, grpcStatus, LivenessFailure, LocalFailure } from "./grpc-status.ts";
-import { CallbackStream, type StreamCall, type StreamHandlers } from "./stream-call.ts";
+import { CallFailure, grpcStatus, LivenessFailure, LocalFailure, type Progress } from "./grpc-status.ts";
+import { CallbackStream, firstResponse, type StreamCall, type StreamHandlers } from "./stream-call.ts";
 
 /** gRPC request metadata. Names are lowercase and values are printable ASCII. */
 export type Metadata = { readonly [name: string]: string };
@@ -17,11 +18,30 @@ export interface UnaryOptions {
   /** Time limit in milliseconds. It is also sent to the server as `grpc-timeout`. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** The queue in which the call waits while too many are in flight. Without one, the caller must limit its calls. */
+  readonly lane?: Lane | undefined;
+  /** The RPC is a stream. Its first response is the result, because the server need not end the stream after it. */
+  readonly isStreaming?: boolean | undefined;
 }
 
 interface OpenCall {
+  /** True for a unary call that has not left its queue. */
+  readonly isWaiting?: boolean;
   end(failure: CallFailure): void;
 }
+
+/** A health check that callers share. */
+interface HealthCheck {
+  readonly sentMs: number;
+  /** Resolves with `undefined` if the member is reachable. */
+  readonly failure: Promise<CallFailure | undefined>;
+}
+
+/**
+ * A call that has waited until less than this is left of its timeout is not sent. It would probably time out in flight,
+ * which makes the outcome of a write unknown.
+ */
+const minTimeLeft = { share: 0.1, maxMs: 250 } as const;
 
 const probePath = "/grpc.health.v1.Health/Check";
 const noMetadata: Metadata = {};
@@ -30,6 +50,14 @@ const emptyMessage = new Uint8Array(0);
 /** Loads the gRPC packages. This is deferred because a server process imports the SDK, but may never connect. */
 export const loadGrpc = () => import("./grpc-client.ts");
 
+const aborted = (progress: Progress): CallFailure => new CallFailure(grpcStatus.canceled, "request aborted", progress);
+
+function timedOut(timeoutMs: number, isWaiting: boolean): CallFailure {
+  const text = `request timed out after ${Math.round(timeoutMs)} ms`;
+  const cause = ", while waiting behind other calls of this client; make fewer calls at once, or raise the timeout";
+  return new CallFailure(grpcStatus.deadlineExceeded, isWaiting ? text + cause : text, "sent");
+}
+
 export class Connection {
   readonly address: Address;
   readonly clock: Clock;
@@ -37,6 +65,8 @@ export class Connection {
   readonly #options: ConnectionOptions;
   #onClose: ((cause: CallFailure) => void) | undefined;
   readonly #calls = new Set<OpenCall>();
+  readonly #queues: { readonly [L in Lane]: CallQueue };
+  #healthCheck: HealthCheck | undefined;
   #closeCause: CallFailure | undefined;
   #watchdog: Timer | undefined;
   #lastBytesRead = 0;
@@ -67,6 +97,11 @@ export class Connection {
     this.#transport = transport;
     this.#options = options;
     this.#onClose = onClose;
+    this.#queues = {
+      urgent: new CallQueue("urgent", transport),
+      small: new CallQueue("small", transport),
+      large: new CallQueue("large", transport),
+    };
   }
 
   /**
@@ -116,46 +151,55 @@ export class Connection {
   unary(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     if (!this.isUsable) return Promise.reject(this.#notSent());
     return new Promise((resolve, reject) => {
-      const sentMs = this.clock.nowMs();
-      const { metadata = noMetadata, timeoutMs, signal } = options;
-      const pending = this.#transport.unary({ path, message, metadata, timeoutMs });
+      const startMs = this.clock.nowMs();
+      const { metadata = noMetadata, timeoutMs, signal, lane, isStreaming } = options;
+      const queue = lane && this.#queues[lane];
+      let pending: PendingCall | undefined;
+      let isEnded = false;
       let stopListening: (() => void) | undefined;
       const release = (): void => {
+        if (isEnded) return;
+        isEnded = true;
         timer.cancel();
         stopListening?.();
         this.#remove(call);
+        if (pending !== undefined) queue?.finish(call);
       };
-      const call: OpenCall = {
-        end: (failure) => {
-          release();
-          const isUnsent = pending.cancel() === "unsent";
-          reject(isUnsent ? new CallFailure(failure.status, failure.message, "unsent", failure) : failure);
-        },
-      };
-      const onTimeout = (): void => {
-        const text = `request timed out after ${Math.round(timeoutMs)} ms`;
-        call.end(new CallFailure(grpcStatus.deadlineExceeded, text, "sent"));
-      };
-      const timer = this.clock.setTimer(timeoutMs, onTimeout);
-      this.#add(call);
-      if (signal !== undefined) {
-        stopListening = onAbort(signal, () =>
-          call.end(new CallFailure(grpcStatus.canceled, "request aborted", "sent")),
+      const start = (): boolean => {
+        if (isEnded || !this.isUsable) return false;
+        const sentMs = this.clock.nowMs();
+        const leftMs = timeoutMs - (sentMs - startMs);
+        if (leftMs < Math.min(timeoutMs * minTimeLeft.share, minTimeLeft.maxMs)) return false;
+        const request = { path, message, metadata, timeoutMs: leftMs };
+        const sent = isStreaming ? firstResponse(this.#transport, request) : this.#transport.unary(request);
+        pending = sent;
+        call.isWaiting = false;
+        sent.response.then(
+          (response) => {
+            release();
+            this.#aliveMs = Math.max(this.#aliveMs, sentMs);
+            resolve(response);
+          },
+          (failure: CallFailure) => {
+            release();
+            // Middleware that has failed may still have an attempt running, or start one.
+            sent.cancel();
+            reject(this.#withCloseCause(failure));
+          },
         );
-      }
-      pending.response.then(
-        (response) => {
-          release();
-          this.#aliveMs = Math.max(this.#aliveMs, sentMs);
-          resolve(response);
-        },
-        (failure: CallFailure) => {
-          release();
-          // Middleware that has failed may still have an attempt running, or start one.
-          pending.cancel();
-          reject(this.#withCloseCause(failure));
-        },
-      );
+        return true;
+      };
+      const end = (failure: CallFailure): void => {
+        release();
+        const isUnsent = pending === undefined || pending.cancel() === "unsent";
+        reject(isUnsent ? new CallFailure(failure.status, failure.message, "unsent", failure) : failure);
+      };
+      const call = { isWaiting: true, sizeBytes: message.length, start, end };
+      const timer = this.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, call.isWaiting)));
+      this.#add(call);
+      if (signal !== undefined) stopListening = onAbort(signal, () => end(aborted("sent")));
+      if (queue === undefined) start();
+      else queue.add(call);
     });
   }
 
@@ -184,32 +228,55 @@ export class Connection {
   /**
    * Waits until the member proves to be reachable, and closes the connection if it does not. Used before a write, which
    * could not be retried if it were lost on a half-open connection.
+   * Concurrent callers share a health check, which continues if their timeout or signal ends their wait.
    *
    * @throws {CallFailure} With progress `unsent`.
    */
   async verifyAlive(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const endMs = this.clock.nowMs() + timeoutMs;
-    // Data of other calls counts only the second time. The first data may have been in the socket buffer for long.
-    if ((await this.#probe(timeoutMs, signal)) === "otherData") {
-      await this.#probe(Math.max(1, endMs - this.clock.nowMs()), signal);
+    const nowMs = this.clock.nowMs();
+    let check = this.#healthCheck;
+    // An older check proves too little: its response may have been in the socket buffer while this process was paused.
+    if (check === undefined || nowMs - check.sentMs >= this.#options.probeAfterMs) {
+      const failure = this.#checkHealth().finally(() => {
+        if (this.#healthCheck?.failure === failure) this.#healthCheck = undefined;
+      });
+      check = { sentMs: nowMs, failure };
+      this.#healthCheck = check;
     }
+    const result = await waitAtMost(this.clock, check.failure, timeoutMs, signal);
+    if (result === undefined) {
+      if (signal?.aborted) throw aborted("unsent");
+      const text = `request timed out after ${Math.round(timeoutMs)} ms, while waiting for a health check`;
+      throw new CallFailure(grpcStatus.deadlineExceeded, text, "unsent");
+    }
+    if (result.value !== undefined) throw result.value;
   }
 
-  /** Sends a health check and returns what arrived. Throws like {@link verifyAlive}. */
-  async #probe(timeoutMs: number, signal: AbortSignal | undefined): Promise<"response" | "otherData"> {
+  async #checkHealth(): Promise<CallFailure | undefined> {
+    let result = await this.#probe();
+    // Data of other calls counts only the second time. The first data may have been in the socket buffer for long.
+    if (result === "otherData") result = await this.#probe();
+    return result instanceof CallFailure ? result : undefined;
+  }
+
+  /** Sends a health check and returns what arrived, or a failure with progress `unsent`. */
+  async #probe(): Promise<"response" | "otherData" | CallFailure> {
     const sentMs = this.clock.nowMs();
     const bytesBefore = this.#transport.bytesRead;
-    const probeTimeoutMs = this.#options.deadAfterMs - this.#options.probeAfterMs;
+    const over = new AbortController();
+    // The request leaves only when the event loop turns, which a burst of calls delays. That time does not count.
+    this.clock.nextTurn(async () => {
+      await sleep(this.clock, this.#options.deadAfterMs - this.#options.probeAfterMs, over.signal, { ref: false });
+      over.abort();
+    });
     try {
-      await this.unary(probePath, emptyMessage, { timeoutMs: Math.min(timeoutMs, probeTimeoutMs), signal });
+      await this.unary(probePath, emptyMessage, { timeoutMs: Number.POSITIVE_INFINITY, signal: over.signal });
       return "response";
     } catch (error) {
       const { status, message, progress, cause } = error as CallFailure;
       if (progress === "answered") return "response";
-      if (error instanceof LocalFailure) throw new LocalFailure(cause, "unsent");
-      if (status !== grpcStatus.deadlineExceeded || timeoutMs <= probeTimeoutMs) {
-        throw new CallFailure(status, message, "unsent", error);
-      }
+      if (error instanceof LocalFailure) return new LocalFailure(cause, "unsent");
+      if (!over.signal.aborted) return new CallFailure(status, message, "unsent", error);
       // After an event loop stall, timers run before I/O is polled, so the response may be waiting in the socket.
       await nextTurn(this.clock);
       if (this.#transport.bytesRead !== bytesBefore) return "otherData";
@@ -217,7 +284,9 @@ export class Connection {
       const text = `connection to ${this.address.url} lost: no response to a health check within ${waitedMs} ms`;
       const failure = new LivenessFailure(text);
       this.destroy(failure);
-      throw new CallFailure(failure.status, text, "unsent", failure);
+      return new CallFailure(failure.status, text, "unsent", failure);
+    } finally {
+      over.abort();
     }
   }
 
@@ -275,10 +344,11 @@ export class Connection {
     queueMicrotask(() => this.#closeChannel());
   }
 
-  /** Calls that have reached the socket continue. */
+  /** Calls that have reached the socket continue. Waiting calls fail as unsent, so that another member gets them. */
   #closeChannel(): void {
     this.#transport.close();
     this.#reportClose();
+    for (const call of [...this.#calls]) if (call.isWaiting) call.end(this.#closeCause!);
   }
 
   #reportClose(): void {

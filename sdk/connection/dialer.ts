@@ -23,7 +23,7 @@ import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
-import { adjustRequests, onGoaway, onSession, warnOfMissingSession } from "./http2-session.ts";
+import { adjustRequests, onGoaway, onSession, onStreamLimit, warnOfMissingSession } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
 
 const scheme = "quorate-endpoint";
@@ -90,6 +90,8 @@ class SocketCredentials extends ChannelCredentials {
 export interface Dialed {
   readonly channel: Channel;
   readonly socket: Socket;
+  /** Returns the server's current limit of concurrent streams. */
+  readonly maxStreams: () => number;
 }
 
 /**
@@ -112,6 +114,7 @@ export function dial(
   let socketError: Error | undefined;
   let goaway: string | undefined;
   let hasSession = false;
+  let maxStreams = Number.POSITIVE_INFINITY;
   let isAtProxy = proxy !== undefined;
 
   const adopt = (adopted: Socket): Socket => {
@@ -133,6 +136,9 @@ export function dial(
       onSession(ready, (session) => {
         hasSession = true;
         adjustRequests(session);
+        onStreamLimit(session, (limit) => {
+          maxStreams = limit;
+        });
         onGoaway(session, (code, debugData) => {
           goaway = explainGoaway(code, debugData, tls, options.clock.wallMs());
         });
@@ -181,7 +187,7 @@ export function dial(
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();
       else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
-      resolve({ channel, socket: ready });
+      resolve({ channel, socket: ready, maxStreams: () => maxStreams });
     };
     const onState = (): void => {
       const state = channel.getConnectivityState(false);

@@ -4,9 +4,9 @@
 // The URLs that members advertise are fallbacks. They may be unreachable from here, so no search waits for them.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
+import { createDeferred, type Deferred } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { type Clock, repeat, sleep, type Timer } from "../internal/clock.ts";
+import { type Clock, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import type { Connection } from "./connection.ts";
@@ -286,14 +286,7 @@ export class EndpointPool {
   /** Resolves after the next round of the search, on timeout, or on abort. */
   async #found(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     this.#startSearch();
-    const aborted = new AbortController();
-    const stopListening = onAbort(signal, () => aborted.abort());
-    try {
-      await Promise.race([this.#search!.promise, sleep(this.#clock, timeoutMs, aborted.signal, { ref: false })]);
-    } finally {
-      stopListening();
-      aborted.abort();
-    }
+    await waitAtMost(this.#clock, this.#search!.promise, timeoutMs, signal);
   }
 
   #startSearch(): void {

@@ -145,6 +145,7 @@ const maxStubs = 128;
 class GrpcClient implements Transport {
   readonly #channel: Channel;
   readonly #socket: Dialed["socket"];
+  readonly #maxStreams: Dialed["maxStreams"];
   readonly #clock: Clock;
   readonly #url: string;
   readonly #factory: ClientFactory<RecordOption>;
@@ -153,10 +154,11 @@ class GrpcClient implements Transport {
   readonly #streamStubs = new Map<string, Stub>();
   readonly #pipeline: Pipeline | undefined;
 
-  constructor({ channel, socket }: Dialed, url: string, options: ConnectionOptions) {
+  constructor({ channel, socket, maxStreams }: Dialed, url: string, options: ConnectionOptions) {
     const { clock, middleware = [], messageTypes } = options;
     this.#channel = channel;
     this.#socket = socket;
+    this.#maxStreams = maxStreams;
     this.#clock = clock;
     this.#url = url;
     // nice-grpc runs the middleware that was added last first.
@@ -180,7 +182,7 @@ class GrpcClient implements Transport {
     const stub = this.#createStub(createClientFactory().use(recorder), pipelinePath, true, rawTypes);
     return new Pipeline({
       start: (messages, signal) => this.#directStream(stub, messages, signal),
-      clock: { nowMs: () => clock.nowMs(), setTimer: (...args) => clock.setTimer(...args), nextTurn: nextIoTurn },
+      clock: { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn },
       url: this.#url,
       maxReceiveBytes,
     });
@@ -188,6 +190,10 @@ class GrpcClient implements Transport {
 
   get bytesRead(): number {
     return this.#socket.bytesRead;
+  }
+
+  get maxStreams(): number {
+    return this.#maxStreams();
   }
 
   close(): void {

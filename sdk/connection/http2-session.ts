@@ -1,6 +1,6 @@
 // Adjustments to the HTTP/2 session that grpc-js creates and does not expose.
 import { EventEmitter } from "node:events";
-import type { ClientHttp2Session } from "node:http2";
+import type { ClientHttp2Session, Settings } from "node:http2";
 import type { Socket } from "node:net";
 
 /** Calls `listener` once a session has been created on `socket`. Node stores it there under an internal key. */
@@ -30,6 +30,16 @@ export function onGoaway(session: ClientHttp2Session, listener: (code: number, d
   const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void => listener(code, debugData);
   // grpc-js removes all listeners when SETTINGS arrives, so this one has to be added after that.
   session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
+}
+
+/** Reports the server's limit of concurrent streams, and each change of it. */
+export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams: number) => void): void {
+  const onSettings = ({ maxConcurrentStreams }: Settings): void => listener(maxConcurrentStreams ?? Infinity);
+  // As in `onGoaway`, a lasting listener can be added only after the first SETTINGS.
+  session.once("remoteSettings", (settings) => {
+    onSettings(settings);
+    session.on("remoteSettings", onSettings);
+  });
 }
 
 /**

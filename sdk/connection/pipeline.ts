@@ -1,6 +1,7 @@
 // Sends the unary calls of a connection on one stream, if the member offers that (proto/internal/quoratepb/pipeline.proto).
 // grpc-js spends far more time on a stream than on a message, and the calls of one event loop iteration share a message.
 // A call that the pipeline cannot take, or that the member provably did not start, is sent on a stream of its own.
+// No call waits here for a slot: call-queue.ts limits the calls in flight, and so the number of those streams.
 import {
   type PipelineCall,
   PipelineDefinition,
@@ -9,8 +10,9 @@ import {
   PipelineResponse,
   type PipelineResult,
 } from "../../proto/gen/quoratepb/pipeline.ts";
-import type { Clock, Timer } from "../internal/clock.ts";
+import type { Clock } from "../internal/clock.ts";
 import type { Headers, PendingCall, UnaryRequest } from "../internal/transport.ts";
+import { maxSmallRequestBytes } from "./call-queue.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";
 import { CallbackStream, type StartStream } from "./stream-call.ts";
 
@@ -18,21 +20,14 @@ export const pipelinePath = `/${PipelineDefinition.fullName}/${PipelineDefinitio
 
 /** Above the largest message that either side sends. A channel with a lower limit cannot have a pipeline. */
 export const maxPipelineMessageBytes = 256 * 1024;
-/** A larger request would delay the calls behind it. */
-const maxRequestBytes = 16 * 1024;
 /** A message takes no more calls from this size. With one more call and its metadata, it stays below 64 KiB. */
 const fullMessageBytes = 32 * 1024;
 /** Approximate size of a call without its request and metadata. */
 const callOverheadBytes = 20;
 const maxMetadata = { bytes: 4 * 1024, headers: 32 } as const;
-/** Limits the requests that await a result, together with the member's slots. Further calls wait here. */
+/** Limits the requests that await a result, together with the member's slots. Canceled calls count too. */
 const maxInFlightBytes = 1024 * 1024;
 const maxSlots = 4096;
-/**
- * Calls wait for a slot only while results arrive at least this fast, which is about the rate of calls with their own
- * streams. Otherwise the calls ahead are slow, and the waiting ones get their own streams.
- */
-const minProgress = { results: 500, intervalMs: 500 } as const;
 /** A failed stream is not replaced sooner, because each failure makes the outcome of the writes in flight unknown. */
 const reopenDelayMs = 60_000;
 const maxTimeoutMs = 2 ** 32 - 1;
@@ -40,7 +35,7 @@ const maxTimeoutMs = 2 ** 32 - 1;
 export interface PipelineOptions {
   /** Starts the stream, at {@link pipelinePath}. */
   readonly start: StartStream;
-  readonly clock: Pick<Clock, "nowMs" | "setTimer" | "nextTurn">;
+  readonly clock: Pick<Clock, "nowMs" | "nextTurn">;
   readonly url: string;
   readonly maxReceiveBytes: number;
 }
@@ -119,16 +114,13 @@ export class Pipeline {
   #slots: (Call | undefined)[] = [];
   #freeSlots: number[] = [];
   #inFlightBytes = 0;
+  /** The calls of this event loop iteration. */
   #queue: Call[] = [];
   #cancels: number[] = [];
   /** The metadata that the member applies to the next call. */
   #sentMetadata: Headers = {};
   #validMetadata: Headers | undefined;
   #isScheduled = false;
-  #progressTimer: Timer | undefined;
-  #resultCount = 0;
-  /** Set from a failed progress check until the next result. */
-  #isStalled = false;
   #isClosed = false;
 
   constructor(options: PipelineOptions) {
@@ -140,7 +132,7 @@ export class Pipeline {
   unary<T>(request: UnaryRequest, sendUnary: SendUnary<T>): PendingCall<Uint8Array | T> {
     if (this.#stream === undefined && !this.#isClosed && this.#options.clock.nowMs() >= this.#reopenAtMs) this.#open();
     const method = this.#methods.get(request.path);
-    if (method === undefined || this.#isStalled || request.message.length > maxRequestBytes) return sendUnary(request);
+    if (method === undefined || request.message.length > maxSmallRequestBytes) return sendUnary(request);
     if (request.metadata !== this.#validMetadata && !isSmallAndValid(request.metadata)) return sendUnary(request);
     this.#validMetadata = request.metadata;
     const call = new Call(request, method, this.#options.clock.nowMs(), sendUnary, this.#cancel);
@@ -209,31 +201,7 @@ export class Pipeline {
       if (messageBytes >= fullMessageBytes) write();
     }
     if (calls.length > 0 || this.#cancels.length > 0) write();
-    this.#queue.splice(0, taken);
-    if (this.#queue.length > 0) this.#progressTimer ??= this.#startProgressCheck();
-    else this.#stopProgressCheck();
-  }
-
-  #startProgressCheck(): Timer {
-    const { clock } = this.#options;
-    this.#resultCount = 0;
-    // After an event loop stall, timers run before I/O is polled, so results may be waiting in the socket.
-    const timer = clock.setTimer(minProgress.intervalMs, () =>
-      clock.nextTurn(() => {
-        if (this.#progressTimer !== timer) return;
-        const isSlow = this.#resultCount < minProgress.results;
-        this.#progressTimer = isSlow ? undefined : this.#startProgressCheck();
-        if (!isSlow) return;
-        this.#isStalled = this.#isFull;
-        this.#giveUp(this.#queue.splice(0));
-      }),
-    );
-    return timer;
-  }
-
-  #stopProgressCheck(): void {
-    this.#progressTimer?.cancel();
-    this.#progressTimer = undefined;
+    this.#giveUp(this.#queue.splice(0).slice(taken));
   }
 
   get #isFull(): boolean {
@@ -275,13 +243,11 @@ export class Pipeline {
       this.#slots[result.slot] = undefined;
       this.#freeSlots.push(result.slot);
       this.#inFlightBytes -= call.request.message.length;
-      this.#resultCount++;
-      this.#isStalled = false;
     }
     if (isLast) {
       for (const call of this.#slots) if (call !== undefined) call.slot = undefined;
       this.#stream?.end(undefined);
-    } else if (this.#queue.length > 0 || this.#isClosed) this.#schedule();
+    } else if (this.#isClosed) this.#schedule();
   }
 
   #onResult(call: Call, { slot, status, details, isRefused, hasMore, message }: PipelineResult): void {
@@ -310,8 +276,6 @@ export class Pipeline {
     this.#inFlightBytes = 0;
     this.#queue = [];
     this.#cancels = [];
-    this.#isStalled = false;
-    this.#stopProgressCheck();
     const unsent = calls.filter(({ slot }) => slot === undefined);
     const text = `the pipeline ended: ${failure?.message ?? "closed by the server"}`;
     for (const call of calls)

@@ -1,6 +1,7 @@
 // Adapts a nice-grpc stream, which is an async iterable in each direction, to callbacks.
 import { createDeferred, type Deferred } from "../internal/abort.ts";
-import type { CallFailure } from "./grpc-status.ts";
+import type { PendingCall, Transport, UnaryRequest } from "../internal/transport.ts";
+import { type CallFailure, streamEnded } from "./grpc-status.ts";
 
 /** Callbacks of a streaming call. */
 export interface StreamHandlers {
@@ -104,4 +105,24 @@ export class CallbackStream implements StreamCall {
       if (!this.#isClosed) this.#handlers.onMessage(result.value);
     }
   }
+}
+
+/** Sends one request on a stream of its own, and cancels the stream after the first response. */
+export function firstResponse(transport: Transport, { path, message, metadata }: UnaryRequest): PendingCall {
+  const { promise: response, resolve, reject } = createDeferred<Uint8Array>();
+  const onMessage = (received: Uint8Array): void => {
+    stream.cancel();
+    resolve(received);
+  };
+  const stream = new CallbackStream(
+    (requests, signal) => transport.stream(path, requests, metadata, signal),
+    { onMessage, onEnd: (failure) => reject(failure ?? streamEnded()) },
+    () => undefined,
+  );
+  stream.write(message);
+  const cancel = (): "sent" => {
+    stream.cancel();
+    return "sent";
+  };
+  return { response, cancel };
 }

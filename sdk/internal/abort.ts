@@ -2,7 +2,11 @@
 
 import { setMaxListeners } from "node:events";
 
-const unlimited = new WeakSet<AbortSignal>();
+/**
+ * The callbacks of {@link onAbort}, which share one listener per signal. Node searches all listeners of a signal to add or
+ * remove one, so thousands of calls with the same signal would block the event loop for seconds.
+ */
+const abortCallbacks = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** A promise with its `resolve` and `reject` functions. */
 export interface Deferred<T> {
@@ -28,17 +32,42 @@ export function createDeferred<T>(): Deferred<T> {
  */
 export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
   if (signal === undefined) return () => undefined;
-  // Many concurrent calls may share one signal, so disable Node's listener leak warning.
-  if (!unlimited.has(signal)) {
-    unlimited.add(signal);
-    setMaxListeners(0, signal);
-  }
   if (signal.aborted) {
     callback();
     return () => undefined;
   }
-  signal.addEventListener("abort", callback, { once: true });
-  return () => signal.removeEventListener("abort", callback);
+  const callbacks = callbacksOf(signal);
+  if (callbacks.size === 0) signal.addEventListener("abort", runAbortCallbacks, { once: true });
+  callbacks.add(callback);
+  return () => {
+    if (callbacks.delete(callback) && callbacks.size === 0) signal.removeEventListener("abort", runAbortCallbacks);
+  };
+}
+
+function callbacksOf(signal: AbortSignal): Set<() => void> {
+  let callbacks = abortCallbacks.get(signal);
+  if (callbacks === undefined) {
+    callbacks = new Set();
+    abortCallbacks.set(signal, callbacks);
+    // Other code that serves concurrent calls adds its own listeners, so disable Node's listener leak warning.
+    setMaxListeners(0, signal);
+  }
+  return callbacks;
+}
+
+function runAbortCallbacks(this: AbortSignal): void {
+  const callbacks = callbacksOf(this);
+  for (const callback of callbacks) {
+    callbacks.delete(callback);
+    try {
+      callback();
+    } catch (error) {
+      // As with listeners, the error is uncaught, and the other callbacks still run.
+      process.nextTick(() => {
+        throw error;
+      });
+    }
+  }
 }
 
 /** Settles like `promise`, or rejects with the reason of `signal` if that aborts first. */

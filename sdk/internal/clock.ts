@@ -3,6 +3,7 @@
 
 import * as timers from "node:timers";
 import type { Clock } from "../clock.ts";
+import { onAbort } from "./abort.ts";
 
 /** A pending timer. */
 export interface Timer {
@@ -51,13 +52,36 @@ export function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
 export function sleep(clock: Clock, ms: number, signal?: AbortSignal, { ref = true } = {}): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve();
+    let stopListening: (() => void) | undefined;
     const done = (): void => {
       timer.cancel();
-      signal?.removeEventListener("abort", done);
+      stopListening?.();
       resolve();
     };
     const timer = clock.setTimer(ms, done, { ref });
-    signal?.addEventListener("abort", done, { once: true });
+    stopListening = onAbort(signal, done);
+  });
+}
+
+/**
+ * Applies one caller's timeout and signal to work that callers share. Resolves with `undefined` if either ends the wait,
+ * and otherwise settles like `promise`. The timer does not keep the process alive.
+ */
+export function waitAtMost<T>(
+  clock: Clock,
+  promise: Promise<T>,
+  timeoutMs: number,
+  signal: AbortSignal | undefined,
+): Promise<{ readonly value: T } | undefined> {
+  let timer: Timer;
+  let stopListening: () => void;
+  return new Promise<{ readonly value: T } | undefined>((resolve, reject) => {
+    timer = clock.setTimer(timeoutMs, () => resolve(undefined));
+    stopListening = onAbort(signal, () => resolve(undefined));
+    promise.then((value) => resolve({ value }), reject);
+  }).finally(() => {
+    timer.cancel();
+    stopListening();
   });
 }
 

@@ -23,6 +23,8 @@ export interface PendingCall<Response = Uint8Array> {
 export interface Transport {
   /** Increases whenever data arrives. */
   readonly bytesRead: number;
+  /** How many concurrent streams the server allows. */
+  readonly maxStreams: number;
   unary(request: UnaryRequest): PendingCall;
   /** Opens a bidirectional stream. */
   stream(

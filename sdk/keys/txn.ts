@@ -105,12 +105,22 @@ export class Txn<Then extends readonly Op<unknown>[] = [], Else extends readonly
    * Executes the txn atomically, in one revision. A txn that writes is never retried once it has been sent; see
    * {@link IndeterminateError}.
    */
-  async commit(options: CallOptions = {}): Promise<TxnResult<Then, Else>> {
+  commit(options: CallOptions = {}): Promise<TxnResult<Then, Else>> {
+    return this.#commit(options, false);
+  }
+
+  /** @internal Like {@link commit}, but does not wait behind the client's other calls. For releasing what others wait for. */
+  commitUrgently(options: CallOptions): Promise<TxnResult<Then, Else>> {
+    return this.#commit(options, true);
+  }
+
+  async #commit(options: CallOptions, isUrgent: boolean): Promise<TxnResult<Then, Else>> {
     const request = this.#toRequest(this.#context);
     const isConditionsOnly = request.success.length === 0 && request.failure.length === 0;
     const sent = isConditionsOnly ? { ...request, success: [freshRead(request.compare[0])] } : request;
     const response = await this.#invoker.unary(kvMethods.txn, sent, options, {
       isLinearizable: true,
+      isUrgent,
       kind: this.#isReadOnly ? "read" : "write",
     });
     const asked = isConditionsOnly ? { ...response, responses: [] } : response;

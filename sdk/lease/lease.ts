@@ -219,7 +219,7 @@ export class Leases {
    * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease does not exist.
    */
   async revoke(id: bigint, options: CallOptions = {}): Promise<{ readonly header: Header }> {
-    const response = await this.#invoker.unary(leaseMethods.revoke, { ID: id }, options);
+    const response = await this.#invoker.unary(leaseMethods.revoke, { ID: id }, options, { isUrgent: true });
     return { header: toHeader(response.header) };
   }
 

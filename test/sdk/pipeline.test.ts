@@ -63,34 +63,40 @@ async function scripted(slotCount = 2) {
 
 const text = (message: string) => ({ message: Buffer.from(message) });
 
-test("calls of one iteration share a message, and those beyond the slots wait for a result", async () => {
+test("calls of one iteration share a message, and those beyond the slots get their own streams", async () => {
   const { call, settle, sent, answer, outcomes, requests } = await scripted();
-  for (const name of ["a", "b", "c"]) call(name, { metadata: { token: name === "c" ? "2" : "1" } });
+  for (const name of ["a", "b", "beyond"]) call(name, { metadata: { token: "1" } });
   await settle();
-  assert.deepEqual(sent(), ["a,b"]);
   await answer({ slot: 1, status: grpcStatus.notFound });
+  call("c", { metadata: { token: "2" } });
+  await settle();
   await answer({ slot: 0, hasMore: true, ...text("x") }, { slot: 1, ...text("C") }, { slot: 0, ...text("y") });
-  assert.deepEqual([sent(), outcomes], [["a,b", "c"], { a: "xy", b: "answered 5", c: "C" }]);
+  assert.deepEqual([sent(), outcomes], [["a,b", "c"], { a: "xy", b: "answered 5", beyond: "unary", c: "C" }]);
   const tokens = requests.flatMap(({ calls }) => calls.map(({ metadata }) => metadata?.headers[0]?.value));
   assert.deepEqual(tokens, ["1", undefined, "2"]);
 });
 
 test("a canceled call keeps its slot until its result, and is never sent if it was still queued", async () => {
   const { call, settle, sent, answer, outcomes, requests } = await scripted(1);
-  const [a, b] = [call("a"), call("b"), call("c")];
+  const [a, b] = [call("a"), call("b")];
+  assert.equal(b.cancel(), "unsent");
   await settle();
-  assert.deepEqual([a.cancel(), b.cancel()], ["sent", "unsent"]);
+  assert.equal(a.cancel(), "sent");
+  call("early");
   await settle();
   assert.deepEqual([sent(), requests[1]?.cancels], [["a", ""], [0]]);
   await answer({ slot: 0, ...text("A") });
+  call("c");
+  await settle();
   await answer({ slot: 0, ...text("C") });
-  assert.deepEqual([sent(), outcomes], [["a", "", "c"], { a: "sent 1", b: "unsent 1", c: "C" }]);
+  assert.deepEqual([sent(), outcomes], [["a", "", "c"], { a: "sent 1", b: "unsent 1", early: "unary", c: "C" }]);
 });
 
 test("a failed stream makes only the sent calls unknown, whatever its status, and is replaced after a minute", async () => {
   const { call, settle, fail, outcomes, opened } = await scripted(1);
-  for (const name of ["a", "b"]) call(name);
+  call("a");
   await settle();
+  call("b");
   await fail(grpcStatus.resourceExhausted);
   call("c");
   await settle(60_000);
@@ -105,8 +111,9 @@ test("a failed stream makes only the sent calls unknown, whatever its status, an
 test("calls that the member did not start are sent on their own streams, or fail as unsent after close", async () => {
   for (const isClosed of [false, true]) {
     const { pipeline, call, settle, send, outcomes } = await scripted(3);
-    for (const name of ["a", "b", "c", "d"]) call(name);
+    for (const name of ["a", "b", "c"]) call(name);
     await settle();
+    call("d");
     if (isClosed) pipeline.close();
     await send({
       results: [
@@ -117,34 +124,6 @@ test("calls that the member did not start are sent on their own streams, or fail
     });
     const other = isClosed ? "unsent 14" : "unary";
     assert.deepEqual(outcomes, { a: "A", b: other, c: other, d: other });
-  }
-});
-
-test("calls do not wait long behind calls that make no progress", async () => {
-  const { call, settle, answer, sent, outcomes } = await scripted(1);
-  for (const name of ["slow", "a"]) call(name);
-  await settle(499);
-  assert.deepEqual({ ...outcomes }, {});
-  await settle(1);
-  call("b");
-  await answer({ slot: 0, ...text("S") });
-  call("c");
-  await settle();
-  assert.deepEqual([sent(), outcomes], [["slow", "c"], { slow: "S", a: "unary", b: "unary" }]);
-});
-
-test("calls wait behind a backlog only while it drains faster than unary calls would", async () => {
-  for (const [resultCount, outcome] of [
-    [499, "unary"],
-    [500, undefined],
-  ] as const) {
-    const { call, settle, answer, outcomes, requests } = await scripted(500);
-    for (let i = 0; i <= 1500; i++) call(String(i));
-    await settle(400);
-    await answer(...Array.from({ length: resultCount }, (_, slot) => ({ slot })));
-    await settle(100);
-    assert.equal(outcomes["1500"], outcome);
-    assert.equal(requests.at(-1)?.calls[0]?.timeoutMs, 600, "the time in the queue counts");
   }
 });
 

@@ -433,10 +433,10 @@ export class LeasedKeyReconciler<C> {
   }
 
   /** Commits with retries, which is safe because each transaction is conditional on the revision it replaces. */
-  async #send<T>(txn: { commit(options: { signal: AbortSignal }): Promise<T> }, session: Session): Promise<T> {
+  async #send<T>(txn: { commitUrgently(options: { signal: AbortSignal }): Promise<T> }, session: Session): Promise<T> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await txn.commit({ signal: session.signal });
+        return await txn.commitUrgently({ signal: session.signal });
       } catch (error) {
         if (error instanceof QuorateError && error.outcome === "unknown") this.#localLock?.lock.markUnknownWrite();
         throwIfNoLease(session, error);

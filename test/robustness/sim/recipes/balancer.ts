@@ -52,6 +52,7 @@ export class Balancer {
 
 /** A connection to an HTTP/2 proxy. The loss of a member fails that member's calls, and the connection stays open. */
 class ProxyConnection implements Transport {
+  readonly maxStreams = 100;
   readonly #network: ClientNetwork;
   readonly #balancer: Balancer;
   readonly #process: SimProcess;

@@ -187,6 +187,7 @@ class Inbox {
 /** A connection. As in TCP, each direction delivers in order, and what was sent may arrive after its sender has left. */
 export class SimConnection implements Transport {
   bytesRead = 0;
+  readonly maxStreams = 10_000;
   readonly #network: ClientNetwork;
   readonly #route: Route;
   readonly #process: SimProcess;
