@@ -442,7 +442,7 @@ export class Client
     for (const watch of [...this.#watches]) watch.endWith(undefined);
     if (revokeLeases) await this.#revokeLeases(timeoutSignal(clock, remainingMs()));
     if (this.#renewer !== undefined) await this.#renewer.close(remainingMs());
-    this.lease.close();
+    await this.lease.close(remainingMs());
     this.#mux.close();
     this.#membership.stop();
     this.#pool.close();

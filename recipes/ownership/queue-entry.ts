@@ -70,6 +70,7 @@ export class QueueEntry {
         await this.#untilDeleted(position.blockers, position.revision, deadline);
         position = await this.#readPosition(deadline);
       }
+      await this.session.untilBound(deadline.signal);
       this.session.throwIfLost();
       // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
       if (deadline.isCanceled) throw deadline.error;
@@ -86,6 +87,7 @@ export class QueueEntry {
     try {
       const position = await this.#join(deadline, true);
       if (position !== undefined && position.blockers === undefined) {
+        await this.session.untilBound(deadline.signal);
         this.session.throwIfLost();
         return position.revision;
       }

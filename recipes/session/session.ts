@@ -168,6 +168,11 @@ export class Session
     await this.close();
   }
 
+  /** @internal See {@link LeaseHandle.untilBound}. */
+  untilBound(signal?: AbortSignal): Promise<void> {
+    return this.#lease.untilBound(signal);
+  }
+
   /**
    * @internal Checks whether the lease still exists. Called when an attached key disappears, so that other users of the
    *   session learn of an expiry before the next keepalive.

@@ -10,9 +10,9 @@ import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
-import { onAbort } from "../internal/abort.ts";
+import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
+import { sleep, type Timer } from "../internal/clock.ts";
 import { formatLeaseId, type LeaseHandle } from "./lease-handle.ts";
 
 export interface LeaseBindingOptions {
@@ -25,6 +25,8 @@ export interface LeaseBindingOptions {
 }
 
 const retryBackoff = { initialMs: 20, maxMs: 1000 };
+/** How long the member may take to end a binding. After that the stream is canceled, which has the same effect later. */
+const unbindTimeoutMs = 1000;
 
 export class LeaseBinding {
   readonly #options: LeaseBindingOptions;
@@ -35,11 +37,31 @@ export class LeaseBinding {
   /** Consecutive attempts that ended without a binding. */
   #failures = 0;
   #hasWarned = false;
+  #pending: Deferred<void> | undefined = createDeferred();
+  #streamEnd: Promise<unknown> | undefined;
 
   constructor(options: LeaseBindingOptions, lease: LeaseHandle, graceMs: number) {
     this.#options = options;
     this.#lease = lease;
     this.#graceMs = graceMs;
+  }
+
+  /**
+   * Set while a binding is being established. Resolves once the member has acknowledged it, the application has been
+   * warned that there will be none, or the lease is lost.
+   */
+  get pending(): Promise<void> | undefined {
+    return this.#pending?.promise;
+  }
+
+  /** Set while a stream is open. Once the lease has ended, it resolves when the socket can be closed safely. */
+  get streamEnd(): Promise<unknown> | undefined {
+    return this.#streamEnd;
+  }
+
+  #settle(): void {
+    this.#pending?.resolve();
+    this.#pending = undefined;
   }
 
   /** Binds the lease again whenever its binding ends. Resolves once the lease is lost. */
@@ -57,6 +79,7 @@ export class LeaseBinding {
       if (this.#failures++ === 0) continue;
       await sleep(invoker.clock, backoffMs(retryBackoff, this.#failures - 1, invoker.random), signal, { ref: false });
     }
+    this.#settle();
     // The lease outlives its deadline on the server, and a registration relies on that time to move to its next session.
     if (lease.lost?.reason === "deadline") await sleep(invoker.clock, lease.ttlMs, closing, { ref: false });
     this.#releaseSocket?.();
@@ -80,6 +103,7 @@ export class LeaseBinding {
       const fields = { lease: formatLeaseId(lease.id), endpoint: endpoint.address.url, reason: failure.message };
       if (!this.#hasWarned) warn(fields, "failed to enable revokeOnDisconnect; only the TTL applies");
       this.#hasWarned = true;
+      this.#settle();
       // This is etcd or a proxy. Another connection may lead to a member that has the service.
       while (failure.status === grpcStatus.unimplemented && connection.isUsable && !lease.signal.aborted)
         await sleep(invoker.clock, retryBackoff.maxMs, lease.signal, { ref: false });
@@ -94,8 +118,9 @@ export class LeaseBinding {
     const ended = new Promise<CallFailure | undefined>((resolve) => {
       end = resolve;
     });
+    this.#streamEnd = ended;
+    let state = "requested" as "requested" | "confirmed" | "acknowledged";
     const onMessage = (message: Uint8Array): void => {
-      timer.cancel();
       try {
         invoker.guard.check(BindResponse.decode(message).header, endpoint.address.url, "notApplied");
       } catch (error) {
@@ -103,25 +128,40 @@ export class LeaseBinding {
         end(streamEnded());
         return;
       }
-      const releasePrevious = this.#releaseSocket;
-      this.#releaseSocket = connection.retainSocket();
-      releasePrevious?.();
-      call.write(new Uint8Array(0));
-      this.#failures = 0;
-      if (lease.state === "suspended") renewSoon(lease);
+      if (state === "requested") {
+        state = "confirmed";
+        const releasePrevious = this.#releaseSocket;
+        this.#releaseSocket = connection.retainSocket();
+        releasePrevious?.();
+        call.write(new Uint8Array(0));
+        this.#failures = 0;
+        if (lease.state === "suspended") renewSoon(lease);
+      } else {
+        state = "acknowledged";
+        timer.cancel();
+        this.#settle();
+      }
     };
     const call = connection.stream(bindMethod.path, metadata, { onMessage, onEnd: end });
     const timer = invoker.clock.setTimer(lease.ttlMs / 3, () =>
       end(new CallFailure(grpcStatus.unavailable, "binding a lease timed out", "sent")),
     );
-    const stopListening = onAbort(lease.signal, () => end());
     call.write(BindRequest.encode({ ID: lease.id, graceMs: this.#graceMs }).finish());
+    let unbindTimer: Timer | undefined;
+    // A cancellation may still be unsent when the socket closes, and the member would then revoke a detached lease.
+    const stopListening = onAbort(lease.signal, () => {
+      call.endWriting();
+      unbindTimer = invoker.clock.setTimer(unbindTimeoutMs, () => end());
+    });
     try {
       return await ended;
     } finally {
       timer.cancel();
+      unbindTimer?.cancel();
       stopListening();
       call.cancel();
+      this.#streamEnd = undefined;
+      if (state !== "requested") this.#pending ??= createDeferred();
     }
   }
 }

@@ -30,6 +30,8 @@ export interface LeaseKeeper {
   renewSoon(lease: LeaseHandle): void;
   /** Returns a lower bound of the time for which the event loop has stalled since `sinceMs`. */
   stalledMsSince(sinceMs: number): number;
+  /** See {@link LeaseHandle.untilBound}. */
+  untilBound(lease: LeaseHandle, signal: AbortSignal | undefined): Promise<void>;
   revoke(id: bigint, options: CallOptions): Promise<void>;
 }
 
@@ -121,6 +123,15 @@ export class LeaseHandle
   throwIfLost(): void {
     this.check();
     if (this.#lost !== undefined) throw this.#lost;
+  }
+
+  /**
+   * @internal With `revokeOnDisconnect`, waits while the lease is being bound again after a failover. Call it before
+   *   handing out what a crash must release, because the application may then block the event loop. Waits for at most a
+   *   third of the TTL, or until `signal` aborts. Never rejects.
+   */
+  untilBound(signal?: AbortSignal): Promise<void> {
+    return this.#keeper.untilBound(this, signal);
   }
 
   /**

@@ -5,9 +5,9 @@ import { abortError, closedError } from "../call/server-errors.ts";
 import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
-import { InvalidArgumentError, QuorateError, type StoreMismatchError } from "../errors.ts";
+import { InvalidArgumentError, QuorateError, type StoreMismatchError, TimeoutError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { keepAliveDuring, maxTimerMs, sleep } from "../internal/clock.ts";
+import { keepAliveDuring, maxTimerMs, sleep, waitAtMost } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import { ttlToMs } from "../internal/ttl.ts";
@@ -54,6 +54,7 @@ export class Leases {
   readonly #isClosing: () => boolean;
   readonly #closing = new AbortController();
   readonly #bindingOptions: LeaseBindingOptions;
+  readonly #bindings = new Map<LeaseHandle, LeaseBinding>();
 
   /** @internal */
   constructor(
@@ -78,6 +79,10 @@ export class Leases {
       remove: (lease) => this.#keepAlive.remove(lease),
       stalledMsSince: (sinceMs) => this.#keepAlive.stalledMsSince(sinceMs),
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
+      untilBound: async (lease, signal) => {
+        const pending = this.#bindings.get(lease)?.pending;
+        if (pending !== undefined) await waitAtMost(invoker.clock, pending, lease.ttlMs / 3, signal);
+      },
       revoke: (id, callOptions) => this.#revokeIfExists(id, callOptions),
     };
     const warn: LeaseBindingOptions["warn"] = (fields, message) =>
@@ -93,7 +98,8 @@ export class Leases {
   }
 
   /**
-   * @internal Grants a lease and keeps it alive until it is closed, detached or lost.
+   * @internal Grants a lease and keeps it alive until it is closed, detached or lost. With `revokeOnDisconnect`, it
+   *   resolves once a crash would end the lease, or after the warning that the server cannot do that.
    *
    * @throws {InvalidArgumentError} If the TTL is below four election timeouts, because the lease could then expire
    *   during a normal election.
@@ -110,9 +116,28 @@ export class Leases {
     }
     const marginMs = marginOf(options, ttlMs);
     const graceMs = graceMsOf(revokeOnDisconnect, ttlMs);
+    const endMs = this.#invoker.clock.nowMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
     const lease = await this.#grantAndKeep(grantOptions, marginMs);
-    if (graceMs !== undefined) void new LeaseBinding(this.#bindingOptions, lease, graceMs).run();
+    if (graceMs !== undefined) await keepAliveDuring(this.#bind(lease, graceMs, endMs, options.signal));
     return lease;
+  }
+
+  async #bind(lease: LeaseHandle, graceMs: number, endMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const { clock } = this.#invoker;
+    const binding = new LeaseBinding(this.#bindingOptions, lease, graceMs);
+    const { pending = Promise.resolve() } = binding;
+    this.#bindings.set(lease, binding);
+    void binding.run().finally(() => this.#bindings.delete(lease));
+    const isSettled = (await waitAtMost(clock, pending, Math.max(0, endMs - clock.nowMs()), signal)) !== undefined;
+    const { lost } = lease;
+    if (isSettled && lost === undefined) return;
+    // The lease has no keys yet, so it can be left to expire.
+    lease.detach();
+    this.#throwIfClosing();
+    if (signal?.aborted) throw abortError(signal, "notApplied");
+    const subject = "failed to enable revokeOnDisconnect";
+    if (lost !== undefined) throw new QuorateError("UNAVAILABLE", `${subject}: ${lost.message}`, { cause: lost });
+    throw new TimeoutError(`${subject}: no member confirmed the binding in time; check that the cluster has a leader`);
   }
 
   async #grantAndKeep(options: GrantOptions, marginMs: number): Promise<LeaseHandle> {
@@ -292,11 +317,17 @@ export class Leases {
     this.#keepAlive.loseAll(reason);
   }
 
-  /** @internal Stops keeping leases alive. */
-  close(): void {
+  /**
+   * @internal Stops keeping leases alive. Resolves once their bindings have ended, or after `timeoutMs`. Until then, a
+   *   member would take the closing of the connection for a crash.
+   */
+  async close(timeoutMs: number): Promise<void> {
     for (const lease of [...this.#keepAlive.leases]) lease.detach();
     this.#keepAlive.close();
     this.#closing.abort();
+    const streamEnds = [...this.#bindings.values()].flatMap(({ streamEnd }) => streamEnd ?? []);
+    if (streamEnds.length === 0) return;
+    await keepAliveDuring(waitAtMost(this.#invoker.clock, Promise.all(streamEnds), timeoutMs, undefined));
   }
 }
 

@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { BindRequest } from "../../proto/gen/quoratepb/binding.ts";
-import { Mutex, openSession, Registry } from "../../recipes/index.ts";
+import { Mutex, openSession, Registry, type Session } from "../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { runInProcess } from "../e2e/cli/run-program.ts";
+import type { Route } from "../robustness/sim/recipes/client-network.ts";
+import type { SimProcess } from "../robustness/sim/sim-process.ts";
 import { leaderOf } from "../robustness/sim/world.ts";
 import { startProxy } from "../server/tools/proxy/support.ts";
 import { startHeaderProxy } from "../support/header-proxy.ts";
@@ -53,6 +55,64 @@ async function setUp({ start, connect, route, world }: Simulation, reach: 1 | 3,
 
 simulate("a crash ends the session after the grace period", async (simulation) => {
   await (await setUp(simulation, 3)).assertBound();
+});
+
+/** Kills a process that has blocked its event loop since the call, so that nothing more has left it. */
+async function assertReleasedAfterKill(process: SimProcess, route: Route, observer: Client): Promise<void> {
+  route.blackhole("toServer");
+  process.kill();
+  route.cut();
+  await sleep(950);
+  assert.deepEqual(await observer.lease.list(), []);
+}
+
+simulate("a session ends if its process is killed as soon as it is open", async ({ start, connect }) => {
+  const [{ client, process, proxy }, observer] = [await start(), await connect()];
+  await openSession(client, options);
+  await assertReleasedAfterKill(process, proxy, observer);
+});
+
+const takers: Record<string, (client: Client, session: Session) => Promise<unknown>> = {
+  acquire: (client, session) => new Mutex(client, "lock", { session }).acquire(),
+  tryAcquire: (client, session) => new Mutex(client, "lock", { session }).tryAcquire(),
+  register: (client, session) => new Registry(client, { session }).register({ service: "api", address: "a:1" }),
+};
+for (const [name, take] of Object.entries(takers)) {
+  simulate(`${name} waits until the session is bound again after a reset`, async ({ start, connect }) => {
+    const [{ client, process, proxy }, observer] = [await start(), await connect()];
+    const session = await openSession(client, options);
+    await sleep(200);
+    // The first attempts to bind fail, so the other calls on the new connection finish first.
+    proxy.scripts.set(bindPath, (call) => call.end(14, "etcdserver: no leader"));
+    proxy.cut();
+    await sleep(5);
+    void sleep(300).then(() => proxy.scripts.clear());
+    await take(client, session);
+    assert.equal(proxy.scripts.size, 0);
+    await assertReleasedAfterKill(process, proxy, observer);
+  });
+}
+
+simulate("opening fails within its timeout or on abort if no member confirms the binding", async ({ start }) => {
+  const { client, proxy } = await start();
+  proxy.scripts.set(bindPath, () => undefined);
+  const message = /failed to enable revokeOnDisconnect/;
+  await assert.rejects(client.lease.open({ ...options, timeout: 500 }), { code: "TIMEOUT", message });
+  const controller = new AbortController();
+  void sleep(500).then(() => controller.abort());
+  await assert.rejects(client.lease.open({ ...options, signal: controller.signal }), { code: "ABORTED" });
+  assert.deepEqual(client.lease.handles, []);
+});
+
+simulate("a client that closes without revoking can exit at once, and keeps its lease", async ({ start, connect }) => {
+  const [{ client, process, proxy }, observer] = [await start(), await connect()];
+  const { id } = await openSession(client, options);
+  await sleep(200);
+  await client.close({ revokeLeases: false });
+  process.kill();
+  proxy.cut();
+  await sleep(2000);
+  assert(await exists(observer, id));
 });
 
 for (const reach of [1, 3] as const) {
@@ -203,15 +263,16 @@ simulate("invalid values are rejected before a lease is granted", async ({ conne
   assert.deepEqual(await client.lease.list(), []);
 });
 
-/** Resolves once the client has bound `count` more leases. A confirmation is sent before any later call. */
+/** Resolves once the client has bound `count` more leases. The member's second response acknowledges a binding. */
 function countingBindings() {
   let count = 0;
   const middleware: NonNullable<ClientOptions["middleware"]>[number] = async function* (call, callOptions) {
     if (!call.responseStream || call.method.path !== bindPath) return yield* call.next(call.request, callOptions);
     const responses = call.next(call.request, callOptions);
+    let received = 0;
     for await (const response of responses) {
       yield response;
-      count++;
+      if (++received === 2) count++;
     }
     return undefined as never;
   };
@@ -232,10 +293,8 @@ test("SIGKILL frees a lock and removes an instance, on three members with auth",
     const session = ${JSON.stringify(options)};
     await new Registry(client, { session }).register({ service: "api", address: "a:1" });
     await new Mutex(client, "lock", { session }).acquire();
-    // The binding was proposed before these writes, so it has been confirmed before the last one.
-    await client.kv.put("ready", "");
-    client.ref();
-    console.log("ready");`;
+    console.log("ready");
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);`;
   const child = launchNode(["--input-type=module", "-e", program]);
   try {
     await child.waitForOutput("ready");

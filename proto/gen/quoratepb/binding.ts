@@ -166,8 +166,10 @@ export const LeaseBindingDefinition = {
      * 2. The member responds once all earlier bindings of the lease are void.
      * 3. The client confirms with an empty request. Only then does the binding take effect, so a request that the client had
      *    already given up cannot end the lease.
+     * 4. The member responds again. From then on, the client knows that a crash ends the lease.
      *
-     * The binding ends with the stream, without any effect on the lease. The member ends the stream with NOT_FOUND once the
+     * The binding ends with the stream, without any effect on the lease. To know that it has ended, the client half-closes
+     * the stream and waits for the status. The member ends the stream with NOT_FOUND once the
      * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
      * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
      * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
@@ -193,8 +195,10 @@ export interface LeaseBindingServiceImplementation<CallContextExt = {}> {
    * 2. The member responds once all earlier bindings of the lease are void.
    * 3. The client confirms with an empty request. Only then does the binding take effect, so a request that the client had
    *    already given up cannot end the lease.
+   * 4. The member responds again. From then on, the client knows that a crash ends the lease.
    *
-   * The binding ends with the stream, without any effect on the lease. The member ends the stream with NOT_FOUND once the
+   * The binding ends with the stream, without any effect on the lease. To know that it has ended, the client half-closes
+   * the stream and waits for the status. The member ends the stream with NOT_FOUND once the
    * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
    * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
    * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
@@ -215,8 +219,10 @@ export interface LeaseBindingClient<CallOptionsExt = {}> {
    * 2. The member responds once all earlier bindings of the lease are void.
    * 3. The client confirms with an empty request. Only then does the binding take effect, so a request that the client had
    *    already given up cannot end the lease.
+   * 4. The member responds again. From then on, the client knows that a crash ends the lease.
    *
-   * The binding ends with the stream, without any effect on the lease. The member ends the stream with NOT_FOUND once the
+   * The binding ends with the stream, without any effect on the lease. To know that it has ended, the client half-closes
+   * the stream and waits for the status. The member ends the stream with NOT_FOUND once the
    * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
    * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
    * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED

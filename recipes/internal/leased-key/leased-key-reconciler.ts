@@ -131,6 +131,7 @@ export class LeasedKeyReconciler<C> {
     this.#renew();
     const { version } = this.#desired;
     await this.#until(() => this.#hasWritten(version), signal);
+    await this.#written?.session.untilBound(signal);
   }
 
   /**

@@ -65,6 +65,10 @@ function serveStream(
       else leaseBindings.unbind(binding);
     },
   });
+  const respond = (): void => {
+    unsent.push({ header: header.fields() });
+    responses.wake();
+  };
   const bind = async ({ ID: id, graceMs }: BindRequest): Promise<void> => {
     // Another member may have granted the lease.
     if (!machine.leases.has(id)) await replica.readBarrier();
@@ -84,16 +88,17 @@ function serveStream(
     });
     if (binding === undefined) return;
     if (isEnded()) return leaseBindings.unbind(binding);
-    unsent.push({ header: header.fields() });
-    responses.wake();
+    respond();
   };
   requestStream = new RequestStream(requests, {
     take: (request) => {
       if (state === "new") {
         state = "binding";
         bind(request).catch((error: unknown) => responses.end(error));
-      } else if (state === "binding" && binding !== undefined) state = "confirmed";
-      else throw new ServerError(Status.INVALID_ARGUMENT, "failed to bind a lease: unexpected request");
+      } else if (state === "binding" && binding !== undefined) {
+        state = "confirmed";
+        respond();
+      } else throw new ServerError(Status.INVALID_ARGUMENT, "failed to bind a lease: unexpected request");
       return true;
     },
     // An aborted call also fails its request stream, possibly before its signal shows why.
