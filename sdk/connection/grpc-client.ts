@@ -141,6 +141,8 @@ interface Stub {
 
 /** The gRPC proxy forwards any path that its clients send, so the stub cache needs a bound. */
 const maxStubs = 128;
+/** grpc-js is limited by the CPU long before this. More streams would only make each event loop iteration longer. */
+const maxStreamsWithoutPipeline = 512;
 
 class GrpcClient implements Transport {
   readonly #channel: Channel;
@@ -193,7 +195,7 @@ class GrpcClient implements Transport {
   }
 
   get maxStreams(): number {
-    return this.#maxStreams();
+    return this.#pipeline?.isOpen ? this.#maxStreams() : Math.min(this.#maxStreams(), maxStreamsWithoutPipeline);
   }
 
   close(): void {

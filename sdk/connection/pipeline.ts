@@ -128,6 +128,11 @@ export class Pipeline {
     this.#open();
   }
 
+  /** Whether the member has sent its settings, and the stream has not ended. */
+  get isOpen(): boolean {
+    return this.#methods.size > 0;
+  }
+
   /** Makes a call. `sendUnary` is used instead of the pipeline, at once or later, if the member has not started it. */
   unary<T>(request: UnaryRequest, sendUnary: SendUnary<T>): PendingCall<Uint8Array | T> {
     if (this.#stream === undefined && !this.#isClosed && this.#options.clock.nowMs() >= this.#reopenAtMs) this.#open();

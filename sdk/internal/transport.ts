@@ -23,7 +23,7 @@ export interface PendingCall<Response = Uint8Array> {
 export interface Transport {
   /** Increases whenever data arrives. */
   readonly bytesRead: number;
-  /** How many concurrent streams the server allows. */
+  /** How many concurrent calls and streams it can carry. At most the server's limit of streams. */
   readonly maxStreams: number;
   unary(request: UnaryRequest): PendingCall;
   /** Opens a bidirectional stream. */

@@ -172,6 +172,22 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: "kv",
   },
   {
+    name: "recipes/ended-call-is-sent",
+    description: "A write that was aborted in the client's queue, and reported as not applied, is sent later.",
+    file: "sdk/connection/connection.ts",
+    line: "if (isEnded || !this.isUsable) return false;",
+    broken: "if (!this.isUsable) return false;",
+    killedBy: ["../sdk/bursts", "calls that end while they wait"],
+  },
+  {
+    name: "recipes/close-looks-like-crash",
+    description: "A client closes its socket while a lease is still bound, so the member revokes a detached lease.",
+    file: "sdk/lease/lease.ts",
+    line: "if (streamEnds.length === 0) return;",
+    broken: "if (true) return;",
+    killedBy: ["crash-detection", "a client that closes without revoking"],
+  },
+  {
     name: "recipes/pipeline-ends-early",
     description: "A member ends a pipeline with `is_last` while calls are running, so the SDK sends them again.",
     file: "server/transport/grpc/pipeline.ts",
