@@ -67,7 +67,7 @@ export type ErrorCode =
   | "LOCK_LOST"
   /** The key, user, role, member or configuration release does not exist. */
   | "NOT_FOUND"
-  /** The service has no usable instance. */
+  /** The service has no usable instance, or all have asked for a pause. */
   | "NO_INSTANCES"
   /** The store's quota is exceeded or its disk is full. */
   | "NO_SPACE"

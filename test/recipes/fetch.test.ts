@@ -251,7 +251,8 @@ eachTarget((world) => {
       [post, 7],
       [largeUpload(), 1_800_000],
     ] as const) {
-      const { fetch } = await setUp([deadAddress(1), deadAddress(2), server.address], { strategy: inOrder });
+      const dead = [1, 2, 3, 4].map(deadAddress);
+      const { fetch } = await setUp([...dead, server.address], { strategy: inOrder });
       assert.equal((await echoOf(fetch("http://billing/", init))).body.length, length);
     }
     const { fetch } = await setUp([deadAddress()]);
@@ -344,6 +345,21 @@ eachTarget((world) => {
     const attempts: number[] = [];
     for (const status of [503, 200, 503, 200, 503, 503]) attempts.push(await attemptsOf(status));
     assert.deepEqual(attempts, [1, 1, 1, 1, 2, 1]);
+  });
+
+  test("an instance that responds with 503 and Retry-After is not called again", async () => {
+    let requests = 0;
+    using busy = await startHttp((_, response) => {
+      requests += 1;
+      response.writeHead(503, { "retry-after": "60" }).end("busy");
+    });
+    const { fetch } = await setUp([busy.address, deadAddress()], { strategy: inOrder, ejection: neverEject });
+    assert.equal(await bodyOf(fetch("http://billing/")), "busy");
+    assert.equal(await failureOf(fetch("http://billing/")), "CONNECTION_FAILED notApplied");
+    const alone = await setUp([busy.address]);
+    assert.equal(await bodyOf(alone.fetch("http://billing/", post)), "busy");
+    assert.equal(await failureOf(alone.fetch("http://billing/", post)), "NO_INSTANCES notApplied");
+    assert.equal(requests, 2);
   });
 
   test("a failing instance is ejected, and returns when a probe succeeds", async () => {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { createClient, waitForChannelReady } from "nice-grpc";
@@ -96,6 +97,28 @@ eachTarget((world) => {
       /UNAVAILABLE: failed to connect.*ECONNREFUSED/,
     );
     frozen.close();
+  });
+
+  test("refused connections use up no attempt, and the pushback of an instance is honored", async () => {
+    let requests = 0;
+    const unavailable = (pushback: string) => {
+      requests += 1;
+      const metadata = new grpc.Metadata();
+      metadata.set("grpc-retry-pushback-ms", pushback);
+      return { code: grpc.status.UNAVAILABLE, metadata };
+    };
+    const list = (call: grpc.ServerWritableStream<string, string>) =>
+      call.write("first", () => call.emit("error", unavailable(call.request)));
+    using busy = await startGrpc((call, reply) => reply(unavailable(call.request)), { list });
+    using healthy = await startNamed("healthy");
+    const addresses = [...[1, 2, 3, 4].map(deadAddress), busy.address, healthy.address];
+    using context = await setUp(addresses, { strategy: inOrder, ejection: { maxPercent: 0 } });
+    assert.equal(await codeOf(callUnary(context.client, "get", "-1")), "UNAVAILABLE", "a negative one forbids a retry");
+    assert.deepEqual(await tally(3, () => callUnary(context.client, "get", "60000")), { healthy: 3 });
+    using alone = await setUp([busy.address]);
+    await rejection(Readable.from(alone.nice.list(["60000"])).toArray());
+    assert.match((await rejection(callUnary(alone.client, "get"))).message, /UNAVAILABLE.*asked for a pause/);
+    assert.equal(requests, 3);
   });
 
   test("a call that may have been sent is retried only if its method is idempotent", async () => {

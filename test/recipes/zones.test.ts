@@ -7,6 +7,7 @@ import { type GrpcResolverOptions, Registry, type Resolver, registerGrpcResolver
 import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
+import { tally } from "./backends.ts";
 import { eachTarget } from "./support.ts";
 
 /** Who is picked, over so many calls that went well. */
@@ -37,7 +38,10 @@ const whoami: grpc.MethodDefinition<Buffer, Buffer> = {
 };
 
 /** Answers with a name. */
-async function startNamed(name: string): Promise<{ readonly server: grpc.Server; readonly address: string }> {
+async function startNamed(
+  name: string,
+  address = "127.0.0.1:0",
+): Promise<{ readonly server: grpc.Server; readonly address: string }> {
   const server = new grpc.Server();
   servers.push(server);
   server.addService(
@@ -45,7 +49,7 @@ async function startNamed(name: string): Promise<{ readonly server: grpc.Server;
     { whoami: (_: unknown, callback: grpc.sendUnaryData<Buffer>) => callback(null, Buffer.from(name)) },
   );
   const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (error, bound) =>
+    server.bindAsync(address, grpc.ServerCredentials.createInsecure(), (error, bound) =>
       error === null ? resolve(bound) : reject(error),
     );
   });
@@ -155,6 +159,29 @@ eachTarget((world) => {
     await b.update({ weight: 0 });
     await waitFor("weight 0 gets no calls", () => picked(resolver) === "d:1");
     await Promise.all([a, b, c, d].map((registration) => registration.close()));
+  });
+
+  test("a gRPC channel spills over from a depleted zone, and leaves a zone that refuses connections", async () => {
+    const registry = new Registry(await world.connect());
+    const service = `${world.prefix()}svc`;
+    const [near, far] = await Promise.all([startNamed("near"), startNamed("far")]);
+    await using _near = await registry.register({ service, address: near.address, zone: "eu-1" });
+    await using remote = await registry.register({ service, address: far.address, zone: "eu-2", weight: 7 });
+    const scheme = `zone${++schemes}`;
+    registerGrpcResolver(grpc, registry, { scheme, preferredZones: ["eu-1"] });
+    const client = new grpc.Client(`${scheme}:///${service}`, grpc.credentials.createInsecure());
+    const nearCallsAre = (count: number) => async () => (await tally(10, () => call(client)))["near"] === count;
+    try {
+      await waitFor("a fifth of the calls stay", nearCallsAre(2));
+      await remote.update({ weight: 1 });
+      await waitFor("all calls stay", nearCallsAre(10));
+      near.server.forceShutdown();
+      await waitFor("calls leave the zone", async () => (await call(client).catch(() => "")) === "far");
+      await startNamed("near", near.address);
+      await waitFor("calls return", nearCallsAre(10));
+    } finally {
+      client.close();
+    }
   });
 
   test("a gRPC channel stays in its zone while it has instances, and pick_first fails over", async () => {

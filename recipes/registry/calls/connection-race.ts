@@ -6,6 +6,7 @@ import { repeat, systemClock, type Timer } from "../../../sdk/internal/clock.ts"
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import type { Verdict } from "../resolver/outlier-detection.ts";
+import type { Pushback } from "../resolver/pushback.ts";
 
 /**
  * How an attempt ended.
@@ -40,10 +41,15 @@ const verdicts: { readonly [End in AttemptEnd]: Verdict | undefined } = {
   deadline: "failure",
 };
 
-export interface Attempt {
+export interface AttemptResult {
   readonly end: AttemptEnd;
+  /** The pause that the instance asked for, or its request not to retry the call. */
+  readonly pushback?: Pushback | "noRetry" | undefined;
+}
+
+export interface Attempt extends AttemptResult {
   /** How the rest of a response ends that has begun successfully. It decides the verdict, but causes no retry. */
-  readonly bodyEnd?: Promise<AttemptEnd> | undefined;
+  readonly bodyEnd?: Promise<AttemptResult> | undefined;
   /** Releases the response of an attempt that is retried. */
   discard?(): void;
 }
@@ -192,7 +198,11 @@ export class ConnectionRace<A extends Attempt> {
   }
 }
 
-function reportVerdict({ pick, cancel }: Entrant, { end, bodyEnd }: Attempt): void {
-  if (end === "success" && bodyEnd !== undefined) void bodyEnd.then((last) => pick.report(verdicts[last]));
-  else pick.end(end === "deadline" && cancel !== undefined ? "unreachable" : verdicts[end]);
+function reportVerdict({ pick, cancel }: Entrant, attempt: Attempt): void {
+  const { end, bodyEnd } = attempt;
+  if (end === "success" && bodyEnd !== undefined && attempt.pushback === undefined) {
+    void bodyEnd.then((last) => pick.report(verdicts[last.end], pauseOf(last)));
+  } else pick.end(end === "deadline" && cancel !== undefined ? "unreachable" : verdicts[end], pauseOf(attempt));
 }
+
+const pauseOf = ({ pushback }: AttemptResult): Pushback | undefined => (pushback === "noRetry" ? undefined : pushback);

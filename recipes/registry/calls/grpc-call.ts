@@ -8,7 +8,14 @@ import { reasonOf } from "../../errors.ts";
 import { backoff, systemTiming } from "../../internal/waiting.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { grpcStatus, grpcVerdict } from "../resolver/outlier-detection.ts";
-import { type Attempt, type AttemptEnd, type ConnectionGate, isUnconnected } from "./connection-race.ts";
+import { grpcPushback } from "../resolver/pushback.ts";
+import {
+  type Attempt,
+  type AttemptEnd,
+  type AttemptResult,
+  type ConnectionGate,
+  isUnconnected,
+} from "./connection-race.ts";
 import type { MethodTraits } from "./grpc-methods.ts";
 import type { CallListener, GrpcCall, GrpcMetadata, GrpcStatus, InstanceChannel, WriteContext } from "./grpc-pool.ts";
 import { type CallPolicy, callerLimitedTimeoutMs, type ServiceCaller } from "./service-caller.ts";
@@ -34,6 +41,8 @@ interface GrpcAttempt extends Attempt {
   readonly status?: GrpcStatus;
   readonly headers?: GrpcMetadata | undefined;
   readonly message?: Buffer | undefined;
+  /** Set if the request was sent. Later attempts may have failed to connect elsewhere. */
+  readonly address?: string;
 }
 
 export class BalancedCall implements GrpcCall {
@@ -187,12 +196,12 @@ export class BalancedCall implements GrpcCall {
     let message: Buffer | undefined;
     let hasMessage = false;
     /** Set once a stream is committed to this attempt. */
-    let endStream: ((end: AttemptEnd) => void) | undefined;
+    let endStream: ((result: AttemptResult) => void) | undefined;
     child.start(metadata, {
       onReceiveMetadata: (received) => {
         headers = received;
         if (isUnary) return;
-        const bodyEnd = new Promise<AttemptEnd>((resolve) => {
+        const bodyEnd = new Promise<AttemptResult>((resolve) => {
           endStream = resolve;
         });
         end({ end: "success", bodyEnd });
@@ -206,13 +215,14 @@ export class BalancedCall implements GrpcCall {
       onReceiveStatus: (status) => {
         instance.release();
         const last = this.#endOf(status, hasTimeout);
+        const pushback = grpcPushback(status.code, status.metadata);
         if (endStream !== undefined) {
-          endStream(streamEndOf(last, hasMessage));
+          endStream({ end: streamEndOf(last, hasMessage), pushback });
           return this.#finish(status);
         }
         this.#child = undefined;
         const isTruncated = isUnary && status.code === grpcStatus.ok && !hasMessage;
-        end({ end: isTruncated ? "error" : last, status, headers, message });
+        end({ end: isTruncated ? "error" : last, pushback, status, headers, message, address: instance.address });
       },
     });
     if (this.#isReading) child.startRead();
@@ -244,8 +254,9 @@ export class BalancedCall implements GrpcCall {
     return { code, details, metadata: this.#context.createMetadata() };
   }
 
-  #deliver({ status, headers, message }: GrpcAttempt): void {
+  #deliver({ status, headers, message, address }: GrpcAttempt): void {
     if (status === undefined) return;
+    this.#address = address ?? this.#address;
     if (headers !== undefined) this.#listener?.onReceiveMetadata(headers);
     if (message !== undefined) this.#listener?.onReceiveMessage(message);
     this.#finish(status);

@@ -1,7 +1,8 @@
 // One ordinary grpc-js channel per instance, and the parts of the grpc-js interfaces that the balanced channel uses.
 import { grpcStatus } from "../resolver/outlier-detection.ts";
+import type { GrpcTrailers } from "../resolver/pushback.ts";
 
-export interface GrpcMetadata {
+export interface GrpcMetadata extends GrpcTrailers {
   clone(): GrpcMetadata;
   getOptions(): { readonly waitForReady?: boolean };
 }
@@ -9,7 +10,7 @@ export interface GrpcMetadata {
 export interface GrpcStatus {
   readonly code: number;
   readonly details: string;
-  readonly metadata: unknown;
+  readonly metadata: GrpcMetadata;
 }
 
 export interface CallListener {

@@ -35,7 +35,8 @@ export interface ServiceCallOptions extends LoadBalancingOptions {
    */
   readonly connectionAttemptDelay?: Duration | undefined;
   /**
-   * Default: `{ maxAttempts: 3, backoff: "40ms", budget: 0.1 }`. Only a retry on the same instance is delayed. Each
+   * Default: `{ maxAttempts: 3, backoff: "40ms", budget: 0.1 }`. A connection that fails uses up no attempt while there
+   * is an instance that the call has not tried, for up to 30 s. Only a retry on the same instance is delayed. Each
    * service has its own allowance of 20 retries; a retry that succeeds or could not connect uses none of it.
    */
   readonly retry?: RetryOptions | undefined;
@@ -70,6 +71,10 @@ export interface CallPolicy {
 const maxTokens = 20;
 /** The backoff doubles up to this, unless it starts higher. */
 const maxBackoffMs = 1000;
+/** Once a call has spent this long on connections that failed, each further one uses up an attempt. */
+const maxFreeConnectMs = 30_000;
+/** If all instances have asked for a pause, a call waits for one that ends this soon. Otherwise it fails at once. */
+const maxPauseWaitMs = 1000;
 
 /** Validates the options at once, although resolvers are created on first use. */
 export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
@@ -151,44 +156,60 @@ export class ServiceCaller {
   }
 
   /**
-   * Attempts `call` until it need not or must not be retried, and returns the last attempt.
+   * Attempts `call` until it need not or must not be retried. Returns the last attempt, or the last one that was sent if
+   * the later ones could not connect.
    *
-   * @throws If no attempt was made: the list did not load, it is empty or stale, or the signal aborted.
+   * @throws If no attempt was made: the list did not load, it is empty, stale or paused, or the signal aborted.
    */
   async run<A extends Attempt>(call: Call<A>): Promise<A> {
     const { affinity, signal } = call;
     const resolver = this.resolver ?? (await raceAbort(this.load(), signal));
-    const tried: string[] = [];
-    let pick = resolver.pick(affinity, tried);
-    const pickNext = (): ActivePick | undefined => {
+    const { clock, random } = resolver.client;
+    const pauseMs = shortPauseMs(resolver);
+    if (pauseMs > 0) await sleep(clock, pauseMs, signal);
+    const tried = new Set<string>();
+    const pickUntried = (): ActivePick | undefined => {
       const next = tryPick(resolver, affinity, tried);
-      if (next === undefined || tried.includes(next.endpoint.key)) return void next?.end();
-      tried.push(next.endpoint.key);
+      if (next === undefined || tried.has(next.endpoint.key)) return void next?.end();
+      tried.add(next.endpoint.key);
       return next;
     };
     const onConnected = (connectMs: number): void => {
       this.#connectMs = Math.max(connectMs, this.#connectMs / 2);
     };
-    for (let attempts = 1; ; attempts++) {
-      tried.push(pick.endpoint.key);
-      const mayRetry = (): boolean =>
-        this.#mayRetry(call, "timeout", attempts) && resolver.endpoints.some(({ key }) => !tried.includes(key));
-      const race = new ConnectionRace(call, pick, { delayMs: this.#attemptDelayMs, pickNext, mayRetry, onConnected });
-      const attempt = await race.result;
-      this.#account(attempt.end, attempts);
-      const next = this.#mayRetry(call, attempt.end, attempts) ? tryPick(resolver, affinity, tried) : undefined;
-      if (next === undefined) return attempt;
-      if (tried.includes(next.endpoint.key)) {
-        // There is no other instance. A new connection may succeed, but a slow or overloaded instance gets no more load.
-        if (attempt.end !== "unreachable" && attempt.end !== "reset") {
-          next.end();
-          return attempt;
-        }
-        const { clock, random } = resolver.client;
-        await sleep(clock, backoffMs(this.#policy.backoff, attempts, random), signal, { ref: true });
+    let pick: ActivePick | undefined = resolver.pick(affinity, tried);
+    let result: A | undefined;
+    let usedAttempts = 0;
+    let failedConnectMs = 0;
+    const mayRetry = (): boolean =>
+      this.#mayRetry(call, { end: "timeout" }, usedAttempts + 1) &&
+      resolver.endpoints.some(({ key }) => !tried.has(key));
+    for (;;) {
+      tried.add(pick.endpoint.key);
+      const startMs = clock.nowMs();
+      const options = { delayMs: this.#attemptDelayMs, pickNext: pickUntried, mayRetry, onConnected };
+      const attempt: A = await new ConnectionRace(call, pick, options).result;
+      const wasSentBefore = result !== undefined && !isUnconnected(result.end);
+      this.#account(attempt.end, wasSentBefore);
+      if (result === undefined || !wasSentBefore || !isUnconnected(attempt.end)) {
+        result?.discard?.();
+        result = attempt;
       }
-      attempt.discard?.();
-      pick = next;
+      if (isUnconnected(attempt.end)) {
+        failedConnectMs += clock.nowMs() - startMs;
+        pick = failedConnectMs < maxFreeConnectMs && !signal?.aborted ? pickUntried() : undefined;
+        if (pick !== undefined) continue;
+      }
+      usedAttempts += 1;
+      if (!this.#mayRetry(call, attempt, usedAttempts)) return result;
+      pick = pickUntried();
+      // There is no other instance. A new connection may succeed, but a slow or overloaded instance gets no more load.
+      if (pick === undefined && (result.end === "unreachable" || result.end === "reset")) {
+        const delayMs = Math.max(backoffMs(this.#policy.backoff, usedAttempts, random), shortPauseMs(resolver));
+        await sleep(clock, delayMs, signal);
+        pick = tryPick(resolver, affinity, tried);
+      }
+      if (pick === undefined) return result;
     }
   }
 
@@ -225,13 +246,13 @@ export class ServiceCaller {
     return resolver;
   }
 
-  #account(end: AttemptEnd, attempts: number): void {
+  #account(end: AttemptEnd, isRetry: boolean): void {
     if (end === "success") this.#tokens = Math.min(maxTokens, this.#tokens + this.#policy.budget);
-    else if (attempts > 1 && !isUnconnected(end) && end !== "canceled") this.#tokens = Math.max(0, this.#tokens - 1);
+    else if (isRetry && !isUnconnected(end) && end !== "canceled") this.#tokens = Math.max(0, this.#tokens - 1);
   }
 
-  #mayRetry(call: Call<Attempt>, end: AttemptEnd, attempts: number): boolean {
-    if (attempts >= this.#policy.maxAttempts || call.signal?.aborted) return false;
+  #mayRetry(call: Call<Attempt>, { end, pushback }: Attempt, usedAttempts: number): boolean {
+    if (usedAttempts >= this.#policy.maxAttempts || pushback === "noRetry" || call.signal?.aborted) return false;
     if (isUnconnected(end)) return true;
     // The instance may have executed the request, even if a reused connection was reset before any response.
     if (!call.isRepeatable) return false;
@@ -239,8 +260,15 @@ export class ServiceCaller {
   }
 }
 
-/** Picks the endpoint of a retry. If the list has become empty or stale, the caller gets the last attempt's result. */
-function tryPick(resolver: Resolver, affinity: string | undefined, tried: readonly string[]): ActivePick | undefined {
+/** Returns how long to wait until an instance ends its pause, or 0 if that is unnecessary or would take too long. */
+function shortPauseMs(resolver: Resolver): number {
+  const pausedMs = resolver.pausedForMs();
+  // A timer can fire up to a millisecond early.
+  return pausedMs > 0 && pausedMs <= maxPauseWaitMs ? Math.ceil(pausedMs) + 1 : 0;
+}
+
+/** Picks the endpoint of a retry. If the list has become empty, stale or paused, the caller gets the last result. */
+function tryPick(resolver: Resolver, affinity: string | undefined, tried: ReadonlySet<string>): ActivePick | undefined {
   try {
     return resolver.pick(affinity, tried);
   } catch {

@@ -10,6 +10,7 @@ import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { httpVerdict } from "../resolver/outlier-detection.ts";
+import { httpPushback, type Pushback } from "../resolver/pushback.ts";
 import type { Attempt, AttemptEnd } from "./connection-race.ts";
 import { destinationOf, formatDestination } from "./destination.ts";
 import { FetchError } from "./fetch-error.ts";
@@ -90,6 +91,8 @@ export function createServiceFetch(createResolver: ResolverFactory, options: Fet
 interface HttpAttempt extends Attempt {
   readonly exchange: Exchange;
   readonly address: string;
+  /** Counted from 1, including attempts that could not connect. */
+  readonly number: number;
 }
 
 class FetchClient {
@@ -240,14 +243,16 @@ class FetchClient {
         suspectAfterMs: isCallerLimited && !(body instanceof StreamedBody) ? attemptTimeoutMs : undefined,
         attempt: async (endpoint, gate) => {
           const destination = destinationOf(endpoint, options.portName ?? url.protocol.slice(0, -1));
-          attempts += 1;
+          const number = ++attempts;
           const exchange = await this.#transport.send(outgoing, destination, { timeoutMs, connectTimeoutMs, gate });
           isSent ||= exchange.failure === undefined || exchange.isSent;
           return {
             exchange,
+            number,
             address: formatDestination(destination),
             end: endOf(exchange),
-            bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange) : undefined,
+            pushback: exchange.failure === undefined ? pushbackOf(exchange) : undefined,
+            bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange).then((end) => ({ end })) : undefined,
             discard: () => exchange.failure ?? discard(exchange.message),
           };
         },
@@ -261,7 +266,7 @@ class FetchClient {
       if (exchange.failure === "caller") throw exchange.error;
       const code = last.end === "timeout" ? "ATTEMPT_TIMEOUT" : "CONNECTION_FAILED";
       const remedy = last.end === "timeout" ? "; for a slow request, raise `attemptTimeout`" : "";
-      const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
+      const reason = `attempt ${last.number}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
       throw new FetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
       const hasOwnCode = cause instanceof QuorateError && (cause.code === "NO_INSTANCES" || cause.code === "STALE");
@@ -272,6 +277,10 @@ class FetchClient {
       throw error;
     }
   }
+}
+
+function pushbackOf({ message }: AnsweredExchange): Pushback | undefined {
+  return httpPushback(message.statusCode, (name) => message.headers[name], systemClock.wallMs());
 }
 
 async function bodyEndOf({ message, bodyFailure }: AnsweredExchange): Promise<AttemptEnd> {

@@ -11,19 +11,17 @@ import { checkClient } from "../../internal/check-client.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf } from "../calls/destination.ts";
 import { authorityOf } from "../calls/grpc-channel.ts";
-import type { GrpcStatus } from "../calls/grpc-pool.ts";
-import type { ServiceEndpoint } from "../catalog/endpoint.ts";
+import type { GrpcMetadata, GrpcStatus } from "../calls/grpc-pool.ts";
 import { describeAbsence } from "../records/endpoint-record.ts";
 import type { Registry } from "../registry.ts";
-import { byLocality } from "../resolver/locality.ts";
+import { groupByZone, weighByShare, type ZoneGroup } from "../resolver/locality.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
 import { type LoadBalancingOptions, readListOptions } from "../resolver/resolve-options.ts";
 import { type Resolver, savedAfterMs } from "../resolver/resolver.ts";
 import { isPickFirst, toServiceConfig } from "./grpc-service-config.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
+import { type GrpcAddress, Reachability } from "./reachability.ts";
 
-/** The `SubchannelAddress` type of grpc-js. */
-type GrpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 interface GrpcEndpoint {
   readonly addresses: GrpcAddress[];
 }
@@ -108,9 +106,10 @@ const bindings = sharedState(
  * {@link Registry.createGrpcChannel}: a name resolver sees no calls, so it cannot time out an attempt or eject a frozen
  * instance. It depends on the resolver API of grpc-js, which is itself experimental.
  *
- * With `preferredZones`, a channel receives only the instances of the nearest zone that has any. The resolver does not see call
- * failures, so the channel leaves a zone only when its instances are deregistered. With the `pick_first` policy, the
- * channel receives all instances, nearest first.
+ * With `preferredZones`, a channel receives the instances of the zones that get calls, in the ratio of their shares. When
+ * one of its connections fails, the resolver connects to the instances of the preferred zones, and counts those that do
+ * not accept as lost capacity. With the `pick_first` policy, the channel receives all instances, and the first zone in
+ * its list is drawn by share.
  *
  * @param grpc The `@grpc/grpc-js` module.
  * @returns A `Disposable` that unregisters the registry for channels created afterwards.
@@ -174,6 +173,9 @@ class ChannelResolver {
   /** The last list passed to the channel, as JSON. */
   #lastSent: string | undefined;
   #timer: Timer | undefined;
+  #reachability: Reachability | undefined;
+  /** Decides the zone of a `pick_first` channel. It is drawn once, so that the order of the list is stable. */
+  #draw = 0;
 
   constructor(
     grpc: GrpcResolverModule,
@@ -194,11 +196,14 @@ class ChannelResolver {
   }
 
   /**
-   * Starts watching unless already started. grpc-js requests re-resolution after every connection failure, but updates
-   * are pushed anyway. Never calls the listener synchronously.
+   * Starts watching unless already started. grpc-js calls it again after a connection has failed. Never calls the
+   * listener synchronously.
    */
   updateResolution(): void {
-    if (this.#resolver !== undefined) return;
+    if (this.#resolver !== undefined) {
+      this.#reachability?.check();
+      return;
+    }
     const binding = this.#binding();
     if (binding === undefined) {
       process.nextTick(() => this.#fail("no registry is registered for this target", toServiceConfig({})));
@@ -215,6 +220,7 @@ class ChannelResolver {
       return;
     }
     this.#resolver = resolver;
+    this.#draw = registry.client.random.next();
     const show = (): void => {
       if (this.#resolver !== resolver) return;
       this.#timer?.cancel();
@@ -223,6 +229,13 @@ class ChannelResolver {
     // Report the initial list, even if it is empty, and then every change.
     resolver.whenReady(
       () => {
+        if (this.#resolver !== resolver) return;
+        const addresses = (): readonly GrpcAddress[] =>
+          entriesOf(resolver, options.portName)
+            .filter(({ zone }) => zone !== undefined && options.preferredZones?.includes(zone))
+            .map(({ address }) => address);
+        if (options.preferredZones?.length)
+          this.#reachability = new Reachability(registry.client.clock, addresses, show);
         show();
         resolver.on("change", show);
       },
@@ -242,6 +255,8 @@ class ChannelResolver {
   /** Stops watching. `updateResolution` is called again when an idle channel is reused. */
   destroy(): void {
     this.#timer?.cancel();
+    this.#reachability?.close();
+    this.#reachability = undefined;
     const resolver = this.#resolver;
     this.#resolver = undefined;
     this.#lastSent = undefined;
@@ -249,11 +264,14 @@ class ChannelResolver {
   }
 
   #show(resolver: Resolver, serviceConfig: object, { preferredZones = [], portName }: GrpcResolverOptions): void {
-    const groups = byLocality(
-      resolver.endpoints.flatMap((endpoint) => toGrpcEndpoint(endpoint, portName)),
-      preferredZones,
-    );
-    const endpoints = (isPickFirst(serviceConfig) ? groups : groups.slice(0, 1)).flatMap(repeatByWeight);
+    const all = entriesOf(resolver, portName);
+    const reachable = all.filter(({ address }) => this.#reachability?.isReachable(address) ?? true);
+    // Without a reachable instance the channel gets all, so that its calls report why they cannot connect.
+    const groups = groupByZone(reachable.some(({ weight }) => weight > 0) ? reachable : all, preferredZones);
+    const addresses = isPickFirst(serviceConfig)
+      ? drawnFirst(groups, this.#draw).flatMap(({ instances }) => repeated(instances))
+      : repeated(groups.filter(({ share }) => share > 0).flatMap(weighByShare));
+    const endpoints = addresses.map((address) => ({ addresses: [address] }));
     const text = JSON.stringify(endpoints);
     // grpc-js restarts its round robin on every update, so unchanged lists are not sent.
     const isChanged = text !== this.#lastSent;
@@ -271,7 +289,8 @@ class ChannelResolver {
   }
 
   #fail(details: string, serviceConfig: object): void {
-    const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata: new this.#grpc.Metadata() };
+    const metadata = new this.#grpc.Metadata() as GrpcMetadata;
+    const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata };
     if (typeof this.#listener === "function") {
       this.#listener({ ok: false, error }, {}, { ok: true, value: serviceConfig }, details);
     } else this.#listener.onError(error);
@@ -281,15 +300,30 @@ class ChannelResolver {
 const emptyList = "[]";
 
 interface LocatedEntry {
-  readonly entry: GrpcEndpoint;
+  readonly address: GrpcAddress;
   readonly weight: number;
   readonly zone: string | undefined;
 }
 
-/** Converts an endpoint. TCP addresses without a port are unusable and omitted. */
-function toGrpcEndpoint(endpoint: ServiceEndpoint, portName: string | undefined): LocatedEntry[] {
-  if (portName !== undefined && !endpoint.ports.has(portName)) return [];
-  const destination = destinationOf(endpoint, portName ?? "grpc");
-  if ("port" in destination && destination.port === undefined) return [];
-  return [{ entry: { addresses: [destination as GrpcAddress] }, weight: endpoint.weight, zone: endpoint.zone }];
+/** Converts the endpoints. TCP addresses without a port are unusable and omitted. */
+function entriesOf({ endpoints }: Resolver, portName: string | undefined): LocatedEntry[] {
+  return endpoints.flatMap((endpoint) => {
+    if (portName !== undefined && !endpoint.ports.has(portName)) return [];
+    const destination = destinationOf(endpoint, portName ?? "grpc");
+    if ("port" in destination && destination.port === undefined) return [];
+    return [{ address: destination as GrpcAddress, weight: endpoint.weight, zone: endpoint.zone }];
+  });
+}
+
+const repeated = (entries: readonly LocatedEntry[]): readonly GrpcAddress[] =>
+  repeatByWeight(entries.map(({ address, weight }) => ({ entry: address, weight })));
+
+/** Moves the group to the front whose share covers `draw`, a number from 0 to 1. */
+function drawnFirst<T>(groups: readonly ZoneGroup<T>[], draw: number): readonly ZoneGroup<T>[] {
+  let covered = 0;
+  for (const group of groups) {
+    covered += group.share;
+    if (draw < covered) return [group, ...groups.filter((other) => other !== group)];
+  }
+  return groups;
 }

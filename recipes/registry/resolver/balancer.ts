@@ -1,18 +1,22 @@
-// Chooses the endpoint of each call from weights, zones, ejections and a strategy.
+// Chooses the endpoint of each call from weights, zones, ejections, pauses and a strategy.
 
 import type { Timing } from "../../internal/waiting.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
-import { nearest } from "./locality.ts";
 import { type EjectionOptions, OutlierDetector, type Verdict } from "./outlier-detection.ts";
-import { createPicker, type LoadBalancingStrategy, type PickCandidate, type Picker } from "./pick.ts";
+import type { LoadBalancingStrategy, PickCandidate } from "./pick.ts";
+import type { Pushback } from "./pushback.ts";
+import { ZonePicker } from "./zone-picker.ts";
+
+/** Limits the outage that a mistaken `Retry-After` can cause. */
+const maxPushbackMs = 60_000;
 
 /** A call in flight. */
 export interface ActivePick<M = unknown> {
   readonly endpoint: ServiceEndpoint<M>;
   /** Ends the call. Only the first invocation counts. Without a verdict, the failure history is unchanged. */
-  end(verdict?: Verdict): void;
+  end(verdict?: Verdict, pushback?: Pushback): void;
   /** Records a verdict that is known only after the end, because it depends on the response body. */
-  report(verdict: Verdict | undefined): void;
+  report(verdict: Verdict | undefined, pushback?: Pushback): void;
   /** Ejects the endpoint while the call continues, unless another call has succeeded there since this one began. */
   suspect(): void;
   /** Whether the endpoint's registration has expired, so that its process is dead or frozen. */
@@ -32,7 +36,7 @@ class Tracked<M> implements PickCandidate {
   readonly incarnation: string;
   readonly zone: string | undefined;
   readonly weight: number;
-  readonly calls: { pending: number; lastSuccessMs: number; isExpired: boolean };
+  readonly calls: { pending: number; lastSuccessMs: number; isExpired: boolean; pausedUntilMs: number };
 
   constructor(endpoint: ServiceEndpoint<M>, previous: Tracked<M> | undefined) {
     this.endpoint = endpoint;
@@ -43,7 +47,7 @@ class Tracked<M> implements PickCandidate {
     this.calls =
       previous?.incarnation === endpoint.incarnation
         ? previous.calls
-        : { pending: 0, lastSuccessMs: 0, isExpired: false };
+        : { pending: 0, lastSuccessMs: 0, isExpired: false, pausedUntilMs: Number.NEGATIVE_INFINITY };
   }
 
   get pending(): number {
@@ -53,8 +57,7 @@ class Tracked<M> implements PickCandidate {
 
 export class Balancer<M> {
   readonly #timing: Timing;
-  readonly #picker: Picker;
-  readonly #zones: readonly string[];
+  readonly #picker: ZonePicker;
   readonly #outliers: OutlierDetector;
   readonly #onEvent: (event: "failure" | "ejection") => void;
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
@@ -62,8 +65,7 @@ export class Balancer<M> {
 
   constructor(timing: Timing, options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
     this.#timing = timing;
-    this.#picker = createPicker(options.strategy, timing.random);
-    this.#zones = options.preferredZones ?? [];
+    this.#picker = new ZonePicker(options.preferredZones ?? [], options.strategy, timing.random);
     this.#outliers = new OutlierDetector(options.ejection, timing.random);
     this.#onEvent = onEvent;
   }
@@ -82,44 +84,55 @@ export class Balancer<M> {
     if (tracked !== undefined) tracked.calls.isExpired = true;
   }
 
-  /** Starts a call. The endpoint keys in `tried` are used only if there is no other. */
-  pick(affinity: string | undefined, tried: readonly string[]): ActivePick<M> | undefined {
-    if (this.#candidates.length === 0) return undefined;
+  /** Returns how long every endpoint is still paused, or 0 if one is not or there is none. */
+  pausedForMs(): number {
+    if (this.#candidates.length === 0) return 0;
+    const untilMs = this.#candidates.reduce((min, { calls }) => Math.min(min, calls.pausedUntilMs), Infinity);
+    return Math.max(0, untilMs - this.#timing.clock.nowMs());
+  }
+
+  /** Starts a call, unless all endpoints are paused. The endpoint keys in `tried` are used only if there is no other. */
+  pick(affinity: string | undefined, tried: ReadonlySet<string> | undefined): ActivePick<M> | undefined {
     const startMs = this.#timing.clock.nowMs();
-    const { endpoint, incarnation, calls } = this.#picker(this.#eligible(tried, startMs), affinity);
+    const available = this.#candidates.filter(({ calls }) => calls.pausedUntilMs <= startMs);
+    if (available.length === 0) return undefined;
+    const isHealthy = (each: Tracked<M>): boolean => !this.#outliers.isEjected(each, startMs);
+    const untried = tried?.size ? available.filter(({ key }) => !tried.has(key)) : [];
+    const usable = untried.length > 0 ? preferring(untried, isHealthy) : this.#outliers.usable(available, startMs);
+    const { endpoint, incarnation, calls } = this.#picker.pick(usable, isHealthy, affinity);
     calls.pending += 1;
     this.#outliers.begin(incarnation, startMs);
-    const report = (verdict: Verdict | undefined): void => {
+    const report = (given: Verdict | undefined, pushback?: Pushback): void => {
       const nowMs = this.#timing.clock.nowMs();
+      const verdict = pushback === undefined ? given : "failure";
       if (verdict === "success") calls.lastSuccessMs = nowMs;
       const isEjection = this.#outliers.end(incarnation, verdict, startMs, nowMs);
+      if (pushback !== undefined) {
+        const untilMs = nowMs + Math.min(pushback.delayMs, maxPushbackMs);
+        // The cap on ejections can keep an ejected instance in use, but not a paused one.
+        if (pushback.reason === "rateLimited") this.#outliers.extend(incarnation, untilMs);
+        else calls.pausedUntilMs = Math.max(calls.pausedUntilMs, untilMs);
+      }
       if (verdict !== undefined && verdict !== "success") this.#onEvent("failure");
       if (isEjection) this.#onEvent("ejection");
     };
     let isEnded = false;
-    const end = (verdict?: Verdict): void => {
+    const end = (verdict?: Verdict, pushback?: Pushback): void => {
       if (isEnded) return;
       isEnded = true;
       calls.pending -= 1;
-      report(verdict);
+      report(verdict, pushback);
     };
     return {
       endpoint,
       end,
       // A long response can outlive its instance, whose history must not be recreated.
-      report: (verdict) => (this.#tracked.get(endpoint.key)?.incarnation === incarnation ? report(verdict) : undefined),
+      report: (verdict, pushback) => {
+        if (this.#tracked.get(endpoint.key)?.incarnation === incarnation) report(verdict, pushback);
+      },
       isExpired: () => calls.isExpired,
       suspect: () => (calls.lastSuccessMs < startMs ? report("failure") : undefined),
     };
-  }
-
-  #eligible(tried: readonly string[], nowMs: number): readonly Tracked<M>[] {
-    const isHealthy = (each: Tracked<M>): boolean => !this.#outliers.isEjected(each, nowMs);
-    const untried = (): readonly Tracked<M>[] => preferring(this.#candidates, ({ key }) => !tried.includes(key));
-    const usable = tried.length > 0 ? preferring(untried(), isHealthy) : this.#outliers.usable(this.#candidates, nowMs);
-    const local = nearest(usable, this.#zones);
-    // A failing instance that only the ejection cap keeps in use must not receive all calls of its zone.
-    return local.some(isHealthy) ? local : usable;
   }
 }
 

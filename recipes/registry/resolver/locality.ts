@@ -1,31 +1,75 @@
-// Zone-aware endpoint selection.
+// The rule that divides calls between zones. Resolvers, calls by name, the grpc-js resolver and xDS all use it.
+//
+// An instance that has left is not listed anywhere, so the other zones serve as the measure of a zone's full capacity.
+// The rule therefore needs no history, and a client that starts after a loss agrees with those that saw it.
 
 interface Located {
   readonly zone: string | undefined;
   readonly weight: number;
 }
 
-/** Returns the instances of the nearest zone that has one with a positive weight, or all instances if no zone has. */
-export function nearest<T extends Located>(instances: readonly T[], zones: readonly string[]): readonly T[] {
-  for (const name of zones) {
-    const there = instances.filter(({ zone }) => zone === name);
-    if (there.some(({ weight }) => weight > 0)) return there;
-  }
-  return instances;
+/** The instances of one preferred zone, or all instances outside the preferred zones. */
+export interface ZoneGroup<T> {
+  /** `undefined` for the instances outside the preferred zones. */
+  readonly zone: string | undefined;
+  readonly instances: readonly T[];
+  /** The group's share of the calls. The shares of all groups add up to 1. A group with 0 is only a fallback. */
+  readonly share: number;
 }
 
-/** Groups instances by preference, nearest zone first. Instances outside the preferred zones come last. */
-export function byLocality<T extends Located>(
-  instances: readonly T[],
-  zones: readonly string[],
-): readonly (readonly T[])[] {
-  const groups: (readonly T[])[] = [];
-  let rest = instances;
-  while (rest.length > 0) {
-    const group = nearest(rest, zones);
-    groups.push(group);
-    const grouped = new Set(group);
-    rest = rest.filter((instance) => !grouped.has(instance));
+/** How much more than their usual load a zone's instances take before calls spill over. This is Envoy's default. */
+const overprovisioningFactor = 1.4;
+/** A smaller share is a floating-point error. */
+const minShare = 1e-9;
+
+/**
+ * Groups instances by preference, nearest zone first. A zone's capacity is the sum of its weights. Each preferred zone
+ * takes up to `1.4 * capacity / average capacity of the other zones` of the calls, and passes the rest on.
+ *
+ * Instances of weight 0 are omitted. If all have weight 0, they form one group.
+ */
+export function groupByZone<T extends Located>(all: readonly T[], zones: readonly string[]): readonly ZoneGroup<T>[] {
+  if (all.length === 0) return [];
+  const weighted = all.filter(({ weight }) => weight > 0);
+  if (weighted.length === 0) return [{ zone: undefined, instances: all, share: 1 }];
+  // Instances without a zone may be spread over many, so their number says nothing about the size of one.
+  const capacities = capacitiesOf(weighted.filter(({ zone }) => zone !== undefined));
+  const total = [...capacities.values()].reduce((sum, capacity) => sum + capacity, 0);
+  const groups: ZoneGroup<T>[] = [];
+  let remaining = 1;
+  for (const zone of new Set(zones)) {
+    const capacity = capacities.get(zone);
+    if (capacity === undefined) continue;
+    const average = capacities.size === 1 ? capacity : (total - capacity) / (capacities.size - 1);
+    const limit = (overprovisioningFactor * capacity) / average;
+    // The limit of the largest zone is above 1, so nothing remains if all zones are preferred.
+    const share = limit > remaining - minShare ? remaining : limit;
+    groups.push({ zone, instances: weighted.filter((instance) => instance.zone === zone), share });
+    remaining -= share;
   }
-  return groups;
+  const others = weighted.filter(({ zone }) => zone === undefined || !zones.includes(zone));
+  return others.length === 0 ? groups : [...groups, { zone: undefined, instances: others, share: remaining }];
 }
+
+/** Returns a group's instances with their shares of all calls as weights, for balancers that know only weights. */
+export function weighByShare<T extends Located>({ instances, share }: ZoneGroup<T>): readonly T[] {
+  // No other group gets calls, so the weights already have the right ratios.
+  if (share === 1 || share === 0) return instances;
+  const unit = maxWeightOf(instances);
+  const capacity = instances.reduce((sum, { weight }) => sum + inUnits(weight, unit), 0);
+  return instances.map((instance) => ({ ...instance, weight: (share * inUnits(instance.weight, unit)) / capacity }));
+}
+
+/** The unit is the largest weight, so that no sum overflows. */
+function capacitiesOf(instances: readonly Located[]): ReadonlyMap<string | undefined, number> {
+  const unit = maxWeightOf(instances);
+  const capacities = new Map<string | undefined, number>();
+  for (const { zone, weight } of instances) capacities.set(zone, (capacities.get(zone) ?? 0) + inUnits(weight, unit));
+  return capacities;
+}
+
+const maxWeightOf = (instances: readonly Located[]): number =>
+  instances.reduce((max, { weight }) => Math.max(max, weight), 0);
+
+/** The largest weight can be infinite, as the sum of several processes at one address. */
+const inUnits = (weight: number, unit: number): number => (weight === unit ? 1 : weight / unit);

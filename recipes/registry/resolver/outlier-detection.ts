@@ -36,7 +36,7 @@ interface Ejection {
   /** Consecutive incidents: the first failure and each failed probe. */
   readonly incidents: number;
   readonly sinceMs: number;
-  readonly untilMs: number;
+  untilMs: number;
   /** While a probe is in flight, when it is given up. A caller may never report its outcome. */
   probeUntilMs: number;
   isUnreachable: boolean;
@@ -103,6 +103,12 @@ export class OutlierDetector {
     return true;
   }
 
+  /** Makes the instance's ejection last at least until `untilMs`. */
+  extend(incarnation: string, untilMs: number): void {
+    const ejection = this.#ejections.get(incarnation);
+    if (ejection !== undefined) ejection.untilMs = Math.max(ejection.untilMs, untilMs);
+  }
+
   /** Returns whether the instance is backing off or being probed, regardless of the cap. */
   isEjected({ incarnation }: Identified, nowMs: number): boolean {
     const ejection = this.#ejections.get(incarnation);
@@ -145,6 +151,7 @@ export const grpcStatus = {
   canceled: 1,
   unknown: 2,
   deadlineExceeded: 4,
+  resourceExhausted: 8,
   internal: 13,
   unavailable: 14,
   dataLoss: 15,
@@ -168,7 +175,14 @@ interface ErrorFields {
   readonly cause?: ErrorFields;
 }
 
-const unreachableCodes: readonly unknown[] = ["ECONNREFUSED", "EHOSTUNREACH", "ENETUNREACH", "ENOTFOUND"];
+const unreachableCodes: readonly unknown[] = [
+  "ECONNREFUSED",
+  "EHOSTUNREACH",
+  "ENETUNREACH",
+  "ENOTFOUND",
+  "EAI_AGAIN",
+  "UND_ERR_CONNECT_TIMEOUT",
+];
 
 /** Classifies an error by the fields that fetch, axios, got, http-errors, grpc-js and nice-grpc set. */
 export function errorVerdict(error: unknown): Verdict | undefined {

@@ -27,8 +27,10 @@ export interface LoadBalancingOptions<M = unknown> {
   /** Calls fail with `STALE` once the list has been out of date for longer than this. Default: no limit. */
   readonly maxStale?: Duration | undefined;
   /**
-   * Zones in order of preference, such as `["eu-1"]`. Calls go to the first zone that has an endpoint with a positive
-   * weight that is not ejected, and to all endpoints if none has. The list is not affected. Default: none.
+   * Zones in order of preference, such as `["eu-1"]`. A zone's capacity is the total weight of its endpoints that are
+   * not ejected. The first zone gets all calls while it has at least 1/1.4 (71%) of the average capacity of the other
+   * zones. Below that, its share falls in proportion, and the rest goes to the next zone and finally to all other
+   * endpoints. The list is not affected. Default: none.
    */
   readonly preferredZones?: readonly string[] | undefined;
   /** How the endpoint of a call is picked. Default: `"weighted"`. */
@@ -47,6 +49,7 @@ export interface ResolveOptions<M = unknown> extends LoadBalancingOptions<M>, Ca
    * By default, errors that carry an HTTP status (`status`, `statusCode` or `response.status`) or a gRPC status are
    * classified by it: 502 to 504, UNAVAILABLE and DEADLINE_EXCEEDED eject the instance, as do five internal errors in a
    * row, and others such as 404 do not. An `AbortError` does not count. Any other error ejects the instance.
+   * A `Retry-After` or `grpc-retry-pushback-ms` in the error is honored, unless this function returns `false`.
    */
   isFailure?(error: unknown): boolean;
 }

@@ -30,6 +30,7 @@ import { type ActivePick, Balancer } from "./balancer.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { KeptEndpoints } from "./kept-endpoints.ts";
 import { errorVerdict, type Verdict } from "./outlier-detection.ts";
+import { errorPushback, type Pushback } from "./pushback.ts";
 import { type ResolveOptions, readListOptions } from "./resolve-options.ts";
 
 /** A change of a resolver's endpoints. */
@@ -82,7 +83,7 @@ export class Resolver<M = unknown>
   readonly #keepLastMs: number;
   readonly #maxStaleMs: number;
   readonly #balancer: Balancer<M>;
-  readonly #classify: (error: unknown) => Verdict | undefined;
+  readonly #isFailure: ((error: unknown) => boolean) | undefined;
   readonly #filter: ((endpoint: ServiceEndpoint<M>) => boolean) | undefined;
   readonly #list = new LiveValue<readonly ServiceEndpoint<M>[]>([]);
   #revision = 0n;
@@ -105,8 +106,7 @@ export class Resolver<M = unknown>
     this.#keepLastMs = keepLastMs;
     this.#maxStaleMs = maxStaleMs;
     this.#balancer = new Balancer(client, options, (event) => this.#publish(event));
-    const isFailure = options.isFailure?.bind(options);
-    this.#classify = isFailure === undefined ? errorVerdict : (error) => (isFailure(error) ? "failure" : "success");
+    this.#isFailure = options.isFailure?.bind(options);
     this.#filter = options.filter?.bind(options);
     const codec = endpointCodec(options.metadataSchema) as Codec<EndpointRecord<M>, never>;
     const nested = options.nested ?? false;
@@ -197,8 +197,13 @@ export class Resolver<M = unknown>
     return Math.max(keptMs, this.#instances.range.staleForMs());
   }
 
+  /** @internal Returns how long every endpoint is still paused by its `Retry-After`, or 0 if one is not. */
+  pausedForMs(): number {
+    return this.#balancer.pausedForMs();
+  }
+
   /** @internal Starts a call. The endpoint keys in `tried` are used only if there is no other. */
-  pick(affinity?: string, tried: readonly string[] = []): ActivePick<M> {
+  pick(affinity?: string, tried?: ReadonlySet<string>): ActivePick<M> {
     const staleMs = Number.isFinite(this.#maxStaleMs) ? this.staleForMs() : 0;
     if (staleMs > this.#maxStaleMs) {
       const cause = connectionError(this.client);
@@ -209,8 +214,8 @@ export class Resolver<M = unknown>
     if (pick === undefined) throw this.#noEndpointsError();
     const kept = this.#kept;
     if (kept === undefined) return pick;
-    const end = (verdict?: Verdict): void => {
-      pick.end(verdict);
+    const end = (verdict?: Verdict, pushback?: Pushback): void => {
+      pick.end(verdict, pushback);
       // The instance has expired and does not listen, so whatever listens there later is another process.
       if (verdict === "unreachable") kept.drop(({ key }) => key === pick.endpoint.key);
     };
@@ -223,7 +228,8 @@ export class Resolver<M = unknown>
    * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do.
    *
    * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
-   * @throws {QuorateError} `NO_INSTANCES` if there is no endpoint; `STALE` if the list is older than `maxStale`.
+   * @throws {QuorateError} `NO_INSTANCES` if there is no endpoint, or all have asked for a pause with `Retry-After`;
+   *   `STALE` if the list is older than `maxStale`.
    * @throws {TimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
    */
   async run<T>(
@@ -247,7 +253,8 @@ export class Resolver<M = unknown>
       pick.end("success");
       return result;
     } catch (error) {
-      pick?.end(deadline?.signal.aborted ? errorVerdict(deadline.error) : this.#classify(error));
+      if (deadline?.signal.aborted) pick?.end(errorVerdict(deadline.error));
+      else if (pick !== undefined) this.#endFailed(pick, error);
       throw error;
     } finally {
       pick?.end();
@@ -293,7 +300,19 @@ export class Resolver<M = unknown>
     await this.close();
   }
 
+  #endFailed(pick: ActivePick<M>, error: unknown): void {
+    const pushback = errorPushback(error, this.client.clock.wallMs());
+    if (this.#isFailure === undefined) pick.end(errorVerdict(error), pushback);
+    else if (this.#isFailure(error)) pick.end("failure", pushback);
+    else pick.end("success");
+  }
+
   #noEndpointsError(): QuorateError {
+    if (this.endpoints.length > 0) {
+      const seconds = Math.ceil(this.pausedForMs() / 1000);
+      const cause = `every instance has asked for a pause; retry in ${seconds} s`;
+      return new QuorateError("NO_INSTANCES", `failed to pick an endpoint of ${this.service}: ${cause}`);
+    }
     const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
     return new QuorateError("NO_INSTANCES", `${describeAbsence(this.client, this.service)}${others}`);
   }

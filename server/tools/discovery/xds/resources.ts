@@ -1,7 +1,7 @@
 // Translates the registry into xDS resources. gRPC clients reject or ignore much that Envoy accepts; DESIGN.md lists the
 // rules that these resources follow.
 import type { JsonObject } from "@bufbuild/protobuf";
-import { byLocality } from "../../../../recipes/registry/resolver/locality.ts";
+import { groupByZone, weighByShare, type ZoneGroup } from "../../../../recipes/registry/resolver/locality.ts";
 import { integerWeights } from "../integer-weights.ts";
 import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
 import { type Backend, clusterNameOf } from "./selection.ts";
@@ -13,10 +13,15 @@ export function grpcListener(name: string): JsonObject {
   return { name, api_listener: { api_listener: connectionManager(routes) } };
 }
 
-/** Envoy does not avoid an instance that refuses connections. These retries are safe, because nothing was sent. */
+/**
+ * Envoy does not avoid an instance that refuses connections. These retries are safe, because nothing was sent. Their
+ * number cannot follow the number of instances, because every change would send all routes again.
+ */
 const retryPolicy = {
-  retry_on: "connect-failure",
-  num_retries: 4,
+  retry_on: "connect-failure,reset-before-request",
+  num_retries: 30,
+  // With the default of 25 to 250 ms, a request that meets ten dead instances would wait for a second.
+  retry_back_off: { base_interval: "0.001s", max_interval: "0.010s" },
   retry_host_predicate: [
     {
       name: "envoy.retry_host_predicates.previous_hosts",
@@ -81,12 +86,22 @@ export function cluster(name: string, hasOutlierDetection: boolean): JsonObject 
  */
 export function loadAssignment(name: string, backends: readonly Backend[], zones: readonly string[]): JsonObject {
   const seen = new Set<string>();
-  const priorities = byLocality(backends, zones)
-    .map((group) => mergeAddresses(group, seen))
-    .filter((group) => group.length > 0);
-  const endpoints = priorities.flatMap((group, priority) => {
-    const zone = zones.find((preferred) => group.every((backend) => backend.zone === preferred)) ?? "";
-    return localitiesOf(group, zone).map((locality) => ({ ...locality, priority }));
+  const groups = groupByZone(backends, zones)
+    .map((group) => ({ ...group, instances: mergeAddresses(group.instances, seen) }))
+    .filter(({ instances }) => instances.length > 0);
+  // gRPC uses a priority only if all earlier ones are unreachable, so the zones that get calls must share the first.
+  const active = groups.filter(({ share }) => share > 0);
+  const fallbacks = groups.filter(({ share }) => share === 0).map((group) => [group]);
+  const priorities = [active, ...fallbacks].filter((members) => members.length > 0);
+  const endpoints = priorities.flatMap((members, priority) => {
+    const localities = members.flatMap(localitiesOf);
+    const integerWeightOf = integerWeights(localities, 1);
+    return localities.map((each) => ({
+      locality: each.locality,
+      load_balancing_weight: integerWeightOf(each),
+      lb_endpoints: each.members.map((member) => ({ endpoint: { address: socketAddress(member) } })),
+      priority,
+    }));
   });
   return { cluster_name: name, endpoints };
 }
@@ -104,21 +119,27 @@ function mergeAddresses(backends: readonly Backend[], seen: Set<string>): readon
   return [...merged.values()];
 }
 
-/** gRPC weighs only localities, so the instances of each weight form one, which has the sum of their weights. */
-function localitiesOf(backends: readonly Backend[], zone: string): JsonObject[] {
+interface Locality {
+  readonly locality: JsonObject;
+  readonly members: readonly Backend[];
+  readonly weight: number;
+}
+
+/**
+ * gRPC weighs only localities, so the instances of each weight form one, which has the sum of their weights. Its name
+ * does not depend on the zone's share, because clients close the connections of a locality that disappears.
+ */
+function localitiesOf(group: ZoneGroup<Backend>): Locality[] {
+  const scaled = weighByShare(group);
   const byWeight = new Map<number, Backend[]>();
-  for (const backend of backends) {
-    const members = byWeight.get(backend.weight) ?? [];
-    byWeight.set(backend.weight, members);
-    members.push(backend);
+  for (const [index, { weight }] of group.instances.entries()) {
+    const members = byWeight.get(weight) ?? [];
+    byWeight.set(weight, members);
+    members.push(scaled[index]!);
   }
-  const groups = [...byWeight].map(([each, members]) => {
-    return { each, members, weight: Math.min(each * members.length, Number.MAX_VALUE) };
-  });
-  const integerWeightOf = integerWeights(groups, 1);
-  return groups.map((group) => ({
-    locality: { zone, sub_zone: `weight ${group.each}` },
-    load_balancing_weight: integerWeightOf(group),
-    lb_endpoints: group.members.map((member) => ({ endpoint: { address: socketAddress(member) } })),
+  return [...byWeight].map(([each, members]) => ({
+    locality: { zone: group.zone ?? "", sub_zone: `weight ${each}` },
+    members,
+    weight: Math.min(members[0]!.weight * members.length, Number.MAX_VALUE),
   }));
 }

@@ -129,6 +129,31 @@ const zones: Case = async (fixture) => {
   return figure;
 };
 
+const spillover: Case = async (fixture) => {
+  const traffic = new Traffic(await fixture.startClient(["--zone=eu-1"]), "spillover");
+  await fixture.add("spillover", "survivor", { zone: "eu-1" });
+  const lost = await fixture.add("spillover", "lost", { zone: "eu-1", weight: 9 });
+  await fixture.add("spillover", "far", { zone: "eu-2", weight: 10 });
+  await traffic.reaches("survivor", "lost");
+  let figure = "";
+  await traffic.survives(async () => {
+    await lost.registration.drain();
+    figure = await traffic.splits({ survivor: 14, far: 86 }, 2000, 0.35);
+    await lost.registration.resume();
+    await traffic.reaches("survivor", "lost");
+  });
+  return figure;
+};
+
+const refusedConnections: Case = async (fixture) => {
+  const traffic = new Traffic(fixture.client, "refusing");
+  const { port } = await fixture.add("refusing", "live");
+  // The backend listens only on 127.0.0.1.
+  for (let host = 2; host < 12; host++) await fixture.register("refusing", port, { address: `127.0.0.${host}` });
+  await traffic.reaches("live");
+  return traffic.survives(async () => undefined, 1000);
+};
+
 const weightChanges: Case = async (fixture) => {
   const traffic = new Traffic(fixture.client, "reweighted");
   const { registration: a } = await fixture.add("reweighted", "a");
@@ -234,6 +259,8 @@ export const casesWith = (outageMs: number): Readonly<Record<string, Case>> => (
   "rolling deploy": rollingDeploy,
   "unknown name, and a service that empties": noInstances,
   "zone preference and failover": zones,
+  "spillover from a depleted zone": spillover,
+  "ten instances refuse connections": refusedConnections,
   "weight changes under load": weightChanges,
   "drained and unhealthy instances": health,
   "a name with a slash": names,

@@ -123,6 +123,18 @@ test("a client's zones become priorities without gaps", async () => {
   assert.deepEqual(await served("c"), ["0 x2 10.0.0.1:80", "0 x2 10.0.0.2:80 10.0.0.3:80"]);
 });
 
+test("zones that take the spillover of a depleted zone join its priority", async () => {
+  await using world = await start();
+  const served = (zone: string) => endpointsOf(world.connect({ locality: { zone } }), "grpc/web");
+  await world.add("web", "10.0.0.1:80", { zone: "a" });
+  for (const host of ["10.0.1.1", "10.0.1.2"]) await world.add("web", `${host}:80`, { zone: "b", weight: 5 });
+  await world.add("web", "10.0.2.1:80", { zone: "c", weight: 10 });
+  const b = "10.0.1.1:80 10.0.1.2:80";
+  assert.deepEqual(await served("a,b"), ["0 x14 10.0.0.1:80", `0 x86 ${b}`, "1 x10 10.0.2.1:80"]);
+  assert.deepEqual(await served("a"), ["0 x14 10.0.0.1:80", `0 x43 ${b}`, "0 x43 10.0.2.1:80"]);
+  assert.deepEqual(await served("b,a"), [`0 x10 ${b}`, "1 x1 10.0.0.1:80", "2 x10 10.0.2.1:80"]);
+});
+
 test("named ports are selected, and instances that cannot take calls are left out", async () => {
   await using world = await start();
   const served = (name: string) => endpointsOf(world.connect(), name);
