@@ -20,6 +20,7 @@ import {
   checkSpace,
   checkStorageHealth,
 } from "./doctor/storage.ts";
+import { checkWorkloads } from "./doctor/workloads.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";
 import { endOfCertificate, readCertificate } from "./read-certificate.ts";
@@ -61,9 +62,11 @@ const confirmAfterMs = 1500;
 
 const order: readonly Level[] = ["problem", "warning", "note", "good"];
 
+const bySeverity = (a: Finding, b: Finding): number => order.indexOf(a.level) - order.indexOf(b.level);
+
 /** Runs all checks and returns the findings, most severe first. */
 export const evaluateChecks = (context: CheckContext): readonly Finding[] =>
-  checks.flatMap((check) => check(context)).sort((a, b) => order.indexOf(a.level) - order.indexOf(b.level));
+  checks.flatMap((check) => check(context)).sort(bySeverity);
 
 /**
  * Checks a cluster from this host. An unreachable cluster yields findings, not an error.
@@ -74,7 +77,10 @@ export const evaluateChecks = (context: CheckContext): readonly Finding[] =>
 export async function runDoctor(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
   const sample = async (): Promise<readonly Finding[]> => {
     const report = await reportCluster(client, options);
-    return evaluateChecks({ report, ...(await probeEndpoints(report, options)) });
+    const findings = evaluateChecks({ report, ...(await probeEndpoints(report, options)) });
+    // A cluster with a problem may be unable to serve reads, and its findings must not wait for them.
+    if (report.leaderId === undefined || findings.some(({ level }) => level === "problem")) return findings;
+    return [...findings, ...(await checkWorkloads(client, options))].sort(bySeverity);
   };
   const findings = await sample();
   if (!findings.some(({ code }) => transientCodes.includes(code))) return findings;

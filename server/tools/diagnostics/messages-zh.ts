@@ -39,7 +39,13 @@ export const messagesZh = {
   "queue.items": "队列 {name}：就绪 {ready}，处理中 {claimed}，延迟 {delayed}，死信 {deadLetters}。",
   "queue.worker": "{who} 正在处理一个任务，已用时 {workedSeconds}。",
   "queue.anonymousWorker": "{who} 正在处理一个任务。",
-  "queue.idle": "有任务待处理，却没有任何消费者在处理。消费者是否在运行？",
+  "queue.idle": "队列 {name} 有任务待处理，却没有任何消费者在处理。消费者是否在运行？",
+  "queue.slow":
+    "{who} 处理队列 {name} 的一个任务已用时 {workedSeconds}。如果处理函数已挂起，请重启该进程并设置 runTimeout。",
+  "queue.waiting": "队列 {name} 的一个任务已等待 {waitedSeconds}。请检查消费者是否在运行，或增加消费者。",
+  "queue.deadLetters": "队列 {name} 有 {count} 个死信。排除原因后，可用 quorate queue retry 将其重新入队。",
+  "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列可能未被检查。",
+  "workloads.unread": "未能检查所有队列：{reason}。",
   "queue.due": "下一个未到期的任务将在 {dueSeconds}后到期。",
   "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
 

@@ -41,7 +41,15 @@ export const texts = {
     "Queue {name}: {ready} ready, {claimed} in flight, {delayed} delayed, {deadLetters} in the dead letter queue.",
   "queue.worker": "{who} has been processing an item for {workedSeconds}.",
   "queue.anonymousWorker": "{who} is processing an item.",
-  "queue.idle": "Items are ready, but none is being processed. Check that a consumer is running.",
+  "queue.idle": "Queue {name} has ready items, but none is being processed. Check that a consumer is running.",
+  "queue.slow":
+    "{who} has been processing an item of queue {name} for {workedSeconds}. If the handler hangs, restart that process and set runTimeout.",
+  "queue.waiting":
+    "An item of queue {name} has waited for a worker for {waitedSeconds}. Check that the consumers are running, or add workers.",
+  "queue.deadLetters":
+    "Queue {name} has {count} dead letters. Once their cause is fixed, quorate queue retry requeues them.",
+  "workloads.truncated": "The store has too many keys to search all of them, so some queues may not have been checked.",
+  "workloads.unread": "Not all queues were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
 

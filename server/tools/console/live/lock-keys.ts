@@ -35,10 +35,3 @@ export const isFlatLock = (name: string): boolean =>
 
 /** Returns the key that stores a semaphore's permit count as a 4-byte integer. */
 export const permitsKey = (name: string): string => `${name}/permits`;
-
-/** Returns the name of the queue whose state a key belongs to, in either key layout. Ready items are not state. */
-export function parseQueueKey(key: string): string | undefined {
-  const state = /^(?:__)?(.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids)\/)/s.exec(key);
-  // Go's producers write only a key per priority.
-  return (state ?? /^__(.+)\/\d{5}$/s.exec(key))?.[1];
-}

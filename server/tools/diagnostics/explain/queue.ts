@@ -35,7 +35,7 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
   const findings = [
     finding("good", "queue.items", { name, ready, claimed, delayed, deadLetters }),
     ...workers.map((worker) => workerFinding(worker, nowMs)),
-    ...(ready > 0 && claimed === 0 ? [finding("warning", "queue.idle", {})] : []),
+    ...(ready > 0 && claimed === 0 ? [finding("warning", "queue.idle", { name })] : []),
     ...(dueSeconds === undefined ? [] : [finding("note", "queue.due", { dueSeconds })]),
     ...failed.map(({ record: { failures }, reason, reasonKey }) =>
       finding("warning", "queue.deadLetter", { failures, reason }, `quorate get ${shellQuotePositional(reasonKey)}`),

@@ -9,6 +9,8 @@ import { targets } from "../../../support/server-under-test.ts";
 export const unhurried = { timeoutMs: 20_000 } as const;
 
 export interface World {
+  /** `quorate` or `etcd`. */
+  readonly name: string;
   readonly endpoint: string;
   /** Returns a client that is closed after the file's tests. */
   connect(): Promise<Client>;
@@ -51,6 +53,7 @@ export function eachServer(define: (world: World) => void): void {
         await server.end();
       });
       define({
+        name,
         get endpoint() {
           return server.endpoint;
         },

@@ -1,0 +1,68 @@
+// Finds the items of a queue that make no progress.
+
+import { slowRunMs } from "../../../../recipes/internal/run-monitor.ts";
+import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
+import { longWaitMs, readWaitingItems } from "../../../../recipes/queue/backlog-monitor.ts";
+import { LayoutSelector, type Layouts } from "../../../../recipes/queue/layout-selector.ts";
+import { bytesCodec, type KeyValue, op } from "../../../../sdk/index.ts";
+import { shellQuotePositional } from "../../../lib/shell-quote.ts";
+import { readAttributions } from "../attribution.ts";
+import { describeHolder, type ExplainContext, holderOf } from "../explain/explanation.ts";
+import { type Finding, finding } from "../finding.ts";
+
+/** Reports the item that has been processed for longest, the one that has waited for longest, and dead letters. */
+export function checkQueueProgress(context: ExplainContext): Promise<readonly Finding[]> {
+  const { client, name, signal } = context;
+  return waitForCluster(client, `queue ${name}`, { signal }, (deadline) =>
+    new LayoutSelector(client, name).run("read", deadline, async (layouts) => {
+      const limited = { ...context, signal: deadline.signal };
+      const claims = await readOldestClaims(limited, layouts);
+      return [
+        ...slowFindings(context, claims),
+        ...(await waitingFindings(limited, layouts, claims.length > 0)),
+        ...(await deadLetterFindings(limited, layouts)),
+      ];
+    }),
+  );
+}
+
+async function readOldestClaims({ client, signal }: ExplainContext, { all }: Layouts) {
+  const first = { sort: { by: "createRevision" }, limit: 1, codec: bytesCodec } as const;
+  const read = client.txn().then(...all.map(({ claims }) => op.list({ prefix: claims }, first)));
+  return (await read.commit({ signal })).responses.flatMap(({ items }) => items);
+}
+
+function slowFindings({ name, nowMs }: ExplainContext, claims: readonly KeyValue<Uint8Array>[]): readonly Finding[] {
+  return claims.flatMap(({ value, leaseId }) => {
+    const holder = holderOf(value);
+    const workedMs = nowMs - (holder?.requestedAt.getTime() ?? nowMs);
+    if (holder === undefined || workedMs < slowRunMs) return [];
+    // A claim's label is only a unique ID, so it is not displayed.
+    const { label: _, ...info } = holder;
+    return [
+      finding("warning", "queue.slow", { name, who: describeHolder(info, leaseId), workedSeconds: workedMs / 1000 }),
+    ];
+  });
+}
+
+async function waitingFindings(
+  { client, name, signal, nowMs }: ExplainContext,
+  layouts: Layouts,
+  hasWorkers: boolean,
+): Promise<readonly Finding[]> {
+  const { oldest, dueMs } = await readWaitingItems(client, layouts, signal);
+  const changes = oldest === undefined ? [] : [{ key: oldest.keyBytes, revision: Number(oldest.createRevision) }];
+  const [stored] = (await readAttributions(client, changes, signal)).values();
+  const waitedMs = nowMs - Math.min(dueMs, stored === undefined ? nowMs : Date.parse(stored.time));
+  if (waitedMs >= longWaitMs) return [finding("warning", "queue.waiting", { name, waitedSeconds: waitedMs / 1000 })];
+  // etcd does not record when a key was written, and compaction removes that record.
+  const isAgeUnknown = oldest !== undefined && stored === undefined;
+  return isAgeUnknown && !hasWorkers ? [finding("warning", "queue.idle", { name })] : [];
+}
+
+async function deadLetterFindings({ client, name, signal }: ExplainContext, { all }: Layouts) {
+  const read = client.txn().then(...all.map(({ deadLetters }) => op.count({ prefix: deadLetters })));
+  const count = (await read.commit({ signal })).responses.reduce((sum, each) => sum + each, 0);
+  const advice = `quorate explain queue ${shellQuotePositional(name)}`;
+  return count === 0 ? [] : [finding("warning", "queue.deadLetters", { name, count }, advice)];
+}
