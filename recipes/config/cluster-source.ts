@@ -28,6 +28,8 @@ import { parseDocument } from "./config-value.ts";
  * - `{ key: "config/app" }`: the key holds a JSON object or a YAML mapping.
  *
  * Keys written by one transaction arrive as one change, even if they belong to several sources of the same client.
+ * If the key, or several keys that were the last under the prefix, are deleted at once, the source keeps its values and
+ * the configuration emits `warning`.
  *
  * @throws {InvalidArgumentError} A non-empty `prefix` does not end in a slash.
  */
@@ -112,6 +114,8 @@ class ClusterFeed implements LiveFeed {
   #reading: Promise<unknown> = Promise.resolve();
   /** Revision of the last delivered states. */
   #revision: bigint | undefined;
+  /** The number of keys of each location in the last delivered states. */
+  #keyCounts: readonly number[] = [];
 
   constructor(locations: readonly ClusterLocation[], { onStates, onError, onEnd }: GroupListener) {
     this.#locations = locations;
@@ -166,8 +170,21 @@ class ClusterFeed implements LiveFeed {
     if (this.#closing.signal.aborted) return;
     this.#revision = revision;
     const states = await Promise.all(this.#locations.map(({ parse }, index) => parse(values[index]!)));
-    await this.#onStates(states.map((state) => ({ ...state, revision })));
+    const counts = this.#keyCounts;
+    this.#keyCounts = values.map(({ size }) => size);
+    const completed = states.map((state, index) => ({
+      ...state,
+      ...(values[index]!.size === 0 && emptyState(this.#locations[index]!, counts[index])),
+      revision,
+    }));
+    await this.#onStates(completed);
   }
+}
+
+/** Deleting a single key under a prefix removes a setting, even the last one. Anything else deletes the configuration. */
+function emptyState({ range }: ClusterLocation, previousCount = 0): Pick<ConfigSourceState, "absence" | "warning"> {
+  if (typeof range === "string" || previousCount !== 1) return { absence: "deleted" };
+  return { warning: `the last key under ${range.prefix} was deleted; its setting now comes from the other sources` };
 }
 
 async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<ConfigSourceState, "revision">> {

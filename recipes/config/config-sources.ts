@@ -41,6 +41,13 @@ export interface ConfigSourceState {
   readonly secrets?: readonly Path[];
   /** What the `lastGood` file gets instead of `tree`; see {@link LiveConfigSource.restore}. */
   readonly cached?: ConfigTree;
+  /**
+   * Why the source has no values. `deleted`: it has no keys, so the values in effect are kept. `unreleased`: it has keys
+   * but no release yet, so values that were kept after a deletion still are.
+   */
+  readonly absence?: "deleted" | "unreleased" | undefined;
+  /** Logged once when the state arrives. */
+  readonly warning?: string | undefined;
   /** The release that the values belong to. */
   readonly release?: { readonly name: string; readonly version: number };
   /** The state to use if this one is rejected: the stable release, for a canary. */

@@ -213,3 +213,9 @@ export function redactText(text: string, trees: readonly unknown[], secrets: Pat
     .sort((a, b) => b.length - a.length)
     .reduce((redacted, secret) => redacted.replaceAll(secret, masked), text);
 }
+
+/** Adds to the reason for an automatic return to earlier values that it has brought back the secrets at `paths`. */
+export const withRestoredSecrets = (reason: string, paths: readonly Path[]): string =>
+  paths.length === 0
+    ? reason
+    : `${reason}; the earlier value of the secret ${paths.map(pathText).join(", ")} is live again`;

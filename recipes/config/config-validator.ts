@@ -33,6 +33,8 @@ export interface Slot {
   applied: Omit<SavedSource, "tree" | "texts"> | undefined;
   /** The state that `current` was built from. */
   inEffect: ConfigSourceState | undefined;
+  /** The state that was in effect when the source's keys were last deleted. */
+  kept?: ConfigSourceState;
 }
 
 type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };

@@ -3,7 +3,7 @@
 // previous state is kept.
 
 import { EventEmitter } from "node:events";
-import { inspect } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import {
   type CallOptions,
   ClosedError,
@@ -38,8 +38,10 @@ import {
   redactText,
   secretTextsOf,
   valueAt,
+  withRestoredSecrets,
 } from "./config-tree.ts";
 import { ConfigValidator, type Slot } from "./config-validator.ts";
+import { keepIfDeleted } from "./deleted-source.ts";
 import { findSaved, loadLastGood, restoreState, type SavedConfig, saveLastGood } from "./last-good.ts";
 
 /** How long to wait for the cluster at startup before falling back. */
@@ -73,8 +75,8 @@ export class Config<T>
      */
     recovered: [rejection: ConfigRejection];
     /**
-     * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being
-     * retried.
+     * Saving the `lastGood` file failed, a watch failed and is being retried, the keys of a source were deleted, or a
+     * release was rolled back.
      */
     warning: [error: QuorateError];
     /** The state has changed. */
@@ -340,7 +342,11 @@ export class Config<T>
         const [source, version] = [slot.source.name, earlier.release!.version];
         this.#fallback = { kind: "earlierRelease", source, version, error: reason };
         this.#rejection = { revision: earlier.revision, source, error: reason };
-        this.#warn(`rejected the stable release, starting with version ${version} of ${source}: ${reason.message}`);
+        const old = findPaths(earlier.tree, (_, path) => this.#secrets.has(path)).filter(
+          (path) => !isDeepStrictEqual(valueAt(earlier.tree, path), valueAt(slot.state?.tree, path)),
+        );
+        const text = `rejected the stable release, starting with version ${version} of ${source}: ${reason.message}`;
+        this.#warn(withRestoredSecrets(text, old));
         this.#publish("earlier-release", earlier.revision, []);
         this.#report(reason);
         return true;
@@ -463,7 +469,12 @@ export class Config<T>
       // A running source's revision only decreases when its client has accepted another store (`storeReplacedPolicy:
       // "follow"`).
       if (state.revision < (slot.state?.revision ?? 0n)) slot.applied = undefined;
-      slot.state = state;
+      const previous = slot.state;
+      slot.state = keepIfDeleted(slot, state);
+      const { warning } = slot.state;
+      if (warning === undefined || warning === previous?.warning) continue;
+      this.#warn(warning);
+      safeEmit(() => this.emit("warning", new ConfigError("CONFIG_UNAVAILABLE", warning, [])));
     }
     // Keep the startup state, if any, until every source has responded.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;

@@ -239,7 +239,7 @@ eachTarget((world) => {
     await client.kv.put(key, "[1]");
     await waitFor("it is refused", () => config.rejection !== undefined);
     assert.match(config.rejection?.error.message ?? "", /expected a JSON object/);
-    await client.kv.delete(key);
+    await client.kv.put(key, "{}");
     await waitFor("the defaults are back", () => config.current.http.port === 1);
   });
 

@@ -63,7 +63,7 @@ eachTarget((world) => {
     await using faulty = await connectWithFaults(world);
     faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await new ConfigReleases(faulty.client, name).widen({ instances: ["b"] })).state, "canary");
-    await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "failed");
+    await waitForStatus(shop, ({ summary }) => summary.includes("was rolled back"));
     await assertFails(shop.widen({ percent: 100 }), "FAILED_PRECONDITION", /failed to widen .*b rejected it/);
     const { state, reason } = await shop.widen({ percent: 100 }, { wait: true });
     assert.deepEqual([state, reason?.startsWith("b rejected it"), b.current.n], ["rolledBack", true, 1]);

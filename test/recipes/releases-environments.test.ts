@@ -121,8 +121,8 @@ eachTarget((world) => {
   test("copy objects to a release that an instance of the source rejects", async () => {
     const [staging, production] = [await environment(), await environment()];
     await staging.shop.publish({ n: 1 });
-    await using _a = await startInstance(staging.client, name, "a");
     await staging.shop.publish({ n: 2, breaks: "a" });
+    await using _a = await startInstance(staging.client, name, "a");
     await waitForStatus(staging.shop, ({ summary }) => /rejected/.test(summary));
     await assertFails(production.shop.copy(staging.shop), "CONFIG_INVALID", /is rejected by a/);
   });

@@ -76,7 +76,7 @@ eachTarget(
       ]);
       assert.equal((await shop.publish(config.current)).state, "unchanged");
       await shop.publish({ n: 2, password: "other" }, { wait: true });
-      await shop.rollback({ wait: true });
+      await shop.rollback({ wait: true, restoreSecrets: ["password"] });
       assert.deepEqual(config.current, { n: 1, password: "hunter2" });
     });
   },

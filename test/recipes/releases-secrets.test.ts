@@ -7,7 +7,7 @@ import { inspect } from "node:util";
 import { z } from "zod";
 import { ConfigReleases, type ConfigTree, generateEncryptionKey } from "../../recipes/index.ts";
 import { tempDir } from "../support/temp-dir.ts";
-import { assertFails, startInstance, startWith, waitForStatus } from "./releases-support.ts";
+import { assertFails, schemaFor, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
 
 const anything = z.looseObject({});
@@ -38,6 +38,48 @@ eachTarget((world) => {
     await shop.publish(corrected);
     assert.deepEqual((await shop.get())?.secrets, ["db.password", "peers.east.token"]);
     await assertHidden();
+  });
+
+  test("a rollback past a password change needs a decision, even with force", async () => {
+    const { shop, keyless, assertHidden } = await setUp();
+    const revealed = async () => (await shop.get({ secretFormat: "decrypted" }))?.values;
+    const changed = { password: "hunter2/second" };
+    await shop.publish({ n: 1, db, token: "hunter2/revoked" }, { secrets: [...secrets, "token"] });
+    await shop.publish({ n: 2, db: changed });
+    for (const publisher of [shop, keyless]) {
+      await assertFails(publisher.rollback({ force: true }), "CONFIG_INVALID", /db.password: .*changed.*token: /);
+    }
+    await keyless.rollback({ keepSecrets: ["*"] });
+    assert.deepEqual(await revealed(), { n: 1, db: changed });
+    await shop.rollback({ to: 1, keepSecrets: ["*"], restoreSecrets: secrets });
+    assert.deepEqual(await revealed(), { n: 1, db });
+    await assertHidden();
+  });
+
+  test("a stale file does not bring back an old password", async () => {
+    const { shop, keyless } = await setUp();
+    await shop.publish({ db }, { secrets });
+    const stale = (await shop.get({ secretFormat: "encrypted" }))!.values;
+    await shop.set({ "db.password": "hunter2/second" });
+    const expected = /db.password: the secret had this value in version 1/;
+    await assertFails(shop.publish({ n: 1, db }, { force: true }), "CONFIG_INVALID", expected);
+    await assertFails(keyless.publish(stale), "CONFIG_INVALID", expected);
+    await shop.publish({ db }, { restoreSecrets: secrets });
+  });
+
+  test("an automatic return to earlier values names the old secrets that it makes live", async () => {
+    const { client, encryptionKeys, name, shop } = await setUp();
+    await shop.publish({ db }, { secrets });
+    await using _a = await startInstance(client, name, "a", { encryptionKeys });
+    const [next, expected] = [{ db: { password: "hunter2/second" } }, /the secret db.password is live again/];
+    assert.match((await shop.publish({ ...next, breaks: "a" }, { wait: true })).reason!, expected);
+    await shop.publish({ ...next, breaks: "a" });
+    await waitForStatus(shop, ({ summary }) => expected.test(summary));
+    await shop.publish({ ...next, breaks: "b" }, { wait: true });
+    const warnings: string[] = [];
+    const logger = { ...silent, warn: (_: object, message: string) => void warnings.push(message) };
+    await using _b = await startWith(schemaFor("b"), client, name, { encryptionKeys }, { logger });
+    assert.match(warnings.join(), expected);
   });
 
   test("a secret that is moved, renamed or embedded is rejected, even by force, and masked", async () => {
@@ -97,11 +139,14 @@ eachTarget((world) => {
     await shop.publish({ db, token: old.login }, { secrets: [...secrets, "token"] });
     await assertHidden(`${name}/current`);
     assert.doesNotMatch(JSON.stringify([await shop.diff(1), await shop.diff(2, { from: 1 })]), /hunter2/);
-    await assertFails(keyless.rollback({ force: true }), "CONFIG_INVALID", /db.password: failed to encrypt.*plainText/);
+    // Without keys, the secrets cannot be compared.
+    const restoreSecrets = ["*"];
+    const forced = keyless.rollback({ force: true, restoreSecrets });
+    await assertFails(forced, "CONFIG_INVALID", /db.password: failed to encrypt.*plainText/);
     await shop.rollback({ wait: true });
     assert.deepEqual([(await shop.get())?.secrets, config.current], [["db.password", "login"], old]);
     await assertHidden(`${name}/current`);
-    await keyless.rollback({ to: 1, plainText: ["db", "login"] });
+    await keyless.rollback({ to: 1, plainText: ["db", "login"], restoreSecrets });
     assert.deepEqual((await keyless.get())?.values, old);
   });
 

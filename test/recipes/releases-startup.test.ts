@@ -60,9 +60,11 @@ eachTarget((world) => {
     const { client, name, shop } = await setUp();
     await shop.publish({ n: 1 });
     await using _running = await startInstance(client, name, "a");
-    for (let n = 2; n <= 9; n++) await shop.publish({ n, breaks: "a" }, { maxHistory: 2 });
-    await shop.publish({ n: 10, breaks: "a" }, { canary: { percent: 100 } });
-    await shop.promote({ force: true });
+    // Only a forced promotion keeps a release that a running instance rejects.
+    for (let n = 2; n <= 10; n++) {
+      await shop.publish({ n, breaks: "a" }, { canary: { percent: 100 }, maxHistory: 2 });
+      await shop.promote({ force: true });
+    }
     await using started = await startInstance(client, name, "a");
     assert.deepEqual(started.current, { n: 1 });
   });

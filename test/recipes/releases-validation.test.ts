@@ -45,7 +45,7 @@ eachServer(
       const grown = { ...values, dbs: [{ password: "hunter4" }, ...values.dbs] };
       assert.doesNotMatch(JSON.stringify(await shop.diff(grown)), /hunter/);
       await shop.publish(grown);
-      assert.deepEqual((await shop.get())?.secrets, ["smtp.password", "dbs.0.password", "dbs.1.password"]);
+      assert.deepEqual((await shop.get())?.secrets, ['"smtp.password"', "dbs.0.password", "dbs.1.password"]);
       assert.doesNotMatch(String((await client.kv.get(`${name}/current`))?.value), /hunter/);
       assert.equal((await shop.publish(grown)).state, "unchanged");
     });
@@ -302,7 +302,7 @@ eachServer(
       await using rotated = await startWith(secretSchema, client, name, { encryptionKeys: [newKey] });
       assert.deepEqual(rotated.current, values);
       await assertFails(
-        new ConfigReleases(client, name).rollback(),
+        new ConfigReleases(client, name).rollback({ restoreSecrets: ["*"] }),
         "CONFIG_INVALID",
         /is not in the `encryptionKeys`/,
       );

@@ -219,13 +219,13 @@ eachTarget((world) => {
     await using rest = await startInstance(client, name, "rest");
     rest.on("change", () => assert.fail("the canary reached another instance"));
     await shop.publish({ n: 2, breaks: "a" }, { canary: { instances: ["a", "b"] }, bakeTime: 0 });
-    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "rejected");
+    await waitForStatus(shop, ({ summary }) => summary.includes("was rolled back"));
     await a.close();
     // A canary that restarts uses the stable release instead of failing to start.
     const restarted = await startInstance(client, name, "a");
-    assert.deepEqual([restarted.current.n, restarted.rejection?.error.issues[0]?.path], [1, "breaks"]);
+    assert.deepEqual([restarted.current.n, restarted.rejection], [1, undefined]);
     await restarted.close();
-    assert.match((await shop.status()).summary, /has failed and must be rolled back: a rejected it: breaks: does not/);
+    assert.match((await shop.status()).summary, /version 2 was rolled back: a rejected it: breaks: does not/);
     await assertFails(shop.promote(), "FAILED_PRECONDITION", /a rejected it/);
     const { state, version, stableVersion } = await new ConfigReleases(client, name).finish();
     assert.deepEqual([state, version, stableVersion], ["rolledBack", 2, 1]);
@@ -242,7 +242,7 @@ eachTarget((world) => {
     const slow = await world.connect(
       beforeWrite(async () => {
         isHealthy = false;
-        await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "failed");
+        await waitForStatus(shop, ({ summary }) => summary.includes("was rolled back"));
       }),
     );
     const { state, reason, stableVersion } = await new ConfigReleases(slow, name).finish();
@@ -271,7 +271,9 @@ eachTarget((world) => {
     await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
     const result = await shop.publish({ n: 2 }, { wait: true });
     assert.deepEqual([result.state, result.stableVersion, (await shop.get())?.values], ["rolledBack", 3, { n: 1 }]);
-    await shop.publish({ n: 2 });
+    await waitForStatus(shop, ({ instances: [a] }) => a?.state === "applied" && a.version === 3);
+    await shop.publish({ n: 4 }, { wait: true });
+    n = 2;
     await waitForStatus(shop, ({ instances: [a] }) => a?.state === "unhealthy" && a.version === 4);
     const fix = await shop.publish({ n: 5 }, { canary: { percent: 1 }, bakeTime: 0, wait: true });
     assert.equal(fix.state, "released");
@@ -330,7 +332,7 @@ eachTarget((world) => {
     await shop.publish({ n: 1 });
     await using _instance = await startWith(schemaFor("a").extend({ n: z.number() }), client, name);
     await client.kv.delete({ prefix: `${name}/` });
-    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "rejected");
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "pending");
     const result = await shop.publish({ n: 2, breaks: "a" }, { canary: { percent: 100 }, wait: true });
     assert.deepEqual([result.state, result.version], ["rolledBack", 2]);
   });
@@ -356,8 +358,8 @@ eachTarget((world) => {
     const cases = [
       { writes: 1, breaks: "", stage: "canary", state: "released" },
       { writes: 2, breaks: "", stage: "all", state: "released" },
-      { writes: 1, breaks: "a", stage: "canary", state: "rolledBack" },
-      { writes: 2, breaks: "b", stage: "all", state: "rolledBack" },
+      { writes: 1, breaks: "a", stage: undefined, state: "rolledBack" },
+      { writes: 2, breaks: "b", stage: undefined, state: "rolledBack" },
     ];
     for (const [index, { writes, breaks, stage, state }] of cases.entries()) {
       let count = 0;

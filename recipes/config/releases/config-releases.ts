@@ -21,6 +21,7 @@ import {
 } from "./release-arguments.ts";
 import { promoteCanary, widenCanary } from "./release-canary.ts";
 import { draftCopy } from "./release-copy.ts";
+import { deleteConfig } from "./release-delete.ts";
 import { compareConfigs, diffDraft, diffVersion } from "./release-diff.ts";
 import { copyValues, draftValues } from "./release-draft.ts";
 import { assignment, checkEdits, draftEdits, type Edit } from "./release-edits.ts";
@@ -128,8 +129,8 @@ export class ConfigReleases {
    */
   async diff(to: ConfigTree | number | ConfigReleases, options: DiffOptions = {}): Promise<ReleaseDiff> {
     if (to instanceof ConfigReleases) return this.#diffWithOther(publisherOf(to), options);
-    checkOptions(options, [...callOptionNames, "from", "secrets", "plainText"], "diff");
-    checkPaths(options, ["secrets", "plainText"]);
+    checkOptions(options, [...callOptionNames, "from", "secrets", "plainText", "restoreSecrets"], "diff");
+    checkPaths(options, ["secrets", "plainText", "restoreSecrets"]);
     checkInteger(options.from, "from", 0);
     if (typeof to === "number") {
       checkInteger(to, "version", 1);
@@ -148,11 +149,12 @@ export class ConfigReleases {
       checkInteger(options.from, "from", 1);
       return compareConfigs(this.#publisher, other, options);
     }
-    checkOptions(options, [...names, "secrets", "plainText"], "diff");
+    checkOptions(options, [...names, "secrets", "plainText", "restoreSecrets"], "diff");
     checkOptions(copy, ["overrides", "unset", "copySecrets"], "copy");
     checkInteger(options.from, "from", 0);
-    const content = { ...copy, secrets: options.secrets, plainText: options.plainText };
-    checkPaths(content, ["secrets", "plainText", "unset", "copySecrets"]);
+    const { secrets, plainText, restoreSecrets } = options;
+    const content = { ...copy, secrets, plainText, restoreSecrets };
+    checkPaths(content, ["secrets", "plainText", "restoreSecrets", "unset", "copySecrets"]);
 
     const timeout = new CallTimeout(this.#publisher, options);
     const source = await readSourceRelease(other, options.version, options);
@@ -166,7 +168,7 @@ export class ConfigReleases {
    * release, nothing is published. Secrets that `encryptionKeys` can decrypt are moved to the first key.
    *
    * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the values, a secret cannot be
-   *   encrypted or would be stored in plain text, or the values exceed 256 KiB.
+   *   encrypted, would be stored in plain text or would return to an old value, or the values exceed 256 KiB.
    * @throws {QuorateError} `CONFLICT` if another release was published first, or a canary is in progress.
    *   `FAILED_PRECONDITION` if `canary` selects no instance. `NOT_FOUND` if `create` is `false` and the configuration
    *   does not exist.
@@ -313,17 +315,19 @@ export class ConfigReleases {
 
   /**
    * Withdraws the canary. Without one, publishes the values of an earlier release as a new release; repeated calls go
-   * further back.
+   * further back. If the newest release has just been rolled back without a publisher, the call only records that.
    *
    * @throws {QuorateError} `NOT_FOUND` if there is no earlier release, or `to` is not in the history.
    *   `FAILED_PRECONDITION` if `to` was itself rolled back.
-   * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the earlier values, or if they have a
-   *   secret in plain text and there are no `encryptionKeys` to encrypt it.
+   * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the earlier values, if a secret has
+   *   changed since and is in neither `keepSecrets` nor `restoreSecrets`, or if they have a secret in plain text and
+   *   there are no `encryptionKeys` to encrypt it.
    */
   async rollback(options: RollbackOptions = {}): Promise<PublishResult> {
-    const names = [...rolloutOptionNames, "to", "version", "message", "plainText", "force", "wait"];
+    const pathNames = ["plainText", "keepSecrets", "restoreSecrets"] as const;
+    const names = [...rolloutOptionNames, ...pathNames, "to", "version", "message", "force", "wait"];
     checkOptions(options, names, "rollback");
-    checkPaths(options, ["plainText"]);
+    checkPaths(options, pathNames);
     checkWait(options);
     checkMessage(options.message);
     checkInteger(options.to, "to", 1);
@@ -348,6 +352,23 @@ export class ConfigReleases {
   async finish(options: RolloutOptions = {}): Promise<PublishResult> {
     checkOptions(options, rolloutOptionNames, "finish");
     return followRollout(this.#publisher, undefined, { kind: "promote" }, options).catch(withOutcome("unknown"));
+  }
+
+  /**
+   * Deletes the configuration with its history and its known secrets, in one transaction. This cannot be undone. Other
+   * keys under `<name>/` stay.
+   *
+   * @throws {QuorateError} `NOT_FOUND` if it does not exist. `FAILED_PRECONDITION` if an instance is running.
+   *   `CONFLICT` if a release was published concurrently.
+   */
+  async delete(
+    options: CallOptions & {
+      /** Deletes it although instances are running. They warn, and keep their values until they restart. Default: `false`. */
+      readonly force?: boolean | undefined;
+    } = {},
+  ): Promise<void> {
+    checkOptions(options, [...callOptionNames, "force"], "delete");
+    return deleteConfig(this.#publisher, options.force === true, options);
   }
 }
 

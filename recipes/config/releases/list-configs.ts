@@ -4,7 +4,15 @@ import type { CallOptions, Client, KeyInfo, KeyRange } from "../../../sdk/index.
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
-import { codecs, currentSuffix, historyEntryOf, infoOf } from "./release-layout.ts";
+import {
+  codecs,
+  currentSuffix,
+  historyEntryOf,
+  infoOf,
+  ReleaseKeys,
+  revocableVersion,
+  withoutFailed,
+} from "./release-layout.ts";
 import type { ReleaseInfo } from "./release-types.ts";
 
 const pageSize = 5000;
@@ -38,9 +46,14 @@ export async function listConfigs(
       const stored = await retryRead(deadline, (signal) => client.kv.get(key, { codec: codecs.current, signal }));
       // Any application may have a key with this suffix.
       if (stored?.value === undefined) continue;
-      const { stable, canary } = stored.value;
+      const name = key.slice(0, -currentSuffix.length);
+      const version = name === "" || name.endsWith("/") ? undefined : revocableVersion(stored.value);
+      const failureKey = version === undefined ? undefined : new ReleaseKeys(name).failure(version);
+      const failures =
+        failureKey === undefined ? 0 : await retryRead(deadline, (signal) => client.kv.count(failureKey, { signal }));
+      const { stable, canary } = failures === 0 ? stored.value : withoutFailed(stored.value);
       configs.push({
-        name: key.slice(0, -currentSuffix.length),
+        name,
         stable: stable && infoOf(historyEntryOf(stable, "released")),
         canary: canary && infoOf(historyEntryOf(canary.release, "canary")),
       });

@@ -10,13 +10,13 @@ import { ConfigError, type ConfigIssue } from "../config-error.ts";
 import { contentOf, type Draft, validateDraft } from "./release-draft.ts";
 import { ReleaseKeys, type StoredRelease } from "./release-layout.ts";
 import { Keyring } from "./release-secrets.ts";
-import { type DraftSnapshot, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
+import { type DraftSnapshot, infoIn, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import { ReleaseStore } from "./release-store.ts";
 import type { ConfigReleasesOptions, PublishResult, RolloutOptions } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
 
 /** Completes the phrase "failed to ... NAME" in errors. */
-export type Verb = "publish" | "widen" | "promote" | "roll back" | "decrypt";
+export type Verb = "publish" | "widen" | "promote" | "roll back" | "decrypt" | "delete";
 
 export class Publisher {
   readonly client: Client;
@@ -157,7 +157,7 @@ export function unchangedResult(snapshot: Snapshot): PublishResult {
 
 /** Reads from the history what has become of `version`. Another process may have decided that. */
 export async function readResult(store: ReleaseStore, snapshot: Snapshot, version: number): Promise<PublishResult> {
-  const { state, reason } = (await store.requireRelease(version)).info;
+  const { state, reason } = infoIn(snapshot, (await store.requireRelease(version)).info);
   const result = { state, version, stableVersion: stableVersionOf(snapshot) };
   return reason === undefined ? result : { ...result, reason };
 }

@@ -15,6 +15,7 @@ const publishOptionNames: readonly (keyof PublishOptions)[] = [
   "baseVersion",
   "secrets",
   "plainText",
+  "restoreSecrets",
   "canary",
   "bakeTime",
   "wait",
@@ -32,7 +33,7 @@ export function checkPublishOptions(options: PublishOptions, method: string, ext
   checkInteger(options.baseVersion, "baseVersion", 0);
   checkInteger(options.maxHistory, "maxHistory", 2, historyLimit);
   checkMessage(options.message);
-  checkPaths(options, ["secrets", "plainText"]);
+  checkPaths(options, ["secrets", "plainText", "restoreSecrets"]);
 }
 
 export function checkSelector(selector: CanarySelector): void {

@@ -6,7 +6,7 @@ import { canaryResult, type Publisher, readResult, releasedResult, type Verb } f
 import { audienceOf } from "./release-audience.ts";
 import { secretsOf } from "./release-draft.ts";
 import type { Canary } from "./release-layout.ts";
-import type { DraftSnapshot, Snapshot } from "./release-snapshot.ts";
+import { asStored, type DraftSnapshot, type Snapshot } from "./release-snapshot.ts";
 import { listIds, pendingCanaries, statusOf } from "./release-status.ts";
 import type { ReleaseStore } from "./release-store.ts";
 import type { CanarySelector, PublishResult } from "./release-types.ts";
@@ -28,7 +28,7 @@ export function widenCanary(
   options: CanaryOptions,
 ): Promise<PublishResult> {
   return publisher.withStore(options, async (store) => {
-    let snapshot = await store.readForDraft();
+    let snapshot = asStored(await store.readForDraft());
     // A retry must not widen a canary that has replaced this one.
     const { version } = requireCanary(publisher, "widen", snapshot, options.version).release;
     for (;;) {
@@ -38,7 +38,7 @@ export function widenCanary(
       if (wider === undefined) return canaryResult(version, snapshot);
       await throwIfUnproven(publisher, "widen", store, snapshot);
       if (await store.widen(snapshot, wider)) return canaryResult(version, snapshot);
-      snapshot = await store.readForDraft();
+      snapshot = asStored(await store.readForDraft());
     }
   });
 }
@@ -46,12 +46,12 @@ export function widenCanary(
 export function promoteCanary(publisher: Publisher, options: PromoteOptions): Promise<PublishResult> {
   const { force: isForced = false, wait: isAwaited = false } = options;
   return publisher.withStore(options, async (store) => {
-    let snapshot = await store.readForDraft();
+    let snapshot = asStored(await store.readForDraft());
     const { version } = requireCanary(publisher, "promote", snapshot, options.version).release;
     do {
       if (!isForced) await throwIfUnproven(publisher, "promote", store, snapshot);
       if (await store.promote(snapshot, { isForced, isAwaited })) return releasedResult(version);
-      snapshot = await store.readForDraft();
+      snapshot = asStored(await store.readForDraft());
     } while (snapshot.current.canary?.release.version === version);
 
     // The canary is gone. Another publisher, or an attempt whose response was lost, may have promoted it.
@@ -95,6 +95,8 @@ async function throwIfUnproven(
   snapshot: DraftSnapshot,
 ): Promise<void> {
   const status = statusOf(publisher.name, snapshot);
+  if (snapshot.failure !== undefined)
+    throw publisher.error("FAILED_PRECONDITION", verb, `the canary was rolled back: ${snapshot.failure}`);
   if (status.rollout?.verdict === "failed")
     throw publisher.error("FAILED_PRECONDITION", verb, `${status.rollout.reason}; roll it back`);
   const pending = pendingCanaries(status);

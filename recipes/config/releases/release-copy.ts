@@ -71,7 +71,7 @@ export async function draftCopy(
   source: SourceRelease,
   options: Pick<CopyOptions, "overrides" | "unset" | "copySecrets"> & SecretOptions,
 ): Promise<Draft> {
-  const { copySecrets = [], secrets = [], plainText = [] } = options;
+  const { copySecrets = [], secrets = [], plainText = [], restoreSecrets } = options;
   const overrides = copyValues(options.overrides ?? {});
   const base = context.snapshot.current.stable?.values ?? {};
   const own = secretsOf(context.snapshot, [base]);
@@ -116,7 +116,7 @@ export async function draftCopy(
   const message = `the target has no secret to keep here, or its array element differs; ${remedy}`;
   problems.push(...kept.problems.map(({ path }) => issueOf({ path, message })));
 
-  const draft = await draftValues(context, kept.tree, { secrets: [...secrets, ...named], plainText });
+  const draft = await draftValues(context, kept.tree, { secrets: [...secrets, ...named], plainText, restoreSecrets });
   for (const path of hidden) draft.hidden.add(path);
   const { locked: foreign } = await context.keyring.decrypt(base);
   const hasOtherKey = copySecrets.length > 0 && foreign.length > 0 && foreign.length === encryptedPaths(base).length;

@@ -30,6 +30,7 @@ import {
   reveal,
   trim,
 } from "./known-secrets.ts";
+import { findStaleSecrets } from "./old-secrets.ts";
 import { type EarlierRelease, earlierOf, type SecretRecord } from "./release-layout.ts";
 import { encryptedPaths, isEncrypted, unmask } from "./release-secrets.ts";
 import { type DraftSnapshot, type Snapshot, schemasInUse } from "./release-snapshot.ts";
@@ -65,7 +66,7 @@ export interface Draft {
 /** Drafts a release from the snapshot that its transaction compares. It runs again after a lost race. */
 export type Drafter = (context: DraftContext) => Promise<Draft>;
 
-export type SecretOptions = Pick<PublishOptions, "secrets" | "plainText">;
+export type SecretOptions = Pick<PublishOptions, "secrets" | "plainText" | "restoreSecrets">;
 
 export const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ path: pathText(path), message });
 
@@ -123,6 +124,7 @@ export async function draftValues(context: DraftContext, values: ConfigTree, opt
   const unused = secrets.filter((path) => !isUsed(path, unmasked.tree));
   const exposed = findExposed(snapshot, draft, [...plainText, ...secrets, ...declared]);
   for (const { path } of exposed) hidden.add(path);
+  const stale = await findStaleSecrets(context, draft.plain, options.restoreSecrets ?? []);
   return {
     ...draft,
     problems: [
@@ -130,6 +132,7 @@ export async function draftValues(context: DraftContext, values: ConfigTree, opt
       ...unused.map((path) => ({ path, message: "the secret path matches no value" })),
       ...draft.problems,
       ...exposed.map(exposureIssue),
+      ...stale.map(issueOf),
       ...recordSizeIssues(draft.record),
     ],
     objections: unknownPlaceholderIssues(values, base, hidden),

@@ -10,7 +10,7 @@ export const currentSuffix = "/current";
 export class ReleaseKeys {
   readonly name: string;
   readonly prefix: string;
-  /** A {@link Current}: the only key that instances watch. */
+  /** A {@link Current}: the only key that instances always watch. */
   readonly current: string;
   /** An immutable {@link StoredRelease} per version. */
   readonly releases: string;
@@ -45,7 +45,10 @@ export class ReleaseKeys {
     this.verdicts = `${name}/reports/verdicts/`;
   }
 
-  /** Holds a text that explains the first failure of a release. Promotion requires this key to be missing. */
+  /**
+   * Holds a text that explains the first failure of a release. Promotion requires this key to be missing. For the
+   * {@link revocableVersion}, writing it is the rollback.
+   */
   failure(version: number): string {
     return versionKey(this.verdicts, version);
   }
@@ -125,6 +128,14 @@ export interface Canary {
   readonly earlierVersions?: readonly number[] | undefined;
 }
 
+/** What instances and publishers need to roll the stable release `version` back without a write to `current`. */
+export interface Undo {
+  readonly version: number;
+  readonly bakeTimeMs: number;
+  /** The release to return to, if there is one. {@link Current.earlier} has its values. */
+  readonly previous?: Omit<StoredRelease, "values"> | undefined;
+}
+
 /** Holds whole releases, so that one watch event carries everything an instance needs and it cannot see a mix. */
 export interface Current {
   readonly format: typeof format;
@@ -132,6 +143,8 @@ export interface Current {
   readonly canary?: Canary | undefined;
   /** Set until the rollout of the canary, or else of the stable release, is finished. */
   readonly rollout?: { readonly version: number; readonly bakeTimeMs: number } | undefined;
+  /** Set if a failure rolls the stable release back, even without a publisher. */
+  readonly undo?: Undo | undefined;
   /**
    * Releases for a starting instance that rejects the stable one, newest first: its role can read no other key. They
    * apply only while `of` is the stable version.
@@ -205,11 +218,12 @@ const isKnownSecret = (value: unknown): boolean => isVersioned(value) && isStrin
 
 export const codecs = {
   current: record<Current>(
-    ({ format: found, stable, canary, rollout, earlier }) =>
+    ({ format: found, stable, canary, rollout, undo, earlier }) =>
       found === format &&
       (stable === undefined || isRelease(stable)) &&
       (earlier === undefined || isEarlier(earlier)) &&
       (rollout === undefined || isVersioned(rollout)) &&
+      (undo === undefined || isVersioned(undo)) &&
       (canary === undefined || isCanary(canary)),
   ),
   release: record<StoredRelease>(isRelease),
@@ -234,6 +248,12 @@ export const codecs = {
   ),
 } as const;
 
+/** Applications write these values, so invalid UTF-8 must not fail the read. */
+export const lenientText: Codec<string, never> = {
+  ...codecs.history,
+  decode: (bytes) => Buffer.from(bytes).toString(),
+};
+
 /** Returns the release that the instance should run. */
 export const releaseFor = ({ stable, canary }: Current, instance: string): StoredRelease | undefined =>
   canary?.instances.includes(instance) ? canary.release : stable;
@@ -250,6 +270,32 @@ export const hasLabels = (labels: Report["labels"], wanted: Report["labels"]): b
 /** Returns the releases that `current` holds from before its stable one, newest first. */
 export const earlierOf = ({ stable, earlier }: Current): readonly EarlierRelease[] =>
   earlier !== undefined && earlier.of === stable?.version ? earlier.releases : [];
+
+/** Returns `undefined` if the `replaced` release is not among `earlier`, so that only a publisher has it. */
+export function undoFor(
+  rollout: { readonly version: number; readonly bakeTimeMs: number },
+  replaced: StoredRelease | undefined,
+  earlier: readonly EarlierRelease[],
+): Undo | undefined {
+  if (replaced === undefined) return rollout;
+  const { values: _, ...previous } = replaced;
+  return earlier.some(({ version }) => version === previous.version) ? { ...rollout, previous } : undefined;
+}
+
+/** Returns the version that counts as rolled back once its {@link ReleaseKeys.failure} key exists. */
+export const revocableVersion = ({ stable, canary, undo }: Current): number | undefined =>
+  canary?.release.version ?? (undo?.version === stable?.version ? undo?.version : undefined);
+
+/** Returns `current` as it applies after its {@link revocableVersion} has failed. */
+export function withoutFailed(current: Current): Current {
+  const settled = { ...current, canary: undefined, rollout: undefined, undo: undefined };
+  if (current.canary !== undefined) return settled;
+  const [previous, held] = [current.undo?.previous, earlierOf(current)];
+  const values = held.find(({ version }) => version === previous?.version)?.values;
+  if (previous === undefined || values === undefined) return { ...settled, stable: undefined, earlier: undefined };
+  const releases = held.filter(({ version }) => version <= previous.previous);
+  return { ...settled, stable: { ...previous, values }, earlier: { of: previous.version, releases } };
+}
 
 export function historyEntryOf(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): HistoryEntry {
   const { version, author, time, message, restores } = release;

@@ -7,7 +7,7 @@ import type { ConfigIssue } from "../config-error.ts";
 import { type Base, CallTimeout, canaryResult, type Publisher, releasedResult, unchangedResult } from "./publisher.ts";
 import { audienceOf } from "./release-audience.ts";
 import { type Draft, type Drafter, isUnchanged, selectEarlier } from "./release-draft.ts";
-import type { Canary, Current, StoredRelease } from "./release-layout.ts";
+import { type Canary, type Current, type StoredRelease, undoFor } from "./release-layout.ts";
 import { followRollout, goalOf } from "./release-rollout.ts";
 import { type DraftSnapshot, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import type { ReleaseStore } from "./release-store.ts";
@@ -15,6 +15,13 @@ import type { CanarySelector, PublishOptions, PublishResult } from "./release-ty
 import { waitForReports } from "./release-watch.ts";
 
 const defaultCanaryBakeTime = "15s";
+
+const unprotectedWarning: ConfigIssue = {
+  path: "",
+  message:
+    "this release is not rolled back if an instance rejects it, because the instances cannot be given the previous " +
+    "values, which are too large or have a secret in plain text; check the status",
+};
 
 /** What to publish, with the defaults applied. */
 interface PublishRequest {
@@ -118,7 +125,8 @@ async function attemptWrite(
 
   const { version } = release;
   const result = next.canary === undefined ? releasedResult(version) : canaryResult(version, snapshot);
-  return { result, warnings, isSettled: false };
+  const isUnprotected = snapshot.instanceCount > 0 && (next.rollout ?? next.undo) === undefined;
+  return { result, warnings: isUnprotected ? [...warnings, unprotectedWarning] : warnings, isSettled: false };
 }
 
 function throwIfMissing(publisher: Publisher, { latest, schemas }: DraftSnapshot): void {
@@ -144,6 +152,8 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
       earlier: { of: version, releases: earlier },
       // A rollout that no publisher waits for would stay unfinished, and block later edits.
       rollout: isAwaited ? rollout : undefined,
+      // Without instances, none can fail the release, and those that start later need not watch for that.
+      undo: snapshot.instanceCount === 0 ? undefined : undoFor(rollout, snapshot.current.stable, earlier),
     };
   }
   const canary: Canary = {
@@ -152,5 +162,5 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
     ...audienceOf(selector, snapshot.reports, version),
     earlierVersions: earlier.map((other) => other.version),
   };
-  return { ...snapshot.current, canary, rollout };
+  return { ...snapshot.current, canary, rollout, undo: undefined };
 }

@@ -6,7 +6,7 @@ import type { Publisher } from "./publisher.ts";
 import { defectOf, type SourceRelease } from "./release-copy.ts";
 import { issueOf, secretsOf } from "./release-draft.ts";
 import { encryptedPaths } from "./release-secrets.ts";
-import { type DraftSnapshot, stableVersionOf } from "./release-snapshot.ts";
+import { type DraftSnapshot, infoIn, stableVersionOf } from "./release-snapshot.ts";
 import type { Release } from "./release-types.ts";
 
 type SecretFormat = "masked" | "encrypted" | "decrypted";
@@ -23,7 +23,7 @@ export function readRelease(publisher: Publisher, options: ReadOptions): Promise
     if (found === undefined) return undefined;
     const stored = found.release.values;
     const values = await formatSecrets(publisher, snapshot, stored, options.secretFormat ?? "masked");
-    return { ...found.info, secrets: encryptedPaths(stored).map(pathText), values };
+    return { ...infoIn(snapshot, found.info), secrets: encryptedPaths(stored).map(pathText), values };
   });
 }
 
@@ -67,6 +67,6 @@ export function readSourceRelease(
     const secrets = secretsOf(snapshot, [values]);
     // An earlier release may have, in plain text, what has since become a secret at another path.
     for (const { path } of findMoved(values, stable?.values ?? {}, known)) secrets.add(path);
-    return { keyring, info, defect: defectOf(snapshot, info), values, secrets, known };
+    return { keyring, info, defect: defectOf(snapshot, infoIn(snapshot, info)), values, secrets, known };
   });
 }

@@ -56,6 +56,15 @@ type Writer =
   /** It waits for a change. `timer` is set once a write is scheduled. */
   | { readonly kind: "idle"; readonly wake: () => void; timer?: Timer };
 
+/** The last report that was stored. */
+interface Written {
+  readonly revision: bigint;
+  /** Revision of the first report of this session. */
+  readonly firstRevision: bigint;
+  readonly schema: string;
+  readonly session: Session;
+}
+
 /** `unchecked`: the instance has no health check. `pending`: its first check has not completed. */
 type Health = "unchecked" | "pending" | "healthy" | "unhealthy";
 
@@ -80,7 +89,9 @@ export class Reporter {
   #bake: Bake | undefined;
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
   #failure: { readonly version: number; readonly reason: string } | undefined;
-  #written: { readonly revision: bigint; readonly schema: string; readonly session: Session } | undefined;
+  #written: Written | undefined;
+  /** Whether the instance was registered when `#received` was written. */
+  #wasRegistered = false;
   /** The session of the last write, and that of the last one that failed and so may still arrive. */
   #session: Session | undefined;
   #unconfirmed: Session | undefined;
@@ -169,7 +180,9 @@ export class Reporter {
     return prefix + this.#key.slice(this.#keys.instances.length);
   }
 
-  receive(current: Current): void {
+  receive(current: Current, modRevision: bigint): void {
+    const written = this.#written;
+    this.#wasRegistered = written !== undefined && !written.session.lost && written.firstRevision < modRevision;
     this.#received = current;
     this.#wasHealthy = this.#health === "healthy";
   }
@@ -296,15 +309,26 @@ export class Reporter {
   }
 
   #fail(version: number, reason: string): void {
-    if (this.#current.rollout?.version !== version) return;
+    if (!this.#mayFail(version)) return;
     this.#failure = { version, reason: `${this.#identity.id} ${reason}` };
+  }
+
+  /**
+   * No publisher ends a rollout that none waits for, so each instance limits its own part in it. Otherwise, new code or
+   * an outage would roll back a release weeks later.
+   */
+  #mayFail(version: number): boolean {
+    const { rollout, undo } = this.#current;
+    if (rollout?.version === version) return true;
+    const hasPassed = this.#bake?.version === version && this.#bake.phase === "done";
+    return undo?.version === version && this.#wasRegistered && !hasPassed;
   }
 
   // --- health ---
 
   #startBake(): void {
     const version = this.#version;
-    const { rollout } = this.#current;
+    const rollout = this.#current.rollout ?? this.#current.undo;
     // A manual promotion cuts the bake time short.
     const isCutShort = this.#bake?.phase === "timing" && !rollout?.bakeTimeMs;
     if (this.#bake?.version === version && !isCutShort) return;
@@ -338,15 +362,13 @@ export class Reporter {
   }
 
   #onHealth(isHealthy: boolean): void {
+    const previous = this.#health;
+    this.#health = isHealthy ? "healthy" : "unhealthy";
+    // Only a transition is held against a release: it may be the fix for an instance that was already unhealthy.
+    if (previous === "healthy" && !isHealthy) this.#fail(this.#version, `turned unhealthy: ${this.#unhealthy}`);
     // An unhealthy instance has no passing check to wait for, but the release gets one check: it may be the fix.
     if (!isHealthy) this.#endCheckedBake();
-    const health = isHealthy ? "healthy" : "unhealthy";
-    if (health === this.#health) return;
-    // Only a transition is held against a release: it may be the fix for an instance that was already unhealthy.
-    const isFailure = this.#health === "healthy";
-    this.#health = health;
-    if (isFailure) this.#fail(this.#version, `turned unhealthy: ${this.#unhealthy}`);
-    this.#touch();
+    if (this.#health !== previous) this.#touch();
   }
 
   get #unhealthy(): string | undefined {
@@ -421,7 +443,12 @@ export class Reporter {
           .else(op.keys(this.#key))
           .commit({ signal: scope.signal });
         if (result.succeeded) {
-          this.#written = { revision: result.revision, schema, session };
+          this.#written = {
+            revision: result.revision,
+            firstRevision: written?.firstRevision ?? result.revision,
+            schema,
+            session,
+          };
           if (this.#failure === failure) this.#failure = undefined;
           return;
         }

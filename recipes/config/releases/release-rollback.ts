@@ -1,10 +1,12 @@
 // Rolls a release back. A canary is withdrawn. A stable release is replaced by a new one with earlier values, so that the
 // history is never rewritten.
 import { ConfigError } from "../config-error.ts";
+import { withRestoredSecrets } from "../config-tree.ts";
+import { decideOldSecrets, findOldSecrets } from "./old-secrets.ts";
 import { type Base, type Publisher, readResult, unchangedResult } from "./publisher.ts";
-import { type Draft, draftStored, draftUndo, selectEarlier } from "./release-draft.ts";
+import { type Draft, draftStored, draftUndo, issueOf, selectEarlier } from "./release-draft.ts";
 import type { Current, EarlierRelease } from "./release-layout.ts";
-import { type DraftSnapshot, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
+import { asStored, type DraftSnapshot, infoIn, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import type { ReleaseStore } from "./release-store.ts";
 import type { PublishResult, RollbackOptions } from "./release-types.ts";
 
@@ -21,6 +23,12 @@ export function rollBack(publisher: Publisher, options: RollbackOptions): Promis
     // The first snapshot decides what is rolled back. Otherwise, a retry that finds the canary gone would go on to roll
     // back the stable release.
     const canary = options.to === undefined ? snapshot.current.canary?.release : undefined;
+    // A caller that has not seen the automatic rollback means the failed release, not the one before it.
+    const failed = snapshot.undone?.release.version;
+    if (failed !== undefined && options.to === undefined && (options.version ?? failed) === failed) {
+      await store.recordUndone(snapshot);
+      return readResult(store, snapshot, failed);
+    }
     for (;;) {
       throwIfNotNewest(publisher, snapshot, options.version);
       const result =
@@ -70,13 +78,18 @@ async function restoreOnRequest(
   if (to === 0) throw publisher.error("NOT_FOUND", "roll back", "there is no earlier release");
   if (to === stable?.version) return unchangedResult(snapshot);
 
-  const { release, info } = await store.requireRelease(to);
+  const { release, info: entry } = await store.requireRelease(to);
+  const info = infoIn(snapshot, entry);
   if (info.state === "rolledBack" && !isForced) {
     const cause = `version ${to} was itself rolled back (${info.reason})`;
     throw publisher.error("FAILED_PRECONDITION", "roll back", `${cause}; use force to restore it`);
   }
   const context = publisher.draftContext(store, snapshot);
-  const draft = await draftStored(context, release.values, options);
+  // These paths include the plain-text values that have since become secrets under another name.
+  const { hidden } = await draftStored(context, release.values, options);
+  const { values, problems } = await decideOldSecrets(context, release.values, hidden, options);
+  publisher.throwIfIssues("roll back", problems.map(issueOf));
+  const draft = await draftStored(context, values, options);
   await publisher.checkDraft("roll back", context, draft, isForced);
   return restore(publisher, store, snapshot, { release, draft, reason });
 }
@@ -96,7 +109,7 @@ export async function undoRollout(
     await withdrawCanary(store, snapshot, reason);
     return;
   }
-  const complete = await store.readForDraft();
+  const complete = asStored(await store.readForDraft());
   // The verdict applies only to the rollout that `snapshot` shows.
   if (complete.revision !== snapshot.revision) return;
 
@@ -106,7 +119,10 @@ export async function undoRollout(
     const subject = `failed to roll back ${publisher.name}, so version ${stable?.version} is still stable (${reason})`;
     throw ConfigError.of(draft.problems, subject);
   }
-  const fullReason = unreadable.length === 0 ? reason : `${reason}; ${describeUnreadable(unreadable, release.version)}`;
+  // A new secret may be what has failed, so the previous one is restored too.
+  const old = await findOldSecrets(publisher.keyring, release.values, stable?.values ?? {}, draft.hidden);
+  const remark = unreadable.length === 0 ? "" : `; ${describeUnreadable(unreadable, release.version)}`;
+  const fullReason = withRestoredSecrets(reason, old) + remark;
   await restore(publisher, store, complete, { release, draft, reason: fullReason });
 }
 
@@ -145,7 +161,7 @@ async function restore(
   const { previous } = release;
   const stable = publisher.newRelease(snapshot, draft, { previous, restores: release.version, message: reason });
   const earlier = { of: stable.version, releases: selectEarlier(snapshot, draft, previous) };
-  const next: Current = { ...snapshot.current, stable, earlier, rollout: undefined };
+  const next: Current = { ...snapshot.current, stable, earlier, rollout: undefined, undo: undefined };
   if (!(await store.add(snapshot, next, stable, draft.record, reason))) return undefined;
   return { state: "rolledBack", version: stableVersionOf(snapshot), stableVersion: stable.version, reason };
 }

@@ -5,7 +5,7 @@ import { ConfigError } from "../config-error.ts";
 import { CallTimeout, canaryResult, type Publisher, readResult, unchangedResult } from "./publisher.ts";
 import { type CanaryOptions, objectionsToCanary, requireCanary, widenedBy } from "./release-canary.ts";
 import { undoRollout } from "./release-rollback.ts";
-import type { Snapshot } from "./release-snapshot.ts";
+import { asStored, type Snapshot } from "./release-snapshot.ts";
 import { pendingCanaries, type Rollout } from "./release-status.ts";
 import type { ReleaseStore } from "./release-store.ts";
 import type { CanarySelector, PublishOptions, PublishResult, ReleaseStatus, RolloutOptions } from "./release-types.ts";
@@ -45,7 +45,7 @@ export async function widenAndFollow(
 ): Promise<PublishResult> {
   const timeout = new CallTimeout(publisher, options);
   const snapshot = await publisher.withStore(options, (store) => store.read());
-  const { version } = requireCanary(publisher, "widen", snapshot, options.version).release;
+  const { version } = requireCanary(publisher, "widen", asStored(snapshot), options.version).release;
   const widened = await followRollout(publisher, version, { kind: "widen", selector }, timeout.remaining());
   if (widened.state !== "canary") return widened;
   return followRollout(publisher, version, goal, timeout.remaining());
@@ -82,6 +82,17 @@ class RolloutFollower {
   }
 
   async #step(store: ReleaseStore, snapshot: Snapshot, status: ReleaseStatus): Promise<PublishResult | undefined> {
+    const stored = asStored(snapshot);
+    this.#version ??= stored.current.rollout?.version;
+    if (
+      stored.failure !== undefined &&
+      this.#version !== undefined &&
+      this.#version === stored.current.rollout?.version
+    ) {
+      // The instances may have returned to the previous values already. This records it in keys that they cannot change.
+      await undoRollout(this.#publisher, store, stored, stored.failure);
+      return undefined;
+    }
     const result = await this.#resultIfEnded(store, snapshot);
     const { rollout } = status;
     if (result !== undefined || rollout === undefined) return result;

@@ -169,6 +169,10 @@ export class Keyring {
   }
 }
 
+/** Returns the encrypted paths of `earlier` at which `later` stores something else. It needs no keys. */
+export const replacedSecrets = (earlier: ConfigTree | undefined, later: ConfigTree | undefined): Path[] =>
+  encryptedPaths(earlier).filter((path) => !isDeepStrictEqual(valueAt(earlier, path), valueAt(later, path)));
+
 /** Replaces masked secrets by their values in `base`, so that the output of `get` can be edited and published. */
 export function unmask(
   values: ConfigTree,

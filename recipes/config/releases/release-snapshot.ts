@@ -1,6 +1,7 @@
 // A publisher's view of a configuration at one revision, and how it follows from the stored keys.
 import type { KeyValue } from "../../../sdk/index.ts";
 import { ConfigError } from "../config-error.ts";
+import { withRestoredSecrets } from "../config-tree.ts";
 import {
   type Current,
   codecs,
@@ -9,9 +10,14 @@ import {
   type ReleaseKeys,
   type Report,
   type Requirements,
+  revocableVersion,
   type SecretRecord,
+  type StoredRelease,
   withJoined,
+  withoutFailed,
 } from "./release-layout.ts";
+import { replacedSecrets } from "./release-secrets.ts";
+import type { ReleaseInfo } from "./release-types.ts";
 
 /** What decides the verdict on a rollout. */
 export interface Snapshot {
@@ -32,7 +38,27 @@ export interface Snapshot {
   readonly joinRevision: bigint;
   /** Stand-ins for the processes that have joined the canary and have no report yet. */
   readonly placeholders: readonly Report[];
+  /** Set if a failure has rolled a release back and no publisher has recorded that. `current` is then without it. */
+  readonly undone?: Undone | undefined;
 }
+
+interface Undone {
+  readonly release: StoredRelease;
+  readonly reason: string;
+  /** The snapshot that still has the release. */
+  readonly stored: Snapshot;
+}
+
+/** Returns the snapshot with the release that has failed, for the steps of its rollout. */
+export const asStored = <S extends Snapshot>(snapshot: S): S => ({
+  ...snapshot,
+  ...snapshot.undone?.stored,
+  undone: undefined,
+});
+
+/** Corrects a history entry for a rollback that is not recorded yet. */
+export const infoIn = ({ undone }: Snapshot, info: ReleaseInfo): ReleaseInfo =>
+  info.version === undone?.release.version ? { ...info, state: "rolledBack", reason: undone.reason } : info;
 
 /** A snapshot with what it takes to draft, validate and mask values. */
 export interface DraftSnapshot extends Snapshot {
@@ -67,11 +93,22 @@ export function malformedKeyError(key: string): ConfigError {
   return ConfigError.of([{ path: "", message }]);
 }
 
-export function snapshotOf(keys: ReleaseKeys, stored: StoredState): Snapshot {
+export function snapshotOf(keys: ReleaseKeys, state: StoredState): Snapshot {
+  const stored = storedSnapshotOf(keys, state);
+  const { failure } = stored;
+  if (failure === undefined || revocableVersion(stored.current) === undefined) return stored;
+  const { stable, canary } = stored.current;
+  const current = withoutFailed(stored.current);
+  const reason = withRestoredSecrets(failure, replacedSecrets(current.stable?.values, stable?.values));
+  const undone = { release: canary?.release ?? stable!, reason, stored };
+  return { ...stored, current, failure: undefined, departed: [], joinRevision: 0n, placeholders: [], undone };
+}
+
+function storedSnapshotOf(keys: ReleaseKeys, stored: StoredState): Snapshot {
   const current = stored.current === undefined ? emptyCurrent : stored.current.value;
   if (current === undefined) throw malformedKeyError(keys.current);
   const { verdicts } = stored;
-  const version = current.rollout?.version ?? 0;
+  const version = current.rollout?.version ?? revocableVersion(current) ?? 0;
   const reports = stored.reports.flatMap(({ value }) => value ?? []);
   const joins = entriesUnder(keys.joins(version), verdicts);
   const joinedIds = joins.map(({ id }) => id);

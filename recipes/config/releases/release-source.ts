@@ -1,10 +1,9 @@
 // The source that follows releases.
 
 import { hostname } from "node:os";
-import { type Client, InvalidArgumentError, QuorateError, type WatchBatch } from "../../../sdk/index.ts";
+import { type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { checkClient } from "../../internal/check-client.ts";
-import { ListWatch } from "../../internal/list-watch.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import type { HealthCheck } from "../../registry/registration/health-probe.ts";
 import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
@@ -17,13 +16,12 @@ import {
   type LiveFeed,
 } from "../config-sources.ts";
 import { type ConfigTree, isTree, valueAt } from "../config-tree.ts";
+import { ReleaseFeed } from "./release-feed.ts";
 import {
   type Current,
   codecs,
   type EarlierRelease,
   earlierOf,
-  emptyCurrent,
-  format,
   ReleaseKeys,
   releaseFor,
   versionKey,
@@ -59,7 +57,10 @@ export interface ReleaseSourceOptions {
    * `loadConfig`, if it implements Standard JSON Schema.
    */
   readonly jsonSchema?: object | undefined;
-  /** If `false`, the instance writes nothing: publishers do not see it, and it is never a canary. Default: `true`. */
+  /**
+   * If `false`, the instance writes nothing: publishers do not see it, and it is never a canary. Of `<name>/reports/`, it
+   * then only reads `verdicts/`. Default: `true`.
+   */
   readonly report?: boolean | undefined;
   /**
    * If the instance rejects the stable release at startup, it starts from the last earlier release that it accepts. With
@@ -72,7 +73,8 @@ export interface ReleaseSourceOptions {
 
 /**
  * A source that follows the releases that {@link ConfigReleases} publishes under `name`. It has no values until the
- * first release. The instance registers its schema, and reports whether it has applied each release.
+ * first release. The instance registers its schema, and reports whether it has applied each release. If the
+ * configuration is deleted, the instance warns and keeps its values.
  *
  * Its role needs read permission on `<name>/current`, and read and write permission on `<name>/reports/`.
  *
@@ -109,6 +111,8 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     return { ...state, tree, secrets, problems: [...locked, ...problems] };
   };
 
+  const releaseOf = (current: Current) => (report ? releaseFor(current, id) : current.stable);
+
   const stateOf = async (current: Current, revision: bigint): Promise<ConfigSourceState> => {
     const decoded = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
     async function* earlier(signal: AbortSignal | undefined): AsyncIterable<ConfigSourceState> {
@@ -118,55 +122,18 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
         yield await decode(version, values, revision);
       }
     }
-    const stable = { ...decoded, earlier };
-    const own = report ? releaseFor(current, id) : current.stable;
+    const isUnreleased = current.stable === undefined || current.stable.restores === 0;
+    const stable: ConfigSourceState = { ...decoded, earlier, absence: isUnreleased ? "unreleased" : undefined };
+    const own = releaseOf(current);
     if (own === undefined || own === current.stable) return stable;
     // A canary is not cached: it may have been rolled back by the time the cache is used.
     return { ...(await decode(own.version, own.values, revision)), cached: stable.cached!, fallback: stable, earlier };
   };
 
-  const watch = ({ onState, onError, onEnd }: FollowOptions): LiveFeed => {
-    const identity = { id, labels, keyIds: keyring.ids, check, jsonSchema };
-    const reporter = report ? new Reporter(client, keys, sessions, identity) : undefined;
-    const closing = new AbortController();
-    let waitingSinceMs: number | undefined = client.clock.nowMs();
-    const onBatch = async ({ events, revision, isFullState }: WatchBatch<Current | undefined>): Promise<void> => {
-      waitingSinceMs = undefined;
-      // Only the latest state matters. An earlier one may hold a canary that has since been rolled back.
-      const last = events.at(-1);
-      if (last === undefined && !isFullState) return;
-      const stored =
-        last === undefined || last.type === "delete" ? emptyCurrent : (last.kv.value as Current | undefined);
-      if (stored === undefined) {
-        const message = `${keys.current} is not in the format ${format}`;
-        return onState({ tree: {}, problems: [{ path: [], message }], revision });
-      }
-      const mayJoin = reporter !== undefined && stored.canary !== undefined && last?.type === "put";
-      const current = mayJoin ? await reporter.join(stored, last.kv.modRevision, closing.signal) : stored;
-      const state = await stateOf(current, revision);
-      reporter?.receive(current);
-      await onState(state);
-    };
-    const listWatch = new ListWatch(client, {
-      range: keys.current,
-      codec: codecs.current,
-      onBatch,
-      onError,
-      onEnd() {
-        reporter?.stop();
-        onEnd();
-      },
-    });
-    return {
-      staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : client.clock.nowMs() - waitingSinceMs),
-      report: (outcome) => reporter?.report(outcome),
-      async close() {
-        closing.abort();
-        await listWatch.close();
-        await listWatch.done;
-        await reporter?.close();
-      },
-    };
+  const identity = report ? { id, labels, keyIds: keyring.ids, check, jsonSchema } : undefined;
+  const watch = (listener: FollowOptions): LiveFeed => {
+    const reporter = identity && new Reporter(client, keys, sessions, identity);
+    return new ReleaseFeed({ client, keys, reporter, releaseOf, stateOf }, listener);
   };
 
   const source: LiveConfigSource = {

@@ -14,11 +14,12 @@ export function listIds(ids: readonly string[]): string {
 }
 
 export function statusOf(name: string, snapshot: Snapshot): ReleaseStatus {
-  const { current, reports, placeholders } = snapshot;
+  const { current, reports, placeholders, undone } = snapshot;
   const instances = [...reports, ...placeholders].map((report) => instanceOf(snapshot, report));
   const stable = current.stable && infoOf(historyEntryOf(current.stable, "released"));
   const rollout = rolloutOf(snapshot, instances);
-  return { name, stable, rollout, instances, summary: summarize({ stable, rollout, instances }) };
+  const rollback = undone === undefined ? "" : `; version ${undone.release.version} was rolled back: ${undone.reason}`;
+  return { name, stable, rollout, instances, summary: summarize({ stable, rollout, instances }) + rollback };
 }
 
 /** Returns the IDs of the canaries that have not reported on the release yet. */

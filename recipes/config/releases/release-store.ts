@@ -11,14 +11,18 @@ import {
   earlierOf,
   historyEntryOf,
   infoOf,
+  lenientText,
   type ReleaseKeys,
+  revocableVersion,
   type SecretRecord,
   type StoredRelease,
+  undoFor,
   versionKey,
   versionRange,
 } from "./release-layout.ts";
 import {
   type DraftSnapshot,
+  infoIn,
   malformedKeyError,
   type Snapshot,
   type StoredState,
@@ -40,9 +44,6 @@ const sampledReports = 3;
 const noLimit = 0;
 /** Limits a page of the history to 4 MiB. */
 const releasesPerPage = 16;
-
-/** Applications write these values, so invalid UTF-8 must not fail the read. */
-const lenientText = { ...codecs.history, decode: (bytes: Uint8Array) => Buffer.from(bytes).toString() };
 
 /** The reads that make up a {@link Snapshot}. They must run in one transaction. */
 const stateReads = (keys: ReleaseKeys, maxReports: number) =>
@@ -148,8 +149,17 @@ export class ReleaseStore {
 
   async history(limit: number): Promise<readonly ReleaseInfo[]> {
     const options = { codec: codecs.history, sort: { by: "key", order: "descending" }, limit } as const;
-    const [{ items }] = await this.#read(op.list(versionRange(this.#keys.history), options));
-    return items.flatMap(({ value }) => value ?? []).map(infoOf);
+    const keys = this.#keys;
+    const [{ items }, ...state] = await this.#read(
+      op.list(versionRange(keys.history), options),
+      ...stateReads(keys, sampledReports),
+    );
+    const entries = items.flatMap(({ value }) => value ?? []).map(infoOf);
+    const stored = storedStateOf(keys, state);
+    // The history helps to repair a malformed `current`, so it must not depend on it.
+    if (stored.current?.value === undefined) return entries;
+    const snapshot = snapshotOf(keys, stored);
+    return entries.map((info) => infoIn(snapshot, info));
   }
 
   /**
@@ -174,7 +184,10 @@ export class ReleaseStore {
       ...this.#expiredReleases(release.version - next.maxHistory + 1, [stable?.version, next.stable?.previous]),
       ...this.#unusedSchemas(snapshot),
     ];
-    if (await this.#commit(snapshot, next, [], ops)) return true;
+    // The new release must not build on one that has been rolled back since the snapshot.
+    const revocable = snapshot.failure === undefined ? revocableVersion(snapshot.current) : undefined;
+    const guards = revocable === undefined ? [] : [this.#hasNotFailed(revocable)];
+    if (await this.#commit(snapshot, next, guards, ops)) return true;
     // An earlier attempt whose response was lost may have been applied.
     return (await this.release(release.version))?.release.id === release.id;
   }
@@ -188,12 +201,13 @@ export class ReleaseStore {
       .map(({ version, previous, values }) => ({ version, previous, values }));
     // A forced release must not be rolled back for the failure that was overridden.
     const forget = options.isForced ? [op.delete(this.#keys.failure(release.version))] : [];
-    const rollout = options.isAwaited ? { version: release.version, bakeTimeMs: 0 } : undefined;
+    const rollout = { version: release.version, bakeTimeMs: 0 };
     const next = {
       ...current,
       stable: release,
       canary: undefined,
-      rollout,
+      rollout: options.isAwaited ? rollout : undefined,
+      undo: options.isForced ? undefined : undoFor(rollout, current.stable, releases),
       earlier: { of: release.version, releases },
     };
     const guards = options.isForced ? [] : this.#verdictHolds(snapshot);
@@ -213,7 +227,34 @@ export class ReleaseStore {
   /** Ends the rollout of the stable release, unless an instance has reported a failure in the meantime. */
   complete(snapshot: Snapshot): Promise<boolean> {
     const guard = this.#hasNotFailed(snapshot.current.rollout!.version);
-    return this.#commit(snapshot, { ...snapshot.current, rollout: undefined }, [guard], []);
+    return this.#commit(snapshot, { ...snapshot.current, rollout: undefined, undo: undefined }, [guard], []);
+  }
+
+  /** Records the rollback in `snapshot.undone`, as every other write does too. */
+  recordUndone(snapshot: Snapshot): Promise<boolean> {
+    return this.#commit(snapshot, snapshot.current, [], []);
+  }
+
+  /**
+   * Deletes the keys of this configuration, but not those of another one below its name. Running instances keep their
+   * reports and schemas, so that a new first release is validated for them. Returns `false` after a lost race.
+   */
+  async deleteAll({ revision, instanceCount }: Snapshot): Promise<boolean> {
+    const keys = this.#keys;
+    const ranges = [
+      keys.current,
+      keys.secrets,
+      versionRange(keys.releases),
+      versionRange(keys.history),
+      { prefix: keys.verdicts },
+    ];
+    const isUnused = instanceCount === 0;
+    const guards = isUnused ? [compare({ prefix: keys.instances }).modRevision("<", 1n)] : [];
+    const txn = this.#client
+      .txn()
+      .if(compare(keys.current).modRevision("==", revision), ...guards)
+      .then(...ranges.map((range) => op.delete(range)), ...(isUnused ? [op.delete({ prefix: keys.schemas })] : []));
+    return (await retry(this.deadline, (signal) => txn.commit({ signal }))).succeeded;
   }
 
   #verdictHolds({ current, joinRevision }: Snapshot): Compare[] {
@@ -268,10 +309,12 @@ export class ReleaseStore {
     ops: readonly Op<unknown>[],
   ): Promise<boolean> {
     const value = JSON.stringify({ ...next, instanceCount: snapshot.instanceCount } satisfies Current);
+    const { undone } = snapshot;
+    const records = undone === undefined ? [] : [this.#record(undone.release, "rolledBack", undone.reason)];
     const txn = this.#client
       .txn()
       .if(compare(this.#keys.current).modRevision("==", snapshot.revision), ...guards)
-      .then(op.put(this.#keys.current, value), ...ops);
+      .then(op.put(this.#keys.current, value), ...records, ...ops);
     return (await retry(this.deadline, (signal) => txn.commit({ signal }))).succeeded;
   }
 

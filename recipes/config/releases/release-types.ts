@@ -77,6 +77,8 @@ export interface DiffOptions extends CallOptions {
   readonly secrets?: readonly string[] | undefined;
   /** See {@link PublishOptions.plainText}. With another configuration, it requires `copy`. */
   readonly plainText?: readonly string[] | undefined;
+  /** See {@link PublishOptions.restoreSecrets}. With another configuration, it requires `copy`. */
+  readonly restoreSecrets?: readonly string[] | undefined;
 }
 
 /**
@@ -149,6 +151,11 @@ export interface PublishOptions extends RolloutOptions {
    */
   readonly plainText?: readonly string[] | undefined;
   /**
+   * Secrets that may return to a value which a later release has replaced. Any other such secret fails the call, even
+   * with `force`, because it usually comes from a stale file. Default: none.
+   */
+  readonly restoreSecrets?: readonly string[] | undefined;
+  /**
    * If `false`, the call fails with `NOT_FOUND` unless the configuration has a release or an application has registered
    * for it. Use it for names that a person types. Default: `true`.
    */
@@ -159,7 +166,8 @@ export interface PublishOptions extends RolloutOptions {
   readonly bakeTime?: Duration | undefined;
   /**
    * Waits for the instances, and rolls the release back if one of them fails, as described for
-   * {@link ConfigReleases.finish}. Default: `false`.
+   * {@link ConfigReleases.finish}. Without it, the release is still rolled back if a running instance rejects it or turns
+   * unhealthy during `bakeTime`, but not if instances crash. Default: `false`.
    */
   readonly wait?: boolean | undefined;
   /**
@@ -215,6 +223,13 @@ export interface RollbackOptions extends RolloutOptions {
   readonly force?: boolean | undefined;
   /** See {@link PublishOptions.plainText}. Otherwise, what has become a secret since the release is encrypted. */
   readonly plainText?: readonly string[] | undefined;
+  /**
+   * Secrets that keep their present value, or stay removed; `*` for all. Every secret that has changed since the release
+   * must be here or in `restoreSecrets`. Without `encryptionKeys`, a new key counts as a change. Default: none.
+   */
+  readonly keepSecrets?: readonly string[] | undefined;
+  /** Secrets that return to their value in the release; `*` for all. It overrides `keepSecrets`. Default: none. */
+  readonly restoreSecrets?: readonly string[] | undefined;
   /** Waits until no instance is pending, and sets {@link PublishResult.rejection}. Default: `false`. */
   readonly wait?: boolean | undefined;
 }

@@ -31,8 +31,14 @@ export const plainTextFlag = flag.list(
   "Paths to store unencrypted, although they are or look like known secrets",
 );
 
+export const restoreSecretsFlag = flag.list(
+  "restore-secrets",
+  "Secrets that may return to an old value, which a later release has replaced; * for all",
+);
+
 export function warnAbout(context: CommandContext, warnings: readonly ConfigIssue[] = []): void {
-  for (const { path, message } of warnings) context.warn(escapeControls(`Warning: ${path}: ${message}`));
+  for (const { path, message } of warnings)
+    context.warn(escapeControls(`Warning: ${path === "" ? "" : `${path}: `}${message}`));
 }
 
 const malformed = (path: string, cause: string): CommandError =>
@@ -154,6 +160,7 @@ const diff = configCommand({
     ...sourceFlags,
     secretFlag,
     plainTextFlag,
+    restoreSecretsFlag,
     keysFlag,
   ],
   async run(context, name) {
@@ -165,10 +172,14 @@ const diff = configCommand({
     }
     const target = source ?? to ?? (await readDocument(context, path!));
     const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: readKeys(context) });
-    const paths = { secrets: readPaths(context, "secret"), plainText: readPaths(context, "plain-text") };
+    const paths = {
+      secrets: readPaths(context, "secret"),
+      plainText: readPaths(context, "plain-text"),
+      restoreSecrets: readPaths(context, "restore-secrets"),
+    };
     if (target instanceof ConfigReleases) {
-      if (paths.secrets.length + paths.plainText.length > 0)
-        throw badArguments("--secret and --plain-text do not apply to a comparison of environments");
+      if (Object.values(paths).flat().length > 0)
+        throw badArguments("--secret, --plain-text and --restore-secrets do not apply to a comparison of environments");
       const version = readCount(context, "source-version");
       return printDiff(context, await releases.diff(target, { from, version, ...context.callOptions }));
     }

@@ -19,7 +19,16 @@ import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readLabels, readPaths } from "./arguments.ts";
-import { notFound, plainTextFlag, printDiff, readDocument, readInput, secretFlag, warnAbout } from "./inspect.ts";
+import {
+  notFound,
+  plainTextFlag,
+  printDiff,
+  readDocument,
+  readInput,
+  restoreSecretsFlag,
+  secretFlag,
+  warnAbout,
+} from "./inspect.ts";
 import { diffText, resultText, suggestCommand } from "./output.ts";
 import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 
@@ -156,6 +165,7 @@ const publishFlags = [
   ...waitFlags,
   secretFlag,
   plainTextFlag,
+  restoreSecretsFlag,
   keysFlag,
   flag.boolean("force", "Skip validation against the applications' schemas and keys"),
   flag.integer("max-history", "Number of releases to keep from now on, from 2 to 1000; initially 100"),
@@ -178,6 +188,7 @@ function readPublishOptions(context: CommandContext): PublishFlags {
     create: flags.boolean("create"),
     secrets: readPaths(context, "secret"),
     plainText: readPaths(context, "plain-text"),
+    restoreSecrets: readPaths(context, "restore-secrets"),
     force: flags.boolean("force"),
     maxHistory: readCount(context, "max-history"),
   };
@@ -321,6 +332,7 @@ const copy = configCommand({
       copy: content,
       secrets: options.secrets,
       plainText: options.plainText,
+      restoreSecrets: options.restoreSecrets,
       ...callOptions,
     });
     const { baseVersion, version } = preview;
@@ -399,7 +411,9 @@ const rollback = configCommand({
   name: "config rollback",
   usage: "<name>",
   summary: "Withdraws the canary, or restores the values of an earlier release",
-  details: "Restored values are published as a new version, so the history is never rewritten.",
+  details:
+    "Restored values are published as a new version, so the history is never rewritten. Each secret that has changed " +
+    "since must be in --keep-secrets or --restore-secrets.",
   flags: [
     flag.integer("to", "Version to restore; by default the previous stable release"),
     flag.string("message", "Reason for the rollback", "", "m"),
@@ -408,6 +422,8 @@ const rollback = configCommand({
     flag.boolean("force", "Skip validation, and allow a version that was rolled back"),
     ...waitFlagsFor("Wait until all instances have reported on the restored values, and fail if one rejects them"),
     plainTextFlag,
+    flag.list("keep-secrets", "Secrets that have changed since that version and keep their present value; * for all"),
+    restoreSecretsFlag,
     keysFlag,
   ],
   async run(context, name) {
@@ -416,6 +432,8 @@ const rollback = configCommand({
       to: readCount(context, "to"),
       message: flags.string("message") || undefined,
       plainText: readPaths(context, "plain-text"),
+      keepSecrets: readPaths(context, "keep-secrets"),
+      restoreSecrets: readPaths(context, "restore-secrets"),
       version: readCount(context, "version"),
       force: flags.boolean("force"),
       wait: flags.boolean("wait"),
@@ -437,6 +455,19 @@ const finish = configCommand({
     const releases = await openReleases(context, name);
     if ((await releases.history({ limit: 1, ...context.callOptions })).length === 0) throw notFound(name);
     await change(context, name, { isWaiting: true, timeoutMs: 0 }, (options) => releases.finish(options));
+  },
+});
+
+const remove = configCommand({
+  name: "config delete",
+  usage: "<name>",
+  summary: "Deletes a configuration and its history",
+  details: "This cannot be undone. While instances are running, the command fails with the exit status 7.",
+  flags: [flag.boolean("force", "Delete it although instances are running; they keep their values until they restart")],
+  async run(context, name) {
+    const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: [] });
+    await releases.delete({ force: context.flags.boolean("force"), ...context.callOptions });
+    await print(context, { deleted: name }, () => lines([`Deleted ${name}.`]));
   },
 });
 
@@ -485,6 +516,7 @@ export const releaseCommands: readonly Command[] = [
   promote,
   rollback,
   finish,
+  remove,
   keygen,
   rotateKeys,
 ];

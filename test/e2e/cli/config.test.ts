@@ -1,5 +1,6 @@
 // `quorate config`: publishing, inspecting and rolling back releases, with auth enabled.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -28,6 +29,7 @@ for (const target of targets()) {
         "fallback",
         "crashing",
         "wide",
+        "unattended",
       ]);
     });
     after(() => cluster.close());
@@ -310,6 +312,23 @@ for (const target of targets()) {
       assert((await run("deploy", ["get", name, path.replaceAll('"', "")])).stderr.includes(`write '${path}'`));
       await json(["unset", name, path]);
       assert.deepEqual(await json(["get", name]), { limits: {} });
+    });
+
+    test("an application's role suffices to roll back a rejected release, and delete protects instances", async () => {
+      const { json, run, publish, waitForInstances } = cluster;
+      const name = "config/unattended";
+      await publish(name, { limit: 1 });
+      await using _strict = await startInstance(name, "a");
+      const sources = [releaseSource(cluster.app, name, { instance: "b" })];
+      await using lenient = await loadConfig({ schema: z.object({ limit: z.number() }), logger, sources });
+      const warned = once(lenient, "warning");
+      await json(["set", name, "limit=13", "--wait=false"]);
+      assert.match(String(await warned), /version 2 of .* was rolled back/);
+      await waitForInstances(name, "a 1 applied", "b 1 applied");
+      assert.equal((await run("deploy", ["delete", name])).status, 7);
+      assert.deepEqual(await json(["delete", name, "--force"]), { deleted: name });
+      await waitForInstances(name, "a 1 pending", "b 1 pending");
+      assert.equal(lenient.current.limit, 1);
     });
 
     test("diff and copy read another namespace, or another cluster through its context", async (t) => {

@@ -49,6 +49,7 @@ const rollbackSchema = named.extend({
   message: z.string(),
   baseVersion: version,
   target: z.union([z.strictObject({ to: version }), z.strictObject({ version })]),
+  secrets: z.enum(["keep", "restore"]).optional(),
 });
 
 export const configRoutes: readonly Route[] = [
@@ -119,9 +120,13 @@ export const configRoutes: readonly Route[] = [
     method: "POST",
     path: "/configs/rollback",
     async write(context) {
-      const { name, message, baseVersion, target } = validate(rollbackSchema, context.body);
+      const { name, message, baseVersion, target, secrets } = validate(rollbackSchema, context.body);
       // A canary is withdrawn by its own version. Anything else replaces the stable release that the user saw.
-      const options = { version: baseVersion, ...target, message: message || undefined };
+      const decision = {
+        keepSecrets: secrets === "keep" ? ["*"] : [],
+        restoreSecrets: secrets === "restore" ? ["*"] : [],
+      };
+      const options = { version: baseVersion, ...target, ...decision, message: message || undefined };
       return unlessRejected(await open(context, name).rollback({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },

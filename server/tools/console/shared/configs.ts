@@ -103,4 +103,6 @@ export interface RollbackRequest {
   readonly baseVersion: number;
   /** The version to restore, or else the release in progress to withdraw. */
   readonly target: { readonly to: number } | { readonly version: number };
+  /** What becomes of the secrets that have changed since. Without it, such a secret fails the request. */
+  readonly secrets?: "keep" | "restore" | undefined;
 }

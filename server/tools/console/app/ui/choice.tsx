@@ -3,7 +3,8 @@ import type { JSX } from "preact";
 export interface ChoiceProps<Value extends string> {
   readonly label: string;
   readonly options: readonly { readonly value: Value; readonly title: string }[];
-  readonly value: Value;
+  /** `undefined` selects none. */
+  readonly value: Value | undefined;
   onChange(value: Value): void;
 }
 
@@ -25,7 +26,8 @@ export function Choice<Value extends string>({ label, options, value, onChange }
   );
 }
 
-export interface SelectProps<Value extends string> extends Pick<ChoiceProps<Value>, "value" | "onChange"> {
+export interface SelectProps<Value extends string> extends Pick<ChoiceProps<Value>, "onChange"> {
+  readonly value: Value;
   /** The title of each value. */
   readonly options: { readonly [Option in Value]: string };
   readonly label?: string;

@@ -2,7 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, generateEncryptionKey, loadConfig, releaseSource } from "../../../../../recipes/index.ts";
+import {
+  ConfigReleases,
+  generateEncryptionKey,
+  loadConfig,
+  openSession,
+  releaseSource,
+} from "../../../../../recipes/index.ts";
 import { connect } from "../../../../../sdk/index.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
 import { waitFor } from "../../../../support/wait.ts";
@@ -90,8 +96,14 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   ignoreStatus(errors, 409);
   await confirm("Close");
 
-  await shop.publish({ limit: 13, token: "***" }, { canary: { labels: { id: "a" } } });
-  await page.getByRole("row", { name: /^a Canary.*Rejected.*<b>unlucky<\/b>/ }).waitFor();
+  await page.getByRole("row", { name: /^3 Rolled back.*<b>unlucky<\/b>/ }).waitFor();
+  // A canary that crashes fails the release, but only a publisher rolls that back.
+  const session = await openSession(client);
+  const sources = [releaseSource(client, name, { instance: "c", encryptionKeys, session })];
+  await using _c = await loadConfig({ schema: z.object({}), logger, sources });
+  await shop.publish({ limit: 13, token: "***" }, { canary: { instances: ["c"] } });
+  await session.close();
+  await page.getByText(/c disappeared without shutting down/).waitFor();
   assert(await page.getByRole("button", { name: "Promote" }).isDisabled());
   await expectAccessible(page);
 
@@ -120,6 +132,9 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await confirm("Close");
   await click("Restore version 2");
   await dialog.getByRole("row", { name: "limit 4 1" }).waitFor();
+  await confirm("Restore");
+  await confirm("Restore the old secrets");
+  ignoreStatus(errors, 400);
   await confirm("Restore");
   await waitFor("the restored values arrive", () => b.current.token === "hunter2");
 });

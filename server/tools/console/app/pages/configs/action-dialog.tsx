@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import type { PromoteRequest, RollbackRequest } from "../../../shared/configs.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
+import { Choice } from "../../ui/choice.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
 import { ErrorNotice } from "../../ui/notice.tsx";
@@ -31,6 +32,8 @@ const text = texts({
       done: "Restored",
     },
     reason: "Reason",
+    secrets: "Secrets have changed since that version",
+    decisions: { keep: "Keep the present secrets", restore: "Restore the old secrets" },
     cancel: "Cancel",
   },
   zh: {
@@ -53,9 +56,14 @@ const text = texts({
       done: "已恢复",
     },
     reason: "原因",
+    secrets: "机密在该版本之后已更改",
+    decisions: { keep: "保留当前机密", restore: "恢复旧机密" },
     cancel: "取消",
   },
 });
+
+const decisions = ["keep", "restore"] as const;
+type Decision = (typeof decisions)[number];
 
 export interface Action {
   readonly kind: "promote" | "withdraw" | "restore";
@@ -74,13 +82,22 @@ export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.
   const { kind, version, stableVersion } = action;
   const [message, setMessage] = useState("");
   const { isBusy, error, send } = useMutation();
+  const [secrets, setSecrets] = useState<Decision>();
+  // Only the server can compare the secrets, so the choice appears once it has rejected a request without one.
+  const needsDecision = secrets !== undefined || (error?.message.includes("`keepSecrets`") ?? false);
   const t = text();
   const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
     const target = kind === "restore" ? { to: version } : { version };
     const isDone = await (kind === "promote"
       ? send("/configs/promote", { name, version } satisfies PromoteRequest)
-      : send("/configs/rollback", { name, message, baseVersion: stableVersion, target } satisfies RollbackRequest));
+      : send("/configs/rollback", {
+          name,
+          message,
+          baseVersion: stableVersion,
+          target,
+          secrets,
+        } satisfies RollbackRequest));
     if (!isDone) return;
     toast(t[kind].done);
     onClose();
@@ -94,6 +111,14 @@ export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.
           <Field label={t.reason}>
             <input value={message} onInput={({ currentTarget }) => setMessage(currentTarget.value)} />
           </Field>
+        )}
+        {needsDecision && (
+          <Choice
+            label={t.secrets}
+            options={decisions.map((value) => ({ value, title: t.decisions[value] }))}
+            value={secrets}
+            onChange={setSecrets}
+          />
         )}
         <ErrorNotice error={error} loadedAtMs={0} />
         <div class="actions">

@@ -1,0 +1,19 @@
+// Keeps the values of a source whose keys were deleted. That is usually an accident, and the defaults are rarely fit for
+// production. Rejecting the state instead would also block the updates of the other sources.
+import type { ConfigSourceState } from "./config-sources.ts";
+import type { Slot } from "./config-validator.ts";
+
+/** Returns the state that stands for `state`, and remembers in `slot` what a deletion has kept. */
+export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourceState {
+  const { absence, revision, fallback } = state;
+  if (absence === "deleted" && slot.inEffect !== undefined && Object.keys(slot.inEffect.tree).length > 0) {
+    const { fallback: _fallback, earlier: _earlier, ...kept } = slot.inEffect;
+    const effect = "keeping its last values until it has new ones or the process restarts";
+    slot.kept = { ...kept, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };
+    return { ...slot.kept, revision };
+  }
+  if (slot.kept === undefined) return state;
+  // The instance reports the version that publishers expect of it, or they would wait for it.
+  if (absence === "unreleased") return { ...slot.kept, revision, release: state.release! };
+  return fallback === undefined ? state : { ...state, fallback: keepIfDeleted(slot, fallback) };
+}

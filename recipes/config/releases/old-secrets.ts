@@ -1,0 +1,95 @@
+// Keeps an old secret from going live unnoticed. A password is often changed because the old one has leaked or no
+// longer works, so only the caller can decide whether earlier values come with their secrets.
+import { isDeepStrictEqual } from "node:util";
+import type { SourceProblem } from "../config-sources.ts";
+import {
+  type ConfigTree,
+  findPaths,
+  masked,
+  mergeTrees,
+  type Path,
+  PathPatterns,
+  valueAt,
+  withValueAt,
+} from "../config-tree.ts";
+import { isEncrypted, type Keyring, unmask } from "./release-secrets.ts";
+import type { RollbackOptions } from "./release-types.ts";
+import type { DraftContext } from "./release-validation.ts";
+
+const secretPaths = (values: ConfigTree, secrets: PathPatterns): Path[] =>
+  findPaths(values, (value, path) => isEncrypted(value) || secrets.has(path));
+
+/** Returns the secrets of `earlier` that `stable` does not have. One that cannot be decrypted counts as different. */
+export async function findOldSecrets(
+  keyring: Keyring,
+  earlier: ConfigTree,
+  stable: ConfigTree,
+  secrets: PathPatterns,
+): Promise<Path[]> {
+  const { tree: before } = await keyring.decrypt(earlier);
+  const { tree: now } = await keyring.decrypt(stable);
+  const present = secretPaths(stable, secrets);
+  return secretPaths(earlier, secrets).filter((path) => {
+    // A secret that was only renamed is still live.
+    const candidates = valueAt(now, path) === undefined ? present : [path];
+    return !candidates.some((other) => isDeepStrictEqual(valueAt(before, path), valueAt(now, other)));
+  });
+}
+
+/** Returns the values that a rollback to `earlier` publishes. Each old secret needs a decision of the caller. */
+export async function decideOldSecrets(
+  { keyring, snapshot }: DraftContext,
+  earlier: ConfigTree,
+  secrets: PathPatterns,
+  { keepSecrets = [], restoreSecrets = [] }: RollbackOptions,
+): Promise<{ readonly values: ConfigTree; readonly problems: readonly SourceProblem[] }> {
+  const stable = snapshot.current.stable?.values ?? {};
+  const [kept, restored] = [new PathPatterns(keepSecrets), new PathPatterns(restoreSecrets)];
+  const problems: SourceProblem[] = [];
+  let values = earlier;
+  for (const path of await findOldSecrets(keyring, earlier, stable, secrets)) {
+    if (restored.has(path)) continue;
+    const isInArray = path.some((_, depth) => Array.isArray(valueAt(earlier, path.slice(0, depth))));
+    if (!kept.has(path)) problems.push({ path, message: undecided });
+    else if (valueAt(stable, path) === undefined && !isInArray) values = withValueAt(values, path, undefined);
+    else values = withValueAt(values, path, masked);
+  }
+  // The merge drops the properties that are `undefined`.
+  const unmasked = unmask(mergeTrees([values]), secrets, stable);
+  const message = "the secret cannot be kept, because its array element differs; publish the values instead";
+  return {
+    values: unmasked.tree,
+    problems: [...problems, ...unmasked.problems.map(({ path }) => ({ path, message }))],
+  };
+}
+
+const undecided =
+  "the secret has changed since that version; add its path to `keepSecrets` (--keep-secrets) to keep the present " +
+  "value, or to `restoreSecrets` (--restore-secrets) to make the old one live again";
+
+/** Finds the secrets that new values would set back to what a later release has replaced, as a stale file does. */
+export async function findStaleSecrets(
+  { keyring, snapshot }: DraftContext,
+  plain: ConfigTree,
+  restoreSecrets: readonly string[],
+): Promise<SourceProblem[]> {
+  const { stable } = snapshot.current;
+  const { tree: now } = await keyring.decrypt(stable?.values ?? {});
+  const restored = new PathPatterns(restoreSecrets);
+  const problems: SourceProblem[] = [];
+  for (const { path, version, value } of snapshot.secrets.secrets) {
+    const given = valueAt(plain, path);
+    // The secret of a release that was just rolled back is newer than the stable one, and the next attempt repeats it.
+    if (version > (stable?.previous ?? 0) || restored.has(path)) continue;
+    if (given === undefined || valueAt(now, path) === undefined || isDeepStrictEqual(given, valueAt(now, path)))
+      continue;
+    const old = valueAt((await keyring.decrypt(withValueAt({}, path, value))).tree, path);
+    if (!isDeepStrictEqual(given, old)) continue;
+    const remedy = `write "${masked}" to keep the present value, or add the path to \`restoreSecrets\` (--restore-secrets)`;
+    problems.push({
+      path,
+      message: `the secret had this value in version ${version}, and has changed since; ${remedy}`,
+    });
+  }
+  return problems;
+}

@@ -1,0 +1,175 @@
+// Tests of what instances do on their own: rolling back without a publisher, and surviving a deletion.
+import assert from "node:assert/strict";
+import {
+  ConfigReleases,
+  type ConfigSource,
+  type ConfigTree,
+  clusterSource,
+  defaultsSource,
+  listConfigs,
+  loadConfig,
+  type ReleaseSourceOptions,
+  releaseSource,
+} from "../../recipes/index.ts";
+import type { Client, StandardSchema } from "../../sdk/index.ts";
+import { simulate } from "../support/simulation.ts";
+import { sleep } from "../support/wait.ts";
+import { assertFails, silent } from "./releases-support.ts";
+
+const name = "shop";
+
+/** Starts an instance that rejects the values whose `breaks` is its ID. It has no JSON Schema, which needs a thread. */
+async function load(id: string, ...sources: readonly ConfigSource[]) {
+  const validate = (value: unknown) =>
+    (value as ConfigTree)["breaks"] === id ? { issues: [{ message: "broken" }] } : { value: value as ConfigTree };
+  const schema: StandardSchema<ConfigTree> = { "~standard": { version: 1, vendor: "test", validate } };
+  const config = await loadConfig({ schema, sources: [defaultsSource({ n: 0 }), ...sources], logger: silent });
+  const [seen, warnings]: [unknown[], string[]] = [[config.current["n"]], []];
+  config.on("change", (next) => seen.push(next["n"]));
+  config.on("warning", ({ message }) => warnings.push(message));
+  return { config, seen, warnings };
+}
+
+const start = (client: Client, id: string, options: ReleaseSourceOptions = {}) =>
+  load(id, releaseSource(client, name, { instance: id, ...options }));
+
+const states = async (shop: ConfigReleases) =>
+  (await shop.history()).map(({ version, state }) => `${version} ${state}`);
+
+simulate("a rejected release is rolled back although no publisher waits", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, name);
+  await shop.publish({ n: 1 });
+  const [a, b] = [await start(await connect(), "a"), await start(await connect(), "b")];
+  await shop.publish({ n: 2, breaks: "a" });
+  await sleep(1000);
+  assert.deepEqual([a.seen, b.seen], [[1], [1, 2, 1]]);
+  assert.match(b.warnings.join(), /version 2 of shop was rolled back: a rejected it/);
+  await a.config.close();
+  assert.deepEqual((await start(await connect(), "late", { report: false })).seen, [1]);
+
+  assert.deepEqual([(await shop.get())?.values, (await listConfigs(client))[0]?.stable?.version], [{ n: 1 }, 1]);
+  assert.deepEqual(await states(shop), ["2 rolledBack", "1 released"]);
+  assert.match((await shop.status()).summary, /^version 1 is stable and runs on 1 of 1.*2 was rolled back: a rejected/);
+  await shop.set({ more: true }, { wait: true });
+  assert.deepEqual([b.config.current, b.seen], [{ n: 1, more: true }, [1, 2, 1, 1]]);
+  assert.deepEqual(await states(shop), ["3 released", "2 rolledBack", "1 released"]);
+});
+
+simulate("a canary and a promoted release are rolled back without a publisher, and only once", async ({ connect }) => {
+  const shop = new ConfigReleases(await connect(), name);
+  for (const n of [-1, 1]) await shop.publish({ n });
+  const [a, b] = [await start(await connect(), "a"), await start(await connect(), "b")];
+  await shop.publish({ n: 2, breaks: "a" }, { canary: { percent: 100 } });
+  await sleep(1000);
+  await shop.publish({ n: 3, breaks: "b" }, { canary: { instances: ["a"] } });
+  await sleep(1000);
+  await shop.promote();
+  await sleep(1000);
+  const { version, stableVersion } = await shop.rollback({ wait: true });
+  assert.deepEqual([version, stableVersion, a.seen, b.seen], [4, 2, [1, 3, 1], [1, 2, 1]]);
+  assert.deepEqual(await states(shop), ["4 rolledBack", "3 rolledBack", "2 released", "1 released"]);
+});
+
+simulate("without a publisher, only a failure during the bake time rolls a release back", async ({ connect }) => {
+  const shop = new ConfigReleases(await connect(), name);
+  await shop.publish({ n: 1 });
+  let isHealthy = true;
+  const a = await start(await connect(), "a", { check: { run: () => isHealthy, interval: 100, failureThreshold: 1 } });
+  for (const [n, failsAfterMs] of [
+    [2, 1000],
+    [3, 4000],
+  ] as const) {
+    isHealthy = true;
+    await sleep(500);
+    await shop.publish({ n, breaks: "new code" }, { bakeTime: "3s" });
+    await sleep(failsAfterMs);
+    isHealthy = false;
+    await sleep(500);
+  }
+  const late = await start(await connect(), "new code");
+  await sleep(1000);
+  assert.deepEqual([a.seen, late.seen, (await shop.get())?.version], [[1, 2, 1, 3], [1], 3]);
+});
+
+simulate(
+  "set does not build on a release that is rolled back during the call",
+  async ({ connect, start: startClient }) => {
+    const shop = new ConfigReleases(await connect(), name);
+    await shop.publish({ n: 1 });
+    let isHealthy = true;
+    await start(await connect(), "a", { check: { run: () => isHealthy, interval: 100, failureThreshold: 1 } });
+    await sleep(500);
+    await shop.publish({ n: 2 }, { bakeTime: "1m" });
+    await sleep(500);
+    const slow = await startClient();
+    const write = slow.faults.holdRequest("KV/Txn");
+    const setting = assertFails(
+      new ConfigReleases(slow.client, name).set({ more: true }),
+      "CONFLICT",
+      /expected version 2/,
+    );
+    await write.reached;
+    isHealthy = false;
+    await sleep(500);
+    await Promise.all([write.release(), setting]);
+  },
+);
+
+simulate("instances keep their values when a configuration is deleted, until it has a release", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, name);
+  await shop.publish({ n: 1 });
+  const [a, b] = [await start(await connect(), "a"), await start(await connect(), "b")];
+  await client.kv.delete({ prefix: `${name}/` });
+  await sleep(1000);
+  assert.deepEqual([a.seen, a.config.releases, a.warnings.length], [[1], { shop: 1 }, 1]);
+  assert.match(a.warnings[0]!, /were deleted; keeping its last values/);
+  for (const canary of [{ instances: ["a"] }, undefined]) {
+    assert.equal((await shop.publish({ n: 2, breaks: "a" }, { canary, wait: true })).state, "rolledBack");
+    await sleep(1000);
+  }
+  await shop.publish({ n: 3 }, { wait: true });
+  assert.deepEqual(
+    [a.seen, b.seen],
+    [
+      [1, 3],
+      [1, 2, 1, 3],
+    ],
+  );
+});
+
+simulate("delete needs force while instances run, and deletes only its own keys", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, name);
+  await assertFails(shop.delete(), "NOT_FOUND", /check the name/);
+  for (const n of [1, 2]) await shop.publish({ n });
+  const nested = new ConfigReleases(client, `${name}/releases/eu`);
+  await nested.publish({ n: 9 });
+  const a = await start(client, "a");
+  await assertFails(shop.delete(), "FAILED_PRECONDITION", /in use by a/);
+  await shop.delete({ force: true });
+  await sleep(1000);
+  assert.deepEqual([a.seen, a.warnings.length, await shop.history()], [[2], 1, []]);
+  assert.deepEqual((await nested.get())?.values, { n: 9 });
+  await a.config.close();
+  await Promise.all([shop.delete(), nested.delete()]);
+  assert.equal(await client.kv.count({ prefix: name }), 0);
+});
+
+simulate("plain keys that are deleted together keep their values, and block no other source", async ({ connect }) => {
+  const client = await connect();
+  await Promise.all([client.kv.put("doc", '{"d": 1}'), client.kv.put("app/n", "1"), client.kv.put("app/m", "1")]);
+  const sources = [{ key: "doc" }, { prefix: "app/" }, { prefix: "more/" }].map((keys) => clusterSource(client, keys));
+  const { config, warnings } = await load("a", ...sources);
+  await client.kv.delete({ prefix: "app/" });
+  await client.kv.delete("doc");
+  await client.kv.put("more/x", "1");
+  await sleep(1000);
+  assert.deepEqual([config.current, warnings.length], [{ d: 1, n: 1, m: 1, x: 1 }, 2]);
+  await client.kv.delete("more/x");
+  await client.kv.put("app/", "");
+  await sleep(1000);
+  assert.deepEqual(config.current, { d: 1, n: 0 });
+  assert.match(warnings[2]!, /the last key under more\/ was deleted/);
+});
