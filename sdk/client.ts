@@ -187,7 +187,7 @@ export class Client
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
     this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs);
     this.#watchLogger = childLogger(this.#logger, { part: "watch" });
-    this.#mux = new WatchMux(this.#invoker, this.#watchLogger, settings);
+    this.#mux = new WatchMux(this.#invoker, this.#watchLogger, settings.connectTimeoutMs, settings.connection);
     this.#namespace = options.namespace === undefined ? empty : Uint8Array.from(keyBytes(options.namespace));
     const namespace = this.#namespace.length === 0 ? undefined : new WireNamespace(this.#namespace);
     this.kv = new Kv(this.#invoker, { namespace: this.#namespace });
@@ -631,8 +631,6 @@ function readSettings(options: ClientOptions) {
   return {
     endpoints: endpointsOf(options),
     connectTimeoutMs,
-    // A busy member may be slow to confirm a watch. An unresponsive one fails the liveness check much sooner.
-    confirmMs: 4 * deadAfterMs,
     deadlineMs: ms(options.requestTimeout, 10_000, "requestTimeout"),
     electionTimeoutMs: ms(options.electionTimeout, 1000, "electionTimeout"),
     maxAttempts,

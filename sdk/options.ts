@@ -134,7 +134,8 @@ export interface ClientOptions {
    * Detection of half-open connections. If calls or streams are open and no data has arrived for `probeAfter` (default
    * 1.25 s), the client sends a health check. After `deadAfter` (default 2.5 s) without data it closes the connection
    * and fails over. A write on a connection that was idle for `probeAfter` first waits for a health check, so that it
-   * is not lost.
+   * is not lost. The watch stream is probed and replaced within the same times, and `deadAfter` is the age up to which
+   * `staleForMs()` reports 0.
    */
   readonly liveness?:
     | { readonly probeAfter?: Duration | undefined; readonly deadAfter?: Duration | undefined }

@@ -180,7 +180,7 @@ export class Config<T>
     return changed.filter((path) => this.#restartRequired.touches(path)).map(pathText);
   }
 
-  /** Milliseconds since all live sources were last connected; 0 while they are connected. */
+  /** Milliseconds since every update of the live sources was last known to be applied or rejected; 0 while that holds. */
   staleForMs(): number {
     return Math.max(0, ...[...this.#feeds.values()].map((feed) => feed.staleForMs()));
   }

@@ -33,10 +33,11 @@ export class LeaderWatch
   /** @internal */
   constructor(client: Client, name: string, signal: AbortSignal | undefined) {
     this.#name = name;
-    this.#watch = client.watch({ prefix: queuePrefix(name) }, { snapshot: true, codec: lenientText, signal });
+    const options = { snapshot: true, codec: lenientText, acknowledge: true, signal };
+    this.#watch = client.watch({ prefix: queuePrefix(name) }, options);
   }
 
-  /** Milliseconds since the watch was last connected; 0 while it is connected. */
+  /** Milliseconds since the last change that was read was known to be the latest; 0 while it is. */
   staleForMs(): number {
     return this.#watch.staleForMs();
   }
@@ -47,7 +48,9 @@ export class LeaderWatch
       const { done, value: batch } = await this.#watch.next();
       if (done === true) return { done, value: undefined };
       this.#apply(batch);
+      if (this.#changes.length === 0) this.#watch.acknowledge();
     }
+    if (this.#changes.length === 1) this.#watch.acknowledge();
     return { done: false, value: this.#changes.shift()! };
   }
 

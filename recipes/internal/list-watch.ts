@@ -11,6 +11,7 @@ import {
   type WatchBatch,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
+import { ageMsOf, type Instant, instantOf } from "../../sdk/internal/instant.ts";
 import { backoff, isRetryable, waitForCluster } from "./waiting.ts";
 
 export interface ListWatchOptions<T> {
@@ -39,8 +40,8 @@ export class ListWatch<T> {
   #onFirst!: () => void;
   #onNever!: (error: Error) => void;
   #watch: Watch<T> | undefined;
-  /** When the watch failed; `undefined` while it is running. */
-  #brokenSinceMs: number | undefined;
+  /** When the state was last known to be current, from a failure of the watch until its successor has delivered. */
+  #currentBeforeFailure: Instant | undefined;
 
   constructor(client: Client, options: ListWatchOptions<T>) {
     this.#client = client;
@@ -65,8 +66,8 @@ export class ListWatch<T> {
 
   /** Milliseconds since the state was last known to be up to date; 0 while it is. */
   staleForMs(): number {
-    const brokenMs = this.#brokenSinceMs === undefined ? 0 : this.#client.clock.nowMs() - this.#brokenSinceMs;
-    return Math.max(brokenMs, this.#watch?.staleForMs() ?? 0);
+    if (this.#currentBeforeFailure !== undefined) return ageMsOf(this.#client.clock, this.#currentBeforeFailure);
+    return this.#watch?.staleForMs() ?? 0;
   }
 
   /** Whether this client saw an outage of the cluster so recently that it can explain an expired lease. */
@@ -90,14 +91,15 @@ export class ListWatch<T> {
     const { range, codec, select, onBatch, onError, onEnd } = this.#options;
     const selection = select === undefined ? {} : { select };
     for (let attempt = 1; !signal.aborted; attempt++) {
-      const watch = this.#client.watch(range, { codec, snapshot: true, ref: false, ...selection });
+      const watch = this.#client.watch(range, { codec, snapshot: true, ref: false, acknowledge: true, ...selection });
       this.#watch = watch;
       try {
         for await (const batch of watch) {
           attempt = 1;
-          this.#brokenSinceMs = undefined;
           const handling = onBatch(batch);
           if (handling instanceof Promise) await handling;
+          watch.acknowledge();
+          this.#currentBeforeFailure = undefined;
           this.#onFirst();
         }
         return signal.aborted ? undefined : onEnd();
@@ -105,7 +107,7 @@ export class ListWatch<T> {
         if (signal.aborted) return;
         if ((error as QuorateError).code === "CLOSED") return onEnd();
         // The SDK retries transient errors itself, so this is a revoked permission or a store mismatch.
-        this.#brokenSinceMs ??= this.#client.clock.nowMs();
+        this.#currentBeforeFailure ??= instantOf(this.#client.clock, watch.staleForMs());
         if (!isRetryable(error)) this.#onNever(error as QuorateError);
         onError(error as QuorateError);
         await backoff(this.#client, attempt + 3, signal, { ref: false });

@@ -147,6 +147,16 @@ export class Connection {
     return this.#closeCause === undefined;
   }
 
+  /** Increases whenever data arrives. */
+  get bytesRead(): number {
+    return this.#transport.bytesRead;
+  }
+
+  /** See {@link Transport.watchBytesRead}. */
+  get watchBytesRead(): number {
+    return this.#transport.watchBytesRead ?? 0;
+  }
+
   /** Makes a unary call. Rejects with a {@link CallFailure}. */
   unary(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     if (!this.isUsable) return Promise.reject(this.#notSent());

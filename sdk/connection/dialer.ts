@@ -92,6 +92,8 @@ export interface Dialed {
   readonly socket: Socket;
   /** Returns the server's current limit of concurrent streams. */
   readonly maxStreams: () => number;
+  /** See `Transport.watchBytesRead`. */
+  readonly watchData: { readonly bytesRead: number };
 }
 
 /**
@@ -111,6 +113,7 @@ export function dial(
   const proxy = "host" in address.target ? options.proxy : undefined;
   const connecting = new AbortController();
   let socket: Socket | undefined;
+  const watchData = { bytesRead: 0 };
   let socketError: Error | undefined;
   let goaway: string | undefined;
   let hasSession = false;
@@ -135,7 +138,7 @@ export function dial(
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
       onSession(ready, (session) => {
         hasSession = true;
-        adjustRequests(session);
+        adjustRequests(session, watchData);
         onStreamLimit(session, (limit) => {
           maxStreams = limit;
         });
@@ -187,7 +190,7 @@ export function dial(
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();
       else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
-      resolve({ channel, socket: ready, maxStreams: () => maxStreams });
+      resolve({ channel, socket: ready, maxStreams: () => maxStreams, watchData });
     };
     const onState = (): void => {
       const state = channel.getConnectivityState(false);

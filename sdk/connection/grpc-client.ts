@@ -149,6 +149,7 @@ class GrpcClient implements Transport {
   readonly #socket: Dialed["socket"];
   readonly #maxStreams: Dialed["maxStreams"];
   readonly #clock: Clock;
+  readonly #watchData: Dialed["watchData"];
   readonly #url: string;
   readonly #factory: ClientFactory<RecordOption>;
   readonly #messageTypes: ConnectionOptions["messageTypes"];
@@ -156,12 +157,13 @@ class GrpcClient implements Transport {
   readonly #streamStubs = new Map<string, Stub>();
   readonly #pipeline: Pipeline | undefined;
 
-  constructor({ channel, socket, maxStreams }: Dialed, url: string, options: ConnectionOptions) {
+  constructor({ channel, socket, maxStreams, watchData }: Dialed, url: string, options: ConnectionOptions) {
     const { clock, middleware = [], messageTypes } = options;
     this.#channel = channel;
     this.#socket = socket;
     this.#maxStreams = maxStreams;
     this.#clock = clock;
+    this.#watchData = watchData;
     this.#url = url;
     // nice-grpc runs the middleware that was added last first.
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
@@ -188,6 +190,10 @@ class GrpcClient implements Transport {
       url: this.#url,
       maxReceiveBytes,
     });
+  }
+
+  get watchBytesRead(): number {
+    return this.#watchData.bytesRead;
   }
 
   get bytesRead(): number {

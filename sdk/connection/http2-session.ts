@@ -16,6 +16,8 @@ export function onSession(socket: Socket, listener: (session: ClientHttp2Session
   });
 }
 
+const watchPath = "/etcdserverpb.Watch/Watch";
+
 let hasWarned = false;
 
 /** Warns once that {@link onSession} found nothing, which another runtime or a later Node.js may cause. */
@@ -49,13 +51,16 @@ export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams
  *
  * Also adds a gRPC `content-type` to the trailers of unary calls. Without it, a status that follows response headers
  * cannot be told from one that grpc-js generates.
+ *
+ * @param watchData Counts the data of watch streams as it arrives. On a slow link, one message may outlast any timeout.
  */
-export function adjustRequests(session: ClientHttp2Session): void {
+export function adjustRequests(session: ClientHttp2Session, watchData: { bytesRead: number }): void {
   const request = session.request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);
     const isUnary = headers?.["grpc-timeout"] !== undefined;
     if (isUnary) return stream.once("trailers", (trailers) => (trailers["content-type"] ??= "application/grpc"));
+    if (headers?.[":path"] === watchPath) stream.on("data", (chunk: Buffer) => (watchData.bytesRead += chunk.length));
     const write = stream.write.bind(stream);
     stream.write = (chunk: Uint8Array, onWritten?: unknown) => {
       if (typeof onWritten === "function") process.nextTick(onWritten);

@@ -25,6 +25,8 @@ export interface Transport {
   readonly bytesRead: number;
   /** How many concurrent calls and streams it can carry. At most the server's limit of streams. */
   readonly maxStreams: number;
+  /** Increases whenever data arrives on a watch stream, if the transport can tell before a message is complete. */
+  readonly watchBytesRead?: number;
   unary(request: UnaryRequest): PendingCall;
   /** Opens a bidirectional stream. */
   stream(

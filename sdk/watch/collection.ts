@@ -115,7 +115,7 @@ export class Collection<T = string>
     return this.#items.entries();
   }
 
-  /** Milliseconds since the watch was disconnected; 0 while it is connected. */
+  /** Milliseconds since the entries were last known to be current; 0 while they are. See {@link Watch.staleForMs}. */
   staleForMs(): number {
     return this.#watch.staleForMs();
   }

@@ -1,24 +1,35 @@
-// Tracks for how long a watch has not been current, and when the cause was last an outage of the cluster.
+// Tracks when a watch was last known to be current, and when the cause of a gap was last an outage of the cluster.
+//
+// Staleness is computed from the age of that evidence whenever it is read. It therefore needs no timer or callback to have
+// run, and is correct in the first statement after a process was paused.
 import type { Clock } from "../internal/clock.ts";
+import { ageMsOf, type Instant, instantOf, laterOf } from "../internal/instant.ts";
 
 /** A shorter interruption is a reconnect or a leader change, which no lease notices. */
 const minOutageMs = 1000;
 
 export class Staleness {
   readonly #clock: Clock;
-  /** Undefined while the watch is connected. */
-  #staleSinceMs: number | undefined;
-  /** When the stream failed. Unlike `#staleSinceMs`, it ignores pauses and listings. */
+  readonly #maxAgeMs: number;
+  readonly #startedAt: Instant;
+  /** The reader has every change that was made before this time. */
+  #currentAt: Instant | undefined;
+  #isAttached = false;
+  /** When the stream failed. Pauses and listings do not count. */
   #interruptedSinceMs: number | undefined;
   #outageEndMs = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Clock) {
+  /** @param maxAgeMs For how long evidence keeps an attached watch current. */
+  constructor(clock: Clock, maxAgeMs: number) {
     this.#clock = clock;
-    this.#staleSinceMs = clock.nowMs();
+    this.#maxAgeMs = maxAgeMs;
+    this.#startedAt = instantOf(clock);
   }
 
   get staleForMs(): number {
-    return this.#staleSinceMs === undefined ? 0 : this.#clock.nowMs() - this.#staleSinceMs;
+    const ageMs = ageMsOf(this.#clock, this.#currentAt ?? this.#startedAt);
+    const isCurrent = this.#isAttached && this.#currentAt !== undefined && ageMs <= this.#maxAgeMs;
+    return isCurrent ? 0 : Math.max(1, ageMs);
   }
 
   /** 0 during an outage, and `Infinity` if there has been none. */
@@ -27,14 +38,19 @@ export class Staleness {
     return nowMs - (this.#interruptedSinceMs ?? nowMs) >= minOutageMs ? 0 : nowMs - this.#outageEndMs;
   }
 
-  onLive(): void {
+  /** @param at When the request that produced the evidence was sent. Its response may have waited for any time. */
+  onCurrent(at: Instant): void {
+    this.#currentAt = laterOf(this.#currentAt, at);
+  }
+
+  onAttached(): void {
     if (this.sinceOutageMs === 0) this.#outageEndMs = this.#clock.nowMs();
     this.#interruptedSinceMs = undefined;
-    this.#staleSinceMs = undefined;
+    this.#isAttached = true;
   }
 
   onDetached(): void {
-    this.#staleSinceMs ??= this.#clock.nowMs();
+    this.#isAttached = false;
   }
 
   onInterrupted(): void {

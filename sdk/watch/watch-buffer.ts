@@ -1,5 +1,6 @@
 // Buffers the batches that a watch has received but not yet delivered. watch.ts handles overflow.
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
+import type { Instant } from "../internal/instant.ts";
 import type { Header } from "../keys/key-value.ts";
 import { keyIdentity } from "../keys/keys.ts";
 
@@ -14,6 +15,8 @@ export interface RawBatch {
   readonly isFullState: boolean;
   /** Header of the response with the newest event; undefined if the batch came from a range read. */
   readonly header: Header | undefined;
+  /** A reader that has this batch has every change that was made before this time. */
+  currentAt?: Instant | undefined;
 }
 
 /** A limit in bytes in addition to the limit in events, because values may be large. */
@@ -43,6 +46,10 @@ export class WatchBuffer {
     return this.#events;
   }
 
+  get last(): RawBatch | undefined {
+    return this.#batches.at(-1);
+  }
+
   push(batch: RawBatch): void {
     this.#batches.push(batch);
     this.#count(batch, 1);
@@ -60,7 +67,9 @@ export class WatchBuffer {
     const newest = new Map<string, Event>();
     let kind: BatchKind = "progress";
     let isFullState = false;
+    let currentAt: Instant | undefined;
     for (const batch of this.#batches) {
+      currentAt = batch.currentAt ?? currentAt;
       if (batch.kind === "resync" || kind === "progress") kind = batch.kind;
       if (batch.isFullState) {
         isFullState = true;
@@ -78,7 +87,7 @@ export class WatchBuffer {
     this.#batches = [];
     this.#events = 0;
     this.#bytes = 0;
-    this.push({ kind, revision, events, isFullState, header });
+    this.push({ kind, revision, events, isFullState, header, currentAt });
   }
 
   #count(batch: RawBatch, sign: 1 | -1): void {

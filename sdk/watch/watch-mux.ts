@@ -1,12 +1,6 @@
 // Multiplexes all watches of a client on one gRPC stream. If the stream fails or its member is unavailable, it opens a
 // new one and recreates each watch at its next revision.
-import {
-  type WatchCreateRequest,
-  WatchRequest,
-  type WatchRequest as WatchRequestType,
-  WatchResponse,
-} from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Event } from "../../proto/gen/mvccpb/kv.ts";
+import { WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { watchMethod } from "../call/methods.ts";
 import { permissionsOfWatch } from "../call/required-permissions.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
@@ -16,38 +10,11 @@ import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.
 import type { StreamCall } from "../connection/stream-call.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep, type Timer } from "../internal/clock.ts";
-import { type Header, toHeader } from "../keys/key-value.ts";
+import { repeat, sleep, type Timer } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
-
-/** The callbacks through which the multiplexer drives a watch. */
-export interface MuxWatcher {
-  /** Returns the create request for the watch's current position. */
-  createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment">;
-  /** The member has confirmed the watch. `revision` is the member's current revision. */
-  onCreated(revision: bigint): void;
-  /** The stream failed. The watch stays attached and is recreated on the next stream. */
-  onInterrupted(): void;
-  /** Receives the events of complete revisions, in order. */
-  onEvents(events: readonly Event[], header: Header): void;
-  /** Every event up to and including the header's revision was received. */
-  onProgress(header: Header): void;
-  /** The requested revision has been compacted. The watch is now detached. */
-  onCompacted(compactRevision: bigint): void;
-  /** The watch failed permanently and is now detached. */
-  onFailed(error: QuorateError): void;
-}
-
-interface Attached {
-  readonly watcher: MuxWatcher;
-  isCreated: boolean;
-  /** The requested start revision; 0 for the next revision. */
-  startRevision: bigint;
-  /** When the create request was sent on the current stream. */
-  requestedMs: number;
-  /** Events of a fragmented response, collected until the last fragment. */
-  fragments: Event[];
-}
+import { ListingLimiter } from "./listing-limiter.ts";
+import { type LivenessTimes, type StreamActivity, StreamLiveness } from "./stream-liveness.ts";
+import { type MuxWatcher, WatchStream } from "./watch-stream.ts";
 
 interface OpenStream {
   readonly call: StreamCall;
@@ -55,43 +22,37 @@ interface OpenStream {
   readonly token: string | undefined;
   /** The member has been checked for a store mismatch. */
   isVerified: boolean;
-  /** The IDs of the create requests without a response, oldest first, including those of watches that were detached. */
-  readonly unanswered: Set<bigint>;
+  readonly watches: WatchStream;
+  readonly ticker: Timer;
 }
 
 /** How long a stream without watches stays open. A contended lock needs a watch per acquisition, and a stream costs more. */
 const lingerMs = 1000;
 
 const restartBackoff = { initialMs: 50, maxMs: 1000 };
-/** The watch ID of responses to a progress request, which apply to all watches. */
-const everyWatch = -1n;
 
 export class WatchMux {
+  /** For how long evidence keeps a watch current. */
+  readonly maxAgeMs: number;
+  /** Separate, so that a new watch does not wait for a mass resync, nor a resync for many new watches. */
+  readonly listings = { initial: new ListingLimiter(), resync: new ListingLimiter() } as const;
   readonly #invoker: UnaryInvoker;
   readonly #logger: Logger;
   readonly #connectTimeoutMs: number;
-  readonly #confirmMs: number;
-  #confirmTimer: Timer | undefined;
+  readonly #liveness: StreamLiveness;
   #lingerTimer: Timer | undefined;
   readonly #closing = new AbortController();
-  readonly #attached = new Map<bigint, Attached>();
-  readonly #ids = new Map<MuxWatcher, bigint>();
+  readonly #attached = new Set<MuxWatcher>();
   #stream: OpenStream | undefined;
-  /** A login that the next stream waits for, because the last stream timed out. */
-  #tokenRenewal: Promise<void> | undefined;
   #isRunning = false;
   #failures = 0;
-  /**
-   * IDs are never reused, so that responses in flight for a canceled watch cannot reach a new one. 0 would let the
-   * server choose.
-   */
-  #nextId = 1n;
 
-  constructor(invoker: UnaryInvoker, logger: Logger, times: { connectTimeoutMs: number; confirmMs: number }) {
+  constructor(invoker: UnaryInvoker, logger: Logger, connectTimeoutMs: number, times: LivenessTimes) {
     this.#invoker = invoker;
     this.#logger = logger;
-    this.#connectTimeoutMs = times.connectTimeoutMs;
-    this.#confirmMs = times.confirmMs;
+    this.#connectTimeoutMs = connectTimeoutMs;
+    this.#liveness = new StreamLiveness(times);
+    this.maxAgeMs = times.deadAfterMs;
   }
 
   /** URL of the endpoint that serves the stream. */
@@ -101,21 +62,16 @@ export class WatchMux {
 
   /** Creates a server-side watch at the watcher's current position. */
   attach(watcher: MuxWatcher): void {
-    if (this.#closing.signal.aborted || this.#ids.has(watcher)) return;
-    const id = this.#nextId++;
-    this.#ids.set(watcher, id);
-    const attached: Attached = { watcher, isCreated: false, startRevision: 0n, requestedMs: 0, fragments: [] };
-    this.#attached.set(id, attached);
-    if (this.#stream !== undefined) this.#sendCreate(id, attached);
+    if (this.#closing.signal.aborted || this.#attached.has(watcher)) return;
+    this.#attached.add(watcher);
+    if (this.#stream !== undefined) this.#stream.watches.add(watcher);
     else this.#run();
   }
 
   /** Cancels the server-side watch. The watcher receives no further callbacks. */
   detach(watcher: MuxWatcher): void {
-    const id = this.#ids.get(watcher);
-    if (id === undefined) return;
-    this.#forget(id, watcher);
-    this.#send({ $case: "cancelRequest", value: { watchId: id } });
+    if (!this.#attached.delete(watcher)) return;
+    this.#stream?.watches.remove(watcher);
     if (this.#attached.size > 0) return;
     this.#lingerTimer?.cancel();
     this.#lingerTimer = this.#invoker.clock.setTimer(lingerMs, () => {
@@ -125,58 +81,20 @@ export class WatchMux {
 
   /** Requests a progress notification. The server sends one only if all watches on the stream are caught up. */
   requestProgress(): void {
-    this.#send({ $case: "progressRequest", value: {} });
+    this.#stream?.watches.requestProgress();
   }
 
   close(): void {
     this.#closing.abort();
-    this.#confirmTimer?.cancel();
     this.#lingerTimer?.cancel();
     this.#endStream();
     this.#attached.clear();
-    this.#ids.clear();
-  }
-
-  #forget(id: bigint, watcher: MuxWatcher): void {
-    this.#attached.delete(id);
-    this.#ids.delete(watcher);
   }
 
   #endStream(): void {
     this.#stream?.call.cancel();
+    this.#stream?.ticker.cancel();
     this.#stream = undefined;
-  }
-
-  #send(requestUnion: NonNullable<WatchRequestType["requestUnion"]>): void {
-    this.#stream?.call.write(WatchRequest.encode({ requestUnion }).finish());
-  }
-
-  #sendCreate(watchId: bigint, attached: Attached): void {
-    attached.isCreated = false;
-    attached.requestedMs = this.#invoker.clock.nowMs();
-    attached.fragments = [];
-    // Fragmentation keeps a very large revision within the message size limit.
-    const value = { ...attached.watcher.createRequest(), watchId, fragment: true };
-    attached.startRevision = value.startRevision;
-    this.#stream?.unanswered.add(watchId);
-    this.#send({ $case: "createRequest", value });
-    this.#expectCreated();
-  }
-
-  /** Restarts the stream if a member passes health checks but does not confirm a watch in time. */
-  #expectCreated(): void {
-    if (this.#confirmTimer !== undefined) return;
-    const stream = this.#stream;
-    this.#confirmTimer = this.#invoker.clock.setTimer(this.#confirmMs, () => {
-      this.#confirmTimer = undefined;
-      const waiting = [...this.#attached.values()].filter((attached) => !attached.isCreated);
-      if (waiting.length === 0 || this.#stream === undefined) return;
-      const oldestMs = this.#invoker.clock.nowMs() - Math.min(...waiting.map((attached) => attached.requestedMs));
-      if (this.#stream !== stream || oldestMs < this.#confirmMs) return this.#expectCreated();
-      const text = `a watch was not confirmed within ${Math.round(oldestMs)} ms`;
-      this.#tokenRenewal = this.#invoker.renewToken(this.#stream.token);
-      this.#restart(this.#stream, new CallFailure(grpcStatus.unavailable, text, "answered"));
-    });
   }
 
   /** Opens the stream unless it is already being opened. */
@@ -191,7 +109,6 @@ export class WatchMux {
 
   async #openStream(): Promise<void> {
     const { signal } = this.#closing;
-    if (this.#tokenRenewal !== undefined) await this.#tokenRenewal;
     const { clock, random } = this.#invoker;
     if (this.#failures > 0)
       await sleep(clock, backoffMs(restartBackoff, this.#failures, random), signal, { ref: false });
@@ -209,12 +126,33 @@ export class WatchMux {
           onEnd: (failure) => this.#onEnd(failure ?? streamEnded(), stream),
         },
       );
-      const stream: OpenStream = { call, ready, token, isVerified: false, unanswered: new Set() };
+      const watches = new WatchStream({
+        call,
+        clock,
+        revisionSeen: () => this.#invoker.guard.revision,
+        maxLagMs: this.maxAgeMs,
+        onCreated: (isAhead) => this.#onCreated(stream, isAhead),
+        onCanceled: (watcher, response) => this.#onCanceled(stream, watcher, response),
+        onProbeAnswered: (isLagging) => this.#liveness.onProbeAnswered(isLagging),
+      });
+      const ticker = repeat(clock, this.#liveness.tickMs, () => this.#checkLiveness(stream));
+      const stream: OpenStream = { call, ready, token, isVerified: false, watches, ticker };
       this.#stream = stream;
-      for (const [id, attached] of this.#attached) this.#sendCreate(id, attached);
+      for (const watcher of this.#attached) watches.add(watcher);
+      this.#liveness.onOpened(activityOf(stream));
     } catch (error) {
       this.#onOpenFailed(error);
     }
+  }
+
+  #checkLiveness(stream: OpenStream): void {
+    stream.watches.poll(this.#liveness.probeIntervalMs);
+    const timeout = this.#liveness.onTick(activityOf(stream));
+    if (timeout === undefined) return;
+    this.#invoker.reportTimeout(stream.token);
+    // Only a failure that counts as answered makes the pool prefer other endpoints.
+    const progress = timeout.isEndpointAtFault ? "answered" : "sent";
+    this.#onEnd(new CallFailure(grpcStatus.unavailable, timeout.reason, progress), stream);
   }
 
   #onOpenFailed(error: unknown): void {
@@ -229,7 +167,7 @@ export class WatchMux {
 
   #onEnd(failure: CallFailure, stream: OpenStream): void {
     if (this.#stream !== stream) return;
-    this.#stream = undefined;
+    this.#endStream();
     if (this.#closing.signal.aborted || this.#attached.size === 0) return;
     this.#interrupted();
     this.#failures += 1;
@@ -248,13 +186,12 @@ export class WatchMux {
   }
 
   #interrupted(): void {
-    for (const { watcher } of [...this.#attached.values()]) watcher.onInterrupted();
+    for (const watcher of [...this.#attached]) watcher.onInterrupted();
   }
 
   #failAll(error: QuorateError): void {
-    const watchers = [...this.#ids.keys()];
+    const watchers = [...this.#attached];
     this.#attached.clear();
-    this.#ids.clear();
     this.#endStream();
     for (const watcher of watchers) watcher.onFailed(error);
   }
@@ -270,30 +207,14 @@ export class WatchMux {
       this.#rejectMember(stream, error);
       return;
     }
-    if (response.watchId === everyWatch && !response.created && !response.canceled) {
-      for (const attached of this.#attached.values()) this.#onProgress(attached, response);
-      return;
-    }
-    // A rejected create request has the watch ID -1. Responses are in order, so it is the oldest unanswered one.
-    const [id = response.watchId] = response.watchId === everyWatch && response.created ? stream.unanswered : [];
-    stream.unanswered.delete(id);
-    const attached = this.#attached.get(id);
-    // The watch was canceled locally.
-    if (attached === undefined) return;
-    if (response.canceled) this.#onCanceled(id, attached, response, stream);
-    else if (response.created) this.#onCreated(attached, response, stream);
-    else if (response.events.length > 0 || attached.fragments.length > 0) this.#onEvents(attached, response);
-    else this.#onProgress(attached, response);
+    stream.watches.receive(response);
   }
 
-  #onCreated(attached: Attached, response: WatchResponse, stream: OpenStream): void {
-    attached.isCreated = true;
+  #onCreated(stream: OpenStream, isAhead: boolean): void {
     this.#invoker.pool.succeed(stream.ready.endpoint);
     this.#failures = 0;
-    const revision = response.header?.revision ?? 0n;
-    attached.watcher.onCreated(revision);
     // A member behind the watch's position is either lagging or has a different store, which it would never report.
-    if (revision < attached.startRevision - 1n && !stream.isVerified) void this.#verifyRevision(stream);
+    if (isAhead && !stream.isVerified) void this.#verifyRevision(stream);
   }
 
   async #verifyRevision(stream: OpenStream): Promise<void> {
@@ -311,33 +232,18 @@ export class WatchMux {
     this.#run();
   }
 
-  #onEvents(attached: Attached, response: WatchResponse): void {
-    attached.fragments.push(...response.events);
-    if (response.fragment) return;
-    const events = attached.fragments;
-    attached.fragments = [];
-    attached.watcher.onEvents(events, toHeader(response.header));
-  }
-
-  #onProgress(attached: Attached, response: WatchResponse): void {
-    if (attached.isCreated && response.header !== undefined) attached.watcher.onProgress(response.header);
-  }
-
-  #onCanceled(id: bigint, attached: Attached, response: WatchResponse, stream: OpenStream): void {
-    const { watcher } = attached;
+  #onCanceled(stream: OpenStream, watcher: MuxWatcher, response: WatchResponse): void {
     if (response.compactRevision > 0n) {
-      // Until the watch is canceled, the member keeps its ID and sends no progress notifications on this stream.
-      this.#send({ $case: "cancelRequest", value: { watchId: id } });
-      this.#forget(id, watcher);
+      this.detach(watcher);
       watcher.onCompacted(response.compactRevision);
       return;
     }
     const failure = failureOf(response.cancelReason);
     if (this.#isTokenStale(failure) || isTransient(failure)) {
-      this.#restart(stream, failure);
+      this.#onEnd(failure, stream);
       return;
     }
-    this.#forget(id, watcher);
+    this.detach(watcher);
     const { url } = stream.ready.endpoint.address;
     watcher.onFailed(toClientError(failure, "read", url, () => permissionsOfWatch(watcher.createRequest())));
   }
@@ -346,11 +252,11 @@ export class WatchMux {
   #isTokenStale(failure: CallFailure): boolean {
     return isTokenRejected(failure) && this.#invoker.canRenewToken;
   }
+}
 
-  #restart(stream: OpenStream, failure: CallFailure): void {
-    stream.call.cancel();
-    this.#onEnd(failure, stream);
-  }
+function activityOf({ watches, ready: { connection } }: OpenStream): StreamActivity {
+  const streamData = watches.responses + connection.watchBytesRead;
+  return { streamData, connectionBytes: connection.bytesRead, awaited: watches.awaited };
 }
 
 /** Parses a cancel reason, in which etcd formats a gRPC error: `rpc error: code = PermissionDenied desc = …`. */

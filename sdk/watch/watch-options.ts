@@ -40,11 +40,14 @@ export interface WatchOptions<T> {
   readonly signal?: AbortSignal | undefined;
   /** @internal Whether waiting for the next batch keeps the process alive. Default `true`. */
   readonly ref?: boolean | undefined;
+  /** @internal For staleness, a batch counts as read only once the reader calls `acknowledge`. Default `false`. */
+  readonly acknowledge?: boolean | undefined;
 }
 
 const optionNames = Object.keys({
   ...{ codec: true, snapshot: true, startRevision: true, only: true, previous: true, progress: true },
   ...{ resync: true, overflow: true, maxBufferedEvents: true, select: true, signal: true, ref: true },
+  acknowledge: true,
 } satisfies { readonly [Name in keyof Required<WatchOptions<unknown>>]: true });
 
 export const defaultMaxBufferedEvents = 4096;

@@ -13,6 +13,7 @@ import { CompactedError, QuorateError, type StoreMismatchError } from "../errors
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../internal/clock.ts";
+import { type Instant, instantOf, laterOf } from "../internal/instant.ts";
 import { type Codec, stringCodec } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
@@ -22,15 +23,25 @@ import type { Logger } from "../logger.ts";
 import { Staleness } from "./staleness.ts";
 import { type RawBatch, WatchBuffer } from "./watch-buffer.ts";
 import { toWatchBatch, type WatchBatch } from "./watch-event.ts";
-import type { MuxWatcher, WatchMux } from "./watch-mux.ts";
+import type { WatchMux } from "./watch-mux.ts";
 import { checkWatchOptions, defaultMaxBufferedEvents, type WatchOptions } from "./watch-options.ts";
 import { byModRevision, putEvent, WatchState } from "./watch-state.ts";
+import type { MuxWatcher } from "./watch-stream.ts";
 
 /** Shared, because creating an error would dominate the cost of closing a watch. */
 const ended = new Error("the watch has ended");
 const closed = closedError("the watch");
 
 const listBackoff = { initialMs: 50, maxMs: 1000 };
+
+type ListingQueue = keyof WatchMux["listings"];
+
+/** The keys of a range at one revision. */
+interface Listing {
+  readonly kvs: Page["kvs"];
+  readonly revision: bigint;
+  readonly requestedAt: Instant;
+}
 
 /** What a watch is doing. It is attached to the shared stream only in the phase `watching`. */
 type Phase =
@@ -83,12 +94,14 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #delivered = 0n;
   /** A batch has left the buffer but has not been delivered yet. */
   #isDecoding = false;
+  /** The batch that has left the buffer, until the reader has it or has acknowledged it. */
+  #unacknowledged: RawBatch | undefined;
 
   /** @internal */
   constructor(host: WatchHost<Watch<unknown>>, keys: KeyOrRange, options: WatchOptions<T>) {
     checkWatchOptions(options);
     this.#host = host;
-    this.#staleness = new Staleness(host.invoker.clock);
+    this.#staleness = new Staleness(host.invoker.clock, host.mux.maxAgeMs);
     this.#keys = copyOfKeys(keys);
     this.#options = options;
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T, never>);
@@ -103,6 +116,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       onInterrupted: () => this.#staleness.onInterrupted(),
       onEvents: (events, header) => this.#onEvents(events, header),
       onProgress: (header) => this.#onProgress(header),
+      onCurrent: (at) => this.#onCurrent(at),
       onCompacted: (compactRevision) => this.#onCompacted(compactRevision),
       onFailed: (error) => this.#end(error),
     };
@@ -132,11 +146,18 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   /**
-   * Milliseconds since the watch was disconnected or paused; 0 while it is connected. An unresponsive member is
-   * detected within `liveness.deadAfter`.
+   * Milliseconds since the reader was last known to have every change, or 0 if the watch is connected and that was at
+   * most `liveness.deadAfter` ago. It therefore also grows while batches remain unread, and while the process is paused.
    */
   staleForMs(): number {
     return this.#staleness.staleForMs;
+  }
+
+  /** @internal Records that the reader has applied the last batch. See {@link WatchOptions.acknowledge}. */
+  acknowledge(): void {
+    const currentAt = this.#unacknowledged?.currentAt;
+    this.#unacknowledged = undefined;
+    if (currentAt !== undefined) this.#staleness.onCurrent(currentAt);
   }
 
   /** @internal Milliseconds since the cluster was last unavailable for long enough to lose leases, or was replaced. */
@@ -217,8 +238,11 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#deliverFrom = startRevision;
       if (this.#state === undefined) this.#attach();
       else this.#startAt(startRevision, this.#state);
-    } else if (this.#state === undefined) this.#attach();
-    else this.#startNow(this.#state);
+    } else if (this.#state === undefined) {
+      // No earlier change is of interest.
+      this.#onCurrent(instantOf(this.#host.invoker.clock));
+      this.#attach();
+    } else this.#startNow(this.#state);
   }
 
   #attach(): void {
@@ -227,7 +251,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   /** Lists the current keys as the initial state and watches from the next revision. */
   #startNow(state: WatchState): void {
-    this.#list({ keysOnly: true }, (kvs, revision) => {
+    this.#list("initial", { keysOnly: true }, ({ kvs, revision }) => {
       state.setBase(kvs);
       this.#next = revision + 1n;
     });
@@ -248,7 +272,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     // Attach now unless the start may be a future revision, which only the listing can determine.
     if (startRevision <= this.#host.invoker.guard.revision + 1n) this.#attach();
     try {
-      const { kvs } = await this.#listOnce({ keysOnly: true, revision: startRevision - 1n });
+      const { kvs } = await this.#listOnce("initial", { keysOnly: true, revision: startRevision - 1n });
       if (listing !== this.#listing) return;
       state.setBase(kvs);
       this.#attach();
@@ -281,7 +305,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   #onCreated(revision: bigint): void {
-    this.#staleness.onLive();
+    this.#staleness.onAttached();
     if (this.#next === 0n) this.#next = revision + 1n;
     this.#ready.resolve();
   }
@@ -327,6 +351,13 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     }
   }
 
+  /** The evidence applies to the reader only once it has read everything that was received before. */
+  #onCurrent(at: Instant): void {
+    const unread = this.#buffer.last ?? this.#unacknowledged;
+    if (unread === undefined) this.#staleness.onCurrent(at);
+    else unread.currentAt = laterOf(unread.currentAt, at);
+  }
+
   #onCompacted(compactRevision: bigint): void {
     this.#staleness.onDetached();
     if (this.#options.resync === "error") {
@@ -347,7 +378,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #relist(kind: "snapshot" | "resync"): void {
     const state = this.#state;
     const keysOnly = kind === "resync" && this.#options.only === "delete";
-    this.#list({ keysOnly }, (kvs, revision) => {
+    this.#list(kind === "resync" ? "resync" : "initial", { keysOnly }, ({ kvs, revision }) => {
       const isFullState = kind === "snapshot" || !state!.isBaseKnown;
       const events = kind === "snapshot" ? [...kvs].sort(byModRevision).map(putEvent) : state!.advance(kvs, revision);
       if (kind === "snapshot") state?.setBase(kvs);
@@ -376,7 +407,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   /** Lists the range, retrying transient errors until the watch ends, calls `onListed`, and resumes watching. */
-  #list(options: { keysOnly: boolean }, onListed: (kvs: Page["kvs"], revision: bigint) => void): void {
+  #list(queue: ListingQueue, options: { keysOnly: boolean }, onListed: (listing: Listing) => void): void {
     const before = this.#phase;
     if (before.kind === "ended") return;
     const phase: Phase = { kind: "listing", after: before.kind === "listing" ? before.after : before.kind };
@@ -387,10 +418,11 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     void (async () => {
       for (let attempt = 1; !isOver(); attempt++) {
         try {
-          const { kvs, revision } = await this.#listOnce(options);
+          const listing = await this.#listOnce(queue, options);
           if (isOver()) return;
           this.#phase = { kind: phase.after };
-          onListed(kvs, revision);
+          onListed(listing);
+          this.#onCurrent(listing.requestedAt);
           this.#attach();
           return;
         } catch (error) {
@@ -405,16 +437,20 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     })();
   }
 
-  async #listOnce(options: { keysOnly: boolean; revision?: bigint }): Promise<{ kvs: Page["kvs"]; revision: bigint }> {
-    const kvs: Page["kvs"][number][] = [];
-    let revision = 0n;
+  #listOnce(queue: ListingQueue, options: { keysOnly: boolean; revision?: bigint }): Promise<Listing> {
+    const { invoker, context, mux } = this.#host;
     const signal = this.#ending.signal;
     const { select } = this.#options;
-    for await (const page of pagesOf(this.#host.invoker, this.#keys, this.#host.context, { ...options, signal })) {
-      for (const kv of page.kvs) if (select === undefined || select(kv.value)) kvs.push(kv);
-      revision = page.revision;
-    }
-    return { kvs, revision };
+    return mux.listings[queue].run(async () => {
+      const requestedAt = instantOf(invoker.clock);
+      const kvs: Page["kvs"][number][] = [];
+      let revision = 0n;
+      for await (const page of pagesOf(invoker, this.#keys, context, { ...options, signal })) {
+        for (const kv of page.kvs) if (select === undefined || select(kv.value)) kvs.push(kv);
+        revision = page.revision;
+      }
+      return { kvs, revision, requestedAt };
+    });
   }
 
   // --- the buffer and its reader ---
@@ -447,11 +483,13 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       const phase = this.#phase;
       const batch = phase.kind === "ended" && phase.failure === undefined ? undefined : this.#buffer.shift();
       if (batch !== undefined) {
+        this.#unacknowledged = batch;
         if (this.#buffer.isLow) this.#resume();
         this.#isDecoding = true;
         try {
           const decoded = await toWatchBatch(batch, this.#codec, this.#host.context.namespace.length);
           this.#delivered = batch.revision;
+          if (!this.#options.acknowledge) this.acknowledge();
           return { done: false, value: decoded };
         } finally {
           this.#isDecoding = false;

@@ -9,7 +9,9 @@ export async function outage(
 ): Promise<void> {
   await waitFor("the reader is connected", () => reader.staleForMs() === 0);
   await proxy.refuse();
-  await waitFor("the reader notices the outage", () => reader.staleForMs() > 1100);
+  await waitFor("the reader notices the outage", () => reader.staleForMs() > 0);
+  const ageMs = reader.staleForMs();
+  await waitFor("the outage has lasted a second", () => reader.staleForMs() > ageMs + 1100);
   await meanwhile();
   await proxy.accept();
 }

@@ -31,20 +31,20 @@ export class EndpointCache<M> {
   readonly #service: string;
   readonly #codec: Codec<EndpointRecord<M>, never>;
   readonly #ending = new AbortController();
-  readonly #isFresh: () => boolean;
+  readonly #staleForMs: () => number;
   #text: string | undefined;
   #writing: Promise<void> | undefined;
   #isFailing = false;
   readonly #touchTimer: Timer;
 
-  /** `keyPrefix` is the `instancePrefix` of the service. `isFresh` returns whether the list is currently up to date. */
+  /** `keyPrefix` is the `instancePrefix` of the service. `staleForMs` is that of the watch on the list. */
   constructor(
     folder: string,
     namespace: string,
     keyPrefix: string,
     isNested: boolean,
     codec: Codec<EndpointRecord<M>, never>,
-    isFresh: () => boolean,
+    staleForMs: () => number,
   ) {
     const service = keyPrefix.slice(0, -1);
     // A percent-encoded name never contains "+" or "@". The namespace is kept apart, because the stored keys lack it.
@@ -53,7 +53,7 @@ export class EndpointCache<M> {
     this.path = join(folder, `${name}${isNested ? "@nested" : ""}.json`);
     this.#service = service;
     this.#codec = codec;
-    this.#isFresh = isFresh;
+    this.#staleForMs = staleForMs;
     this.#touchTimer = repeat(systemClock, touchIntervalMs, () => void this.#touch());
   }
 
@@ -122,6 +122,8 @@ export class EndpointCache<M> {
       try {
         await writeFileAtomic(this.path, text);
         this.#isFailing = false;
+        // The list may be old, as after a pause of this process.
+        await this.#setAge(this.#staleForMs());
       } catch (error) {
         this.#onFailure(error);
       }
@@ -131,10 +133,13 @@ export class EndpointCache<M> {
   }
 
   async #touch(): Promise<void> {
-    if (!this.#isFresh() || this.#isFailing) return;
-    const now = new Date(systemClock.wallMs());
+    if (this.#staleForMs() === 0 && !this.#isFailing) await this.#setAge(0);
+  }
+
+  async #setAge(ageMs: number): Promise<void> {
+    const time = new Date(systemClock.wallMs() - ageMs);
     // Ignore a missing file; the next change recreates it.
-    await utimes(this.path, now, now).catch(() => undefined);
+    await utimes(this.path, time, time).catch(() => undefined);
   }
 
   /** Warns now rather than during the next outage, once per series of failures. */

@@ -11,6 +11,7 @@ import {
   TimeoutError,
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { ageMsOf, type Instant, instantOf } from "../../../sdk/internal/instant.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
@@ -90,10 +91,9 @@ export class Resolver<M = unknown>
   /** Number of endpoints excluded by `filter`. */
   #excluded = 0;
   readonly #file: EndpointCache<M> | undefined;
-  #hasAnswer = false;
   #isClosed = false;
   /** Set while the list comes from the endpoint cache. */
-  #saved: { readonly at: Date; readonly sinceMs: number } | undefined;
+  #saved: { readonly at: Date; readonly since: Instant } | undefined;
   /** Set while `keepLast` retains expired endpoints. */
   #kept: KeptEndpoints<M> | undefined;
 
@@ -111,14 +111,14 @@ export class Resolver<M = unknown>
     const codec = endpointCodec(options.metadataSchema) as Codec<EndpointRecord<M>, never>;
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
-      const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
+      const staleForMs = (): number => this.#instances.range.staleForMs();
       this.#file = new EndpointCache(
         cacheDir,
         client.namespace,
         instancePrefix(client, service),
         nested,
         codec,
-        isFresh,
+        staleForMs,
       );
     }
     this.#instances = new InstanceList(client, {
@@ -192,7 +192,7 @@ export class Resolver<M = unknown>
    * while `keepLast` retains expired instances, and while the list comes from `cacheDir`.
    */
   staleForMs(): number {
-    if (this.#saved !== undefined) return this.client.clock.nowMs() - this.#saved.sinceMs;
+    if (this.#saved !== undefined) return ageMsOf(this.client.clock, this.#saved.since);
     const keptMs = this.#kept === undefined ? 0 : this.client.clock.nowMs() - this.#kept.sinceMs;
     return Math.max(keptMs, this.#instances.range.staleForMs());
   }
@@ -323,13 +323,12 @@ export class Resolver<M = unknown>
     const { instances, revision, vanished, savedAt } = state;
     const keepMs = this.#keepMs();
     if (savedAt === undefined) {
-      this.#hasAnswer = true;
       this.#file?.save(instances, revision);
       this.#saved = undefined;
     } else
       this.#saved = {
         at: savedAt,
-        sinceMs: this.client.clock.nowMs() - Math.max(0, this.client.clock.wallMs() - savedAt.getTime()),
+        since: instantOf(this.client.clock, Math.max(0, this.client.clock.wallMs() - savedAt.getTime())),
       };
     const all = toEndpoints(this.client, this.service, instances);
     const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));

@@ -100,6 +100,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const kv = createKvService({ replica, header, interceptor, reads, clock, metrics, maxTxnOps });
   const watch = createWatchService({
     hub,
+    readBarrier: () => replica.readBarrier(),
     header,
     interceptor,
     logger,

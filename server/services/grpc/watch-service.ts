@@ -23,11 +23,14 @@ import type { Interceptor } from "./interceptor.ts";
 import { RequestStream } from "./request-stream.ts";
 import { ResponseStream } from "./response-stream.ts";
 import { WatchAuthorizer } from "./watch-authorizer.ts";
+import { isProbe, WatchProbes } from "./watch-probe.ts";
 import { WatchSendMetrics } from "./watch-send-metrics.ts";
 import { WatchSender, type WatchSenderOptions } from "./watch-sender.ts";
 
 export interface WatchServiceOptions {
   readonly hub: WatchHub;
+  /** See `Replica.readBarrier`. */
+  readonly readBarrier: () => Promise<void> | undefined;
   readonly header: Header;
   readonly interceptor: Interceptor;
   readonly logger: Logger;
@@ -43,9 +46,10 @@ export interface WatchServiceOptions {
 export function createWatchService(options: WatchServiceOptions): BoundService {
   const { header, fragmentBytes } = options;
   const sending = { header, fragmentBytes, sendMetrics: new WatchSendMetrics(options.metrics, options.clock) };
+  const probes = new WatchProbes(options.readBarrier, options.clock);
   return bindService(watchWireDefinition, {
     watch: options.interceptor.stream(watchWireDefinition.watch.path, (requests, context) =>
-      serveStream(options, sending, requests, context),
+      serveStream(options, sending, probes, requests, context),
     ),
   });
 }
@@ -53,6 +57,7 @@ export function createWatchService(options: WatchServiceOptions): BoundService {
 function serveStream(
   options: WatchServiceOptions,
   sending: WatchSenderOptions,
+  probes: WatchProbes,
   requests: AsyncIterable<WatchRequest>,
   context: CallContext,
 ): AsyncIterable<EncodedMessage> {
@@ -63,7 +68,7 @@ function serveStream(
   let progress: Timer | undefined;
   const authorizer = new WatchAuthorizer(options, stream, context);
   let requestStream: RequestStream<WatchRequest> | undefined;
-  /** Further requests are paused while a create request is being authorized. */
+  /** Further requests are paused while a create request is being authorized, or a probe waits for its response. */
   let isAuthorizing = false;
   const createWatcher = (create: WatchCreate, denial: string | undefined): void => {
     if (stream.isClosed) return;
@@ -96,7 +101,7 @@ function serveStream(
       else if (requestUnion?.$case === "progressRequest") hub.requestProgress(stream);
       else if (requestUnion?.$case === "createRequest") {
         const create = toWatchCreate(requestUnion.value);
-        const denial = authorizer.denialOf(create);
+        const denial = isProbe(create) ? probes.respond() : authorizer.denialOf(create);
         if (denial instanceof Promise) {
           isAuthorizing = true;
           denial.then(

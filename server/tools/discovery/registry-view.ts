@@ -63,6 +63,8 @@ export class RegistryView {
   /** Indexes of the services that changed since startup, keyed by {@link indexName}. */
   readonly #indexes = new Map<string, number>();
   #catalog: Catalog | undefined;
+  /** Since when there has been no catalog. */
+  #missingSinceMs: number;
   /** Index of the initial list, used for services that have not changed since. */
   #firstIndex = 0;
   #lastIndex = 0;
@@ -84,6 +86,7 @@ export class RegistryView {
     this.prefix = prefix;
     this.#servicePrefix = client.servicePrefix;
     this.#clock = clock;
+    this.#missingSinceMs = clock.nowMs();
     this.#logger = logger.child("discovery/registry-view");
     this.#preservation = new SelfPreservation(losses);
     this.ready = this.#start(client, prefix);
@@ -167,7 +170,7 @@ export class RegistryView {
 
   /** Milliseconds since the view was last known to be current, or 0 if it is current. */
   staleForMs(): number {
-    return this.#catalog?.staleForMs() ?? 0;
+    return this.#catalog?.staleForMs() ?? Math.max(1, this.#clock.nowMs() - this.#missingSinceMs);
   }
 
   /** Calls `listener` after the initial list and every change. Returns a function that unsubscribes. */
@@ -231,6 +234,7 @@ export class RegistryView {
 
   /** Stops serving the list. New indexes invalidate cached responses and release blocking queries. */
   #withdraw(): void {
+    this.#missingSinceMs = this.#clock.nowMs() - this.staleForMs();
     this.#catalog = undefined;
     const names = new Set(this.#all.keys());
     this.#services.clear();

@@ -176,6 +176,7 @@ function watchers(random: Random) {
   const service = createWatchService({
     logger: silentLogger,
     hub,
+    readBarrier: () => undefined,
     header,
     interceptor,
     clock,

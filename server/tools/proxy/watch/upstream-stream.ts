@@ -32,6 +32,11 @@ const everyWatch = -1n;
 const reconnectBackoff = { initialMs: 40, maxMs: 1_000 };
 /** Three election timeouts, the time after which a member reports that it has no leader. */
 const downMs = 3_000;
+/**
+ * How long a stream may stay silent while it owes a response. Behind an HTTP/2 proxy, the connection outlives a hung
+ * member. The time is longer than the connection's own check, and doubles with each timeout because the link may be slow.
+ */
+const silenceLimit = { initialMs: 3_000, maxMs: 48_000 };
 
 export class UpstreamStream {
   readonly #options: UpstreamStreamOptions;
@@ -44,6 +49,8 @@ export class UpstreamStream {
   #isOpening = false;
   #failures = 0;
   #timer: Timer | undefined;
+  #silenceTimer: Timer | undefined;
+  #maxSilenceMs = silenceLimit.initialMs;
   #brokenMs: number | undefined;
   #nextId = 1n;
   /** Callbacks of pending progress requests. */
@@ -78,6 +85,7 @@ export class UpstreamStream {
   close(): void {
     this.#closing.abort();
     this.#timer?.cancel();
+    this.#silenceTimer?.cancel();
     this.#call?.cancel();
     this.#call = undefined;
     this.#watchers.clear();
@@ -97,6 +105,22 @@ export class UpstreamStream {
   #create(watchId: bigint, watcher: UpstreamWatcher): void {
     this.#pendingCreates.push(watchId);
     this.#send({ $case: "createRequest", value: { ...watcher.createRequest(), watchId, fragment: false } });
+    this.#expectResponse();
+  }
+
+  #expectResponse(): void {
+    if (this.#pendingCreates.length === 0) return;
+    this.#silenceTimer ??= this.#options.clock.setTimer(this.#maxSilenceMs, () => {
+      const reason = `no response within ${this.#maxSilenceMs} ms`;
+      this.#maxSilenceMs = Math.min(silenceLimit.maxMs, this.#maxSilenceMs * 2);
+      this.#call?.cancel();
+      this.#onEnd(reason);
+    });
+  }
+
+  #stopExpecting(): void {
+    this.#silenceTimer?.cancel();
+    this.#silenceTimer = undefined;
   }
 
   #open(): void {
@@ -133,6 +157,7 @@ export class UpstreamStream {
   #onEnd(reason: string): void {
     this.#call = undefined;
     this.#progressWaiters = [];
+    this.#stopExpecting();
     if (this.#closing.signal.aborted) return;
     const { clock, logger, onDown } = this.#options;
     this.#brokenMs ??= clock.nowMs();
@@ -157,6 +182,10 @@ export class UpstreamStream {
       return;
     }
     const id = about.created ? this.#pendingCreates.shift() : about.watchId;
+    this.#stopExpecting();
+    this.#expectResponse();
+    // The response to a probe shows that the stream works again. A confirmation precedes the events that may be slow.
+    if (about.created && about.canceled) this.#maxSilenceMs = silenceLimit.initialMs;
     const watcher = id === undefined ? undefined : this.#watchers.get(id);
     if (watcher === undefined) return;
     if (about.canceled) this.#forget(id!);

@@ -67,13 +67,16 @@ export class WatchCoalescer {
 
   /** Serves a client's watch from revision `receiver.next`. */
   attach(receiver: Receiver): void {
+    if (receiver.next < 0) {
+      forwardInvalid(receiver, this.#stream);
+      return;
+    }
     const name = nameOf(receiver.spec);
     const group = this.#groups.get(name) ?? newGroup();
     this.#groups.set(name, group);
     const { next } = receiver;
     const known = group.main === undefined ? [...group.behind] : [group.main, ...group.behind];
-    // A negative start revision gets its own broadcast, so that its error affects no other client.
-    const broadcast = known.find((candidate) => next >= 0 && candidate.canServe(next));
+    const broadcast = known.find((candidate) => candidate.canServe(next));
     if (broadcast === undefined) this.#start(name, group, receiver).join(receiver);
     else if (broadcast.isCreated && this.#clock.nowMs() - group.allowedMs > allowedForMs)
       this.#attachAfterAccessCheck(group, receiver);
@@ -107,7 +110,7 @@ export class WatchCoalescer {
   }
 
   #start(name: string, group: RangeBroadcasts, { spec, next }: Receiver): WatchBroadcast {
-    const isMain = group.main === undefined && next >= 0;
+    const isMain = group.main === undefined;
     const broadcast: WatchBroadcast = new WatchBroadcast({
       spec,
       stream: isMain ? this.#stream : new UpstreamStream(this.#options),
@@ -169,6 +172,25 @@ const newGroup = (): RangeBroadcasts => ({
 
 const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
   JSON.stringify([byteStringFrom(key), byteStringFrom(rangeEnd), [...filters].sort(), prevKv]);
+
+/**
+ * Forwards a create request with a negative start revision, and relays the rejection. The SDK probes its stream with such
+ * a request, so the response must come from the stream that carries its events.
+ */
+function forwardInvalid(receiver: Receiver, stream: UpstreamStream): void {
+  const watcher: UpstreamWatcher = {
+    createRequest: () => ({ ...receiver.spec, startRevision: BigInt(receiver.next), progressNotify: false }),
+    onResponse(response) {
+      stream.remove(watcher);
+      // Old releases of etcd accept the request.
+      const about = response.about.canceled ? response.about : { ...response.about, ...compacted };
+      receiver.onCanceled({ about, events: [] });
+    },
+  };
+  stream.add(watcher);
+}
+
+const compacted = { canceled: true, cancelReason: "etcdserver: mvcc: required revision has been compacted" };
 
 /**
  * Checks that a range may still be watched, by creating a watch and cancelling it immediately. A client that joins an

@@ -55,8 +55,11 @@ export class ConsulKv {
   readonly #options: ConsulKvOptions;
   /** The last index of recently read ranges, so that deleting the newest key does not lower it. */
   readonly #lastIndexes = new Map<string, bigint>();
+  /** When the last read that a quorum confirmed began; initially the start of this server. */
+  #lastQuorumMs: number;
 
   constructor(options: ConsulKvOptions) {
+    this.#lastQuorumMs = options.clock.nowMs();
     this.#options = options;
   }
 
@@ -108,13 +111,15 @@ export class ConsulKv {
       await this.#waitForEvent(client, ranges, revision, endMs - clock.nowMs(), signal);
       if (clock.nowMs() >= endMs) break;
     }
+    const readMs = clock.nowMs();
     const snapshot = await read(client, ranges, request, query.has("keys"));
+    if (!snapshot.isStale) this.#lastQuorumMs = Math.max(this.#lastQuorumMs, readMs);
     if (snapshot.count > maxKeys) throw tooLarge(key);
     if (snapshot.isStale && snapshot.revision < revisionOf(seen)) throw new HttpError(503, "the member is behind");
     const headers = {
       "X-Consul-Index": String(this.#indexOf(JSON.stringify(ranges), snapshot, seen)),
       "X-Consul-KnownLeader": String(!snapshot.isStale),
-      "X-Consul-LastContact": "0",
+      "X-Consul-LastContact": String(snapshot.isStale ? Math.ceil(clock.nowMs() - this.#lastQuorumMs) : 0),
     };
     return { ...responseOf(snapshot, key, query), headers };
   }

@@ -1,0 +1,53 @@
+// Responds to the SDK's probes of a watch stream. A probe is a create request that any etcd server rejects. Our rejection
+// also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current.
+import { ReplicaError } from "../../core/replica/errors.ts";
+import { isEmptyRange } from "../../core/state/key-range.ts";
+import type { WatchCreate } from "../../core/watch/watch-hub.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { raceTimeout } from "../../lib/sleep.ts";
+
+/** Probes share a read barrier for this long, so that their cost does not grow with the number of clients. */
+const minBarrierIntervalMs = 250;
+/** The longest wait for a barrier. Further requests on the stream wait as well. */
+const maxWaitMs = 100;
+/** The lag of a member that has passed no barrier yet. */
+const unknownLagMs = 24 * 60 * 60 * 1000;
+
+export const isProbe = ({ startRevision, range }: WatchCreate): boolean => startRevision < 0 && isEmptyRange(range);
+
+export class WatchProbes {
+  readonly #readBarrier: () => Promise<void> | undefined;
+  readonly #clock: Clock;
+  #barrierStartMs = Number.NEGATIVE_INFINITY;
+  /** The wait for the latest barrier. */
+  #waiting: Promise<unknown> | undefined;
+  /** This member has applied every write that was acknowledged before this time. */
+  #currentMs = Number.NEGATIVE_INFINITY;
+
+  constructor(readBarrier: () => Promise<void> | undefined, clock: Clock) {
+    this.#readBarrier = readBarrier;
+    this.#clock = clock;
+  }
+
+  /** Returns the cancel reason for a probe that has just arrived. The SDK parses it. */
+  async respond(): Promise<string> {
+    const arrivalMs = this.#clock.nowMs();
+    if (arrivalMs - this.#barrierStartMs >= minBarrierIntervalMs) {
+      this.#barrierStartMs = arrivalMs;
+      this.#waiting = raceTimeout(this.#clock, maxWaitMs, this.#passBarrier(arrivalMs));
+    }
+    await this.#waiting;
+    const lagMs = Math.min(unknownLagMs, Math.max(0, Math.ceil(arrivalMs - this.#currentMs)));
+    return `quorate: member lag is at most ${lagMs} ms`;
+  }
+
+  async #passBarrier(startMs: number): Promise<void> {
+    try {
+      await this.#readBarrier();
+      this.#currentMs = Math.max(this.#currentMs, startMs);
+    } catch (error) {
+      // The growing lag reports the failure.
+      if (!(error instanceof ReplicaError)) throw error;
+    }
+  }
+}
