@@ -155,7 +155,8 @@ export class WaitDeadline {
   readonly #given: AbortSignal | undefined;
   readonly #over = new AbortController();
   readonly #settled = new AbortController();
-  readonly #stopListening: () => void;
+  /** Still unset while the constructor ends a wait whose signal had already aborted. */
+  readonly #stopListening: (() => void) | undefined;
   #timer: Timer | undefined;
   #warningTimer: Timer | undefined;
   #isOver = false;
@@ -229,7 +230,7 @@ export class WaitDeadline {
   dispose(): void {
     this.#timer?.cancel();
     this.#warningTimer?.cancel();
-    this.#stopListening();
+    this.#stopListening?.();
   }
 
   #warnAfter(ms: number): void {
