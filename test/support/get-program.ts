@@ -3,5 +3,5 @@ import { repositoryRoot } from "./paths.ts";
 import { mustRun } from "./process.ts";
 
 /** Returns the path of a program from scripts/get-program, which installs it if necessary. */
-export const getProgram = async (name: "helm" | "kube-apiserver" | "weed"): Promise<string> =>
+export const getProgram = async (name: "helm" | "kube-apiserver" | "traefik" | "weed"): Promise<string> =>
   join((await mustRun(join(repositoryRoot, "scripts/get-program"), [name])).stdout.trim(), name);

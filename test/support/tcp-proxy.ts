@@ -43,22 +43,29 @@ export class TcpProxy implements AsyncDisposable {
   readonly #target: NetConnectOpts;
   readonly #links = new Set<Link>();
   readonly #rules: { readonly [D in Direction]: Rule } = { toServer: noRule(), toClient: noRule() };
+  readonly #host: string;
   #port = 0;
   #isRefusing = false;
   #accepted = 0;
 
-  private constructor(target: NetConnectOpts) {
+  private constructor(target: NetConnectOpts, host: string) {
+    this.#host = host;
     this.#target = target;
     // Allow half-open sockets, so that each side's FIN can be forwarded or held independently.
     this.#server = createServer({ allowHalfOpen: true }, (client) => this.#accept(client));
   }
 
-  /** Starts a proxy on a free port of 127.0.0.1 in front of `http://host:port` or a port of 127.0.0.1. */
-  static async start(target: string | number): Promise<TcpProxy> {
+  /**
+   * Starts a proxy in front of `http://host:port` or a port of 127.0.0.1.
+   * @param listen Default: a free port of 127.0.0.1.
+   */
+  static async start(
+    target: string | number,
+    listen: { readonly host?: string; readonly port?: number | undefined } = {},
+  ): Promise<TcpProxy> {
     const url = typeof target === "number" ? new URL(`http://127.0.0.1:${target}`) : new URL(target);
-    const proxy = new TcpProxy({ host: url.hostname, port: Number(url.port) });
-    const [port] = (await freePorts(1)) as [number];
-    await proxy.#listen(port);
+    const proxy = new TcpProxy({ host: url.hostname, port: Number(url.port) }, listen.host ?? "127.0.0.1");
+    await proxy.#listen(listen.port ?? (await freePorts(1))[0]!);
     return proxy;
   }
 
@@ -68,7 +75,7 @@ export class TcpProxy implements AsyncDisposable {
 
   /** The URL that clients connect to. */
   get endpoint(): string {
-    return `http://127.0.0.1:${this.#port}`;
+    return `http://${this.#host}:${this.#port}`;
   }
 
   /** The number of open connections. */
@@ -145,7 +152,7 @@ export class TcpProxy implements AsyncDisposable {
   async #listen(port: number): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.#server.once("error", reject);
-      this.#server.listen(port, "127.0.0.1", () => {
+      this.#server.listen(port, this.#host, () => {
         this.#server.removeListener("error", reject);
         resolve();
       });

@@ -1,10 +1,18 @@
 // `npm run chaos -- --minutes 10 [--seed S] [--members 3] [--json] [--only WORDS] [--mutants NAMES]` runs a cluster of
 // real processes under faults. It exits with 0 only if no acknowledged write was lost, all histories are legal, and the
 // members converge. `--only kill,partition` selects faults by name. `--mutants raft/read-without-quorum` runs mutated
-// members, to verify that the checks detect the bug.
+// members, to verify that the checks detect the bug. `npm run chaos -- matrix` runs the topology matrix instead.
 import { parseArgs } from "node:util";
 import { mutate } from "../mutation/mutate.ts";
 import type { Progress, Report } from "./run.ts";
+
+// Exit handlers kill the members and unmount their disks; the default signal action would skip them.
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, () => process.exit(1));
+
+if (process.argv[2] === "matrix") {
+  const { runMatrixCommand } = await import("./topology/command.ts");
+  process.exit(await runMatrixCommand(process.argv.slice(3)));
+}
 
 const { values } = parseArgs({
   options: {
@@ -27,13 +35,11 @@ const words = values.only.split(",");
 const faults = campaign.allFaults.filter(({ kind }) => words.some((word) => kind.includes(word)));
 if (!Number.isSafeInteger(seed) || !(durationMs > 0) || !(size >= 3) || faults.length === 0) {
   process.stderr.write(
-    "usage: chaos [--minutes 10] [--seed WHOLE-NUMBER] [--members 3] [--json] [--only WORD,WORD] [--mutants NAME,NAME]\n",
+    "usage: chaos [--minutes 10] [--seed WHOLE-NUMBER] [--members 3] [--json] [--only WORD,WORD] [--mutants NAME,NAME]\n" +
+      "       chaos matrix [OPTION...]\n",
   );
   process.exit(2);
 }
-
-// Exit handlers kill the members and unmount their disks; the default signal action would skip them.
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, () => process.exit(1));
 
 const isTerminal = process.stderr.isTTY === true;
 

@@ -25,6 +25,12 @@ export interface ClusterOptions {
   readonly hasNetwork?: boolean;
   /** The peer links from the first start on. Default: as fast as loopback. */
   readonly links?: LinkShape;
+  /** The path of an etcd binary that runs the members instead of Quorate. */
+  readonly etcd?: string | undefined;
+  /** Serves clients over TLS. `wire`, and the methods that use it, then do not work. */
+  readonly clientTls?: { readonly certFile: string; readonly keyFile: string } | undefined;
+  /** Member mN advertises this port on 127.0.0.N, as members on separate hosts share a port. Default: a port each. */
+  readonly sharedClientPort?: number;
 }
 
 export interface ClusterMember {
@@ -34,6 +40,7 @@ export interface ClusterMember {
   readonly volume: DataVolume;
   /** The proxy behind the member's advertised client URL. */
   readonly proxy: TcpProxy;
+  readonly advertisedUrl: string;
   /** The client URL that bypasses the proxy. */
   readonly endpoint: string;
   readonly peerUrl: string;
@@ -101,7 +108,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   get endpoints(): readonly string[] {
-    return this.members.map(({ proxy }) => proxy.endpoint);
+    return this.members.map(({ advertisedUrl }) => advertisedUrl);
   }
 
   async #bootstrap(): Promise<void> {
@@ -140,22 +147,27 @@ export class Cluster implements AsyncDisposable {
     state: "new" | "existing",
   ): Promise<ClusterMember> {
     const { name, clientPort, listenPort, peerUrl } = plan;
-    const { smallDisk, program } = this.#options;
+    const { smallDisk, program, etcd, clientTls, sharedClientPort } = this.#options;
     const root = join(this.folder, name);
     const small = smallDisk?.name === name ? DataVolume.mountSmall(root, smallDisk.sizeBytes) : undefined;
     const volume = small ?? DataVolume.folder(root);
-    const endpoint = `http://127.0.0.1:${clientPort}`;
-    const proxy = await TcpProxy.start(endpoint);
+    const scheme = clientTls === undefined ? "http" : "https";
+    const endpoint = `${scheme}://127.0.0.1:${clientPort}`;
+    const host = sharedClientPort === undefined ? "127.0.0.1" : `127.0.0.${name.slice(1)}`;
+    const proxy = await TcpProxy.start(endpoint, { host, port: sharedClientPort });
+    const advertisedUrl = `${scheme}://${host}:${proxy.port}`;
     this.network.nameId(id, name);
     const own = program?.(name);
     const child = new MemberProcess({
       name,
+      etcd,
       logFile: join(this.folder, `${name}.log`),
       onUnexpectedEnd: (end) => this.unexpectedEnds.push(end),
       ...(own === undefined ? {} : { program: own }),
       args: [
         ...["--name", name, "--data-dir", volume.folder],
-        ...["--listen-client-urls", endpoint, "--advertise-client-urls", proxy.endpoint],
+        ...["--listen-client-urls", endpoint, "--advertise-client-urls", advertisedUrl],
+        ...(clientTls === undefined ? [] : ["--cert-file", clientTls.certFile, "--key-file", clientTls.keyFile]),
         ...["--listen-peer-urls", `http://127.0.0.1:${listenPort}`, "--initial-advertise-peer-urls", peerUrl],
         ...["--initial-cluster", initialCluster, "--initial-cluster-state", state, "--initial-cluster-token", token],
         ...(this.#options.args ?? []),
@@ -163,7 +175,7 @@ export class Cluster implements AsyncDisposable {
     });
     const wires = new WirePerLife(`127.0.0.1:${clientPort}`, child);
     const member = {
-      ...{ name, id, process: child, volume, proxy, endpoint, peerUrl },
+      ...{ name, id, process: child, volume, proxy, advertisedUrl, endpoint, peerUrl },
       get wire() {
         return wires.current;
       },

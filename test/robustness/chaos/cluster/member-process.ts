@@ -1,7 +1,7 @@
 // A member process with its data directory and log file.
 import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { quorateProgram } from "../../../support/paths.ts";
-import { describeExit, launchNode, type TestProcess } from "../../../support/process.ts";
+import { describeExit, launch, type TestProcess } from "../../../support/process.ts";
 import { readyText } from "../../../support/server-under-test.ts";
 import { sleep } from "../../../support/wait.ts";
 
@@ -17,6 +17,7 @@ export class MemberProcess {
   readonly name: string;
   readonly #args: readonly string[];
   readonly #logFile: string;
+  readonly #executable: string;
   readonly #program: readonly string[];
   #child: TestProcess | undefined;
   #exited: Promise<number | undefined> = Promise.resolve(undefined);
@@ -26,18 +27,23 @@ export class MemberProcess {
   #isReady = false;
   readonly #onUnexpectedEnd: (end: UnexpectedEnd) => void;
 
-  /** @param program The Node.js arguments that run the member. Default: the production CLI. */
+  /**
+   * @param program The Node.js arguments that run the member. Default: the production CLI.
+   * @param etcd The path of an etcd binary to run instead.
+   */
   constructor(options: {
     readonly name: string;
     readonly args: readonly string[];
     readonly logFile: string;
     readonly onUnexpectedEnd: (end: UnexpectedEnd) => void;
     readonly program?: readonly string[];
+    readonly etcd?: string | undefined;
   }) {
     this.name = options.name;
     this.#args = options.args;
     this.#logFile = options.logFile;
-    this.#program = options.program ?? [quorateProgram];
+    this.#executable = options.etcd ?? process.execPath;
+    this.#program = options.etcd === undefined ? (options.program ?? [quorateProgram]) : [];
     this.#onUnexpectedEnd = options.onUnexpectedEnd;
   }
 
@@ -90,7 +96,8 @@ export class MemberProcess {
     this.#state = "running";
     appendFileSync(this.#logFile, `--- life ${this.#lives} ---\n`);
     const log = openSync(this.#logFile, "a");
-    const child = launchNode([...this.#program, ...this.#args, ...more], { stdout: log, maxOutputBytes: 4096 });
+    const args = [...this.#program, ...this.#args, ...more];
+    const child = launch(this.#executable, args, { stdout: log, maxOutputBytes: 4096 });
     closeSync(log);
     this.#child = child;
     child.onLine("stderr", (line) => {

@@ -19,6 +19,8 @@ export interface LinkShape {
 }
 
 const maxHelloBytes = 16 * 1024;
+/** Quorate's handshake is one line of JSON. etcd names the sender of Raft messages in an HTTP header. */
+const senderId = /(?:"from":"|X-Server-From: )([0-9a-f]+)/;
 
 export class PeerNetwork implements AsyncDisposable {
   readonly #listeners = new Map<string, Listener>();
@@ -54,7 +56,7 @@ export class PeerNetwork implements AsyncDisposable {
     return [...this.#listeners.keys()];
   }
 
-  /** Reads the handshake, one line of JSON, and forwards the connection through the caller's proxy. */
+  /** Reads the handshake and forwards the connection through the caller's proxy. */
   #greet(name: string, listenPort: number, caller: Socket): void {
     this.#track(caller);
     const chunks: Buffer[] = [];
@@ -66,7 +68,7 @@ export class PeerNetwork implements AsyncDisposable {
       caller.removeListener("data", onData);
       caller.pause();
       const received = Buffer.concat(chunks);
-      const from = this.#names.get(/"from":"([0-9a-f]+)"/.exec(received.toString("latin1"))?.[1] ?? "");
+      const from = this.#names.get(senderId.exec(received.toString("latin1"))?.[1] ?? "");
       const port = this.#links.get(linkName(from ?? "", name))?.port ?? listenPort;
       const way = connect({ port, host: "127.0.0.1", allowHalfOpen: true });
       this.#track(way);

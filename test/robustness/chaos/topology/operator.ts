@@ -1,0 +1,160 @@
+// The administrator of a cluster. It connects to each member directly, as root, so that no proxy affects it. It keeps
+// changing what the application watches, guards the decoy keys, and reads what is stored at the end.
+import { type Client, type ClientOptions, compare, connect, op, QuorateError } from "../../../../sdk/index.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { eventsOf, nowMs, type Recorder } from "./history.ts";
+import { applicationPrefixes, decoy, layout } from "./layout.ts";
+
+export const applicationUser = { username: "shop", password: "shop-password" } as const;
+const rootUser = { username: "root", password: "root-password" } as const;
+
+const publishIntervalMs = 250;
+const publishTimeoutMs = 2000;
+const patient = { timeout: "60s" } as const;
+/** Holds the version with leading zeros, because transactions compare values as strings. */
+const orderKey = "shop/operator/version";
+const lastDecoyKey = "shop/operator/end";
+
+const padded = (version: number): string => String(version).padStart(12, "0");
+
+const putVersion = (prefix: string, version: number) => [
+  op.put(prefix + orderKey, padded(version)),
+  op.put(prefix + layout.versionKey, String(version)),
+  op.put(prefix + layout.beaconKey, JSON.stringify({ Op: 0, Addr: "127.0.0.1:1", Metadata: { version } })),
+];
+
+export interface OperatorOptions {
+  readonly endpoints: readonly string[];
+  /** Enables auth, and verifies the members' certificates with this CA. */
+  readonly caFile: string | undefined;
+  /** The prefix that a proxy adds to the application's keys, or an empty string. It must sort after those keys. */
+  readonly namespace: string;
+  readonly recorder: Recorder;
+}
+
+async function enableAuth({ auth }: Client, namespace: string): Promise<void> {
+  for (const { username, password } of [rootUser, applicationUser]) {
+    await auth.roles.add(username, patient);
+    await auth.users.add(username, password, patient);
+    await auth.users.grantRole(username, username, patient);
+  }
+  // The role includes the decoys. Otherwise auth would hide that a client has left its namespace.
+  for (const prefix of new Set(applicationPrefixes.flatMap((prefix) => [prefix, namespace + prefix])))
+    await auth.roles.grantPermission(applicationUser.username, "readwrite", { prefix }, patient);
+  await auth.enable(patient);
+}
+
+export class Operator implements AsyncDisposable {
+  readonly #clients: readonly Client[];
+  readonly #client: Client;
+  readonly #namespace: string;
+  readonly #recorder: Recorder;
+  #version = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #decoyGuard = Promise.resolve();
+
+  private constructor(clients: readonly Client[], { namespace, recorder }: OperatorOptions) {
+    this.#clients = clients;
+    this.#client = clients[0]!;
+    this.#namespace = namespace;
+    this.#recorder = recorder;
+  }
+
+  /** Prepares a new cluster for the application. */
+  static async start(options: OperatorOptions): Promise<Operator> {
+    const { endpoints, caFile, namespace } = options;
+    let common: Partial<ClientOptions> = { followMembership: false, lazy: true };
+    if (caFile !== undefined) {
+      await using anonymous = await connect({ ...common, endpoints, tls: { caFile } });
+      await enableAuth(anonymous, namespace);
+      common = { ...common, tls: { caFile }, credentials: rootUser };
+    }
+    const clients = await Promise.all(endpoints.map((endpoint) => connect({ ...common, endpoints: endpoint })));
+    const operator = new Operator(clients, options);
+    await operator.#writeInitialKeys();
+    return operator;
+  }
+
+  async #writeInitialKeys(): Promise<void> {
+    await this.#writeEnvironment(this.#namespace, "test", 0);
+    if (this.#namespace === "") return;
+    const revision = await this.#writeEnvironment("", decoy.environment, decoy.version);
+    this.#decoyGuard = this.#guardDecoys(revision + 1n);
+  }
+
+  async #writeEnvironment(prefix: string, environment: string, version: number): Promise<bigint> {
+    const puts = [op.put(prefix + layout.environmentKey, environment), ...putVersion(prefix, version)];
+    const txn = this.#client.txn().then(...puts);
+    return (await txn.commit(patient)).revision;
+  }
+
+  /** Records every change outside the namespace, until {@link audit} writes the last decoy. */
+  async #guardDecoys(startRevision: bigint): Promise<void> {
+    const outside = { from: "\0", to: this.#namespace };
+    for await (const { events } of this.#client.watch(outside, { startRevision })) {
+      for (const { type, key } of events) {
+        if (key === lastDecoyKey) return;
+        this.#recorder.record({ kind: "foreignAccess", access: `${type} ${key}` });
+      }
+    }
+  }
+
+  /** Publishes new versions of the configuration and the beacon until {@link pause}. */
+  resume(): void {
+    this.#timer ??= setInterval(() => void this.#publish(), publishIntervalMs);
+  }
+
+  pause(): void {
+    clearInterval(this.#timer);
+    this.#timer = undefined;
+  }
+
+  /** Uses each member in turn, so that versions keep coming while one of them has failed. */
+  async #publish(): Promise<void> {
+    const version = ++this.#version;
+    const client = this.#clients[version % this.#clients.length]!;
+    const startMs = nowMs();
+    try {
+      // A delayed request must not replace a later version.
+      const { succeeded } = await client
+        .txn()
+        .if(compare(this.#namespace + orderKey).value("<", padded(version)))
+        .then(...putVersion(this.#namespace, version))
+        .commit({ timeout: publishTimeoutMs });
+      if (!succeeded) return;
+      for (const view of ["configuration", "resolver"] as const)
+        this.#recorder.record({ kind: "published", view, version, startMs });
+    } catch (error) {
+      // Requests to a failed member are expected to fail. If all did, the views would never count as recovered.
+      if (!(error instanceof QuorateError)) throw error;
+    }
+  }
+
+  async #idsUnder(relativePrefix: string): Promise<string[]> {
+    const prefix = this.#namespace + relativePrefix;
+    const ids: string[] = [];
+    for await (const { key } of this.#client.kv.scan({ prefix }, patient)) ids.push(key.slice(prefix.length));
+    return ids;
+  }
+
+  /** Records what is stored. The application must be paused; its consumers get 30 s to finish the remaining jobs. */
+  async audit(): Promise<void> {
+    const enqueued = eventsOf(this.#recorder, "enqueued");
+    const deadlineMs = nowMs() + 30_000;
+    let jobs = new Set<string>();
+    const hasEnded = async (): Promise<boolean> => {
+      jobs = new Set(await this.#idsUnder(layout.results));
+      return enqueued.every(({ id }) => jobs.has(id)) || nowMs() > deadlineMs;
+    };
+    await waitFor("the queue is drained", hasEnded, Number.POSITIVE_INFINITY, 250);
+    this.#recorder.record({ kind: "stored", writes: await this.#idsUnder(layout.writes), jobs: [...jobs] });
+    if (this.#namespace === "") return;
+    await this.#client.kv.put(lastDecoyKey, "", patient);
+    await this.#decoyGuard;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.pause();
+    await Promise.all(this.#clients.map((client) => client.close()));
+  }
+}

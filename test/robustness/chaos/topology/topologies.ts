@@ -1,0 +1,43 @@
+// The ways in which the application reaches a cluster.
+import {
+  type Command,
+  envoy,
+  gateway,
+  haproxyHttp2,
+  haproxyTcp,
+  namespaceProxy,
+  nginx,
+  type ProxyContext,
+  traefik,
+} from "./proxy-commands.ts";
+
+export interface Topology {
+  /** The name on the command line. */
+  readonly name: string;
+  readonly title: string;
+  /** The only endpoint of the application. Without it, the application has the endpoints of all members. */
+  readonly proxy?: (context: ProxyContext) => Command | Promise<Command>;
+  /** The prefix that the proxy adds to all keys. */
+  readonly namespace?: string;
+  /** The release of etcd that runs the members. Default: Quorate runs them. */
+  readonly etcdSeries?: string;
+}
+
+const namespaced = { proxy: namespaceProxy, namespace: "staging/" };
+
+export const topologies: readonly Topology[] = [
+  { name: "direct", title: "Direct" },
+  { name: "tcp", title: "HAProxy (TCP)", proxy: haproxyTcp },
+  { name: "gateway", title: "`quorate gateway`", proxy: gateway },
+  { name: "nginx", title: "nginx", proxy: nginx },
+  { name: "haproxy", title: "HAProxy (HTTP/2)", proxy: haproxyHttp2 },
+  { name: "envoy", title: "Envoy", proxy: envoy },
+  { name: "traefik", title: "Traefik", proxy: traefik },
+  { name: "namespace", title: "`quorate grpc-proxy --namespace`", ...namespaced },
+  { name: "etcd", title: "etcd 3.7", etcdSeries: "3.7" },
+  { name: "etcd-namespace", title: "etcd 3.7, `etcd grpc-proxy --namespace`", etcdSeries: "3.7", ...namespaced },
+];
+
+/** `secure` is TLS for clients, and auth with a password. */
+export const securities = ["plain", "secure"] as const;
+export type Security = (typeof securities)[number];
