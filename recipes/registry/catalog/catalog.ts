@@ -1,9 +1,11 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
+
 import { EventEmitter } from "node:events";
 import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
+import { WatchWarnings } from "../warnings.ts";
 import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 import {
@@ -49,7 +51,7 @@ export class Catalog
   extends EventEmitter<{
     /** Emitted after each change has been applied. */
     change: [change: CatalogChange];
-    /** The watch failed and is being retried. */
+    /** The watch failed and is being retried. Without a listener, this becomes a process warning. */
     warning: [error: QuorateError];
     /** The catalog or its client was closed. Emitted once. `error` is `undefined` in both cases. */
     close: [error: QuorateError | undefined];
@@ -63,6 +65,7 @@ export class Catalog
   /** Cache of endpoints by service, filled on demand. */
   readonly #endpoints = new Map<string, readonly ServiceEndpoint[]>();
   readonly #merged = new Map<string, readonly MergedInstance[]>();
+  readonly #warnings = new WatchWarnings(this, "the catalog");
   #revision = 0n;
   #isClosed = false;
 
@@ -87,7 +90,7 @@ export class Catalog
         return mayBeEntry(value);
       },
       onBatch: (batch) => this.#apply(batch),
-      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      onError: (error) => this.#warnings.onError(error),
       onEnd: () => void this.close(),
     });
   }
@@ -188,6 +191,7 @@ export class Catalog
   }
 
   #apply(batch: WatchBatch<Uint8Array>): void {
+    this.#warnings.onList();
     const deltas = this.#instances.apply(batch);
     const services = [...deltas.keys()];
     for (const service of services) {

@@ -28,6 +28,7 @@ import {
   sharedKey,
 } from "../records/endpoint-record.ts";
 import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
+import { warnOfRegistry } from "../warnings.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import { type Status, StatusKey } from "./status-key.ts";
 
@@ -114,7 +115,10 @@ export class Registration
     state: [state: RegistrationState, previous: RegistrationState];
     /** An operation failed and is being retried, or an update was rejected. */
     warning: [error: QuorateError];
-    /** Emitted once, on the first final state. `error` is set for `failed`, and has the code `REPLACED` for `replaced`. */
+    /**
+     * Emitted once, on the first final state. `error` is set for `failed`, and has the code `REPLACED` for `replaced`.
+     * Without a listener for this event or `state`, the error becomes a process warning.
+     */
     close: [error: QuorateError | undefined];
   }>
   implements AsyncDisposable
@@ -144,6 +148,8 @@ export class Registration
   /** Only an operator's drain is shown, and only it can be reverted remotely: a process drains itself to shut down. */
   #drainedBy: "self" | "operator" | undefined;
   #reported: RegistrationState = "registering";
+  /** Until this is set, `register` rejects with the error that ends the registration. */
+  #isStarted = false;
 
   /** @internal Use {@link Registry.register}. */
   constructor(client: Client, sessions: Sessions, options: RegisterOptions) {
@@ -321,6 +327,7 @@ export class Registration
       await this.#waitFor(options, timeoutMs, (signal) =>
         this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
       );
+      this.#isStarted = true;
       if (this.#presence.end === undefined) this.#client.work.registrations.add(this);
     } catch (error) {
       // The first error is the cause. An unconfirmed removal is retried in the background.
@@ -441,11 +448,15 @@ export class Registration
       const { service, key, epoch } = this;
       registrationChannel.publish({ service, key, state, epoch, error });
     }
+    const isObserved = this.listenerCount("state") + this.listenerCount("close") > 0;
     safeEmit(() => this.emit("state", state, previous));
     if (!isFinal(state) || isFinal(previous)) return;
     const failure = error === undefined ? undefined : toQuorateError(error);
     const cause =
       state === "replaced" ? new QuorateError("REPLACED", `${this.key} was replaced by another process`) : failure;
+    if (cause !== undefined && this.#isStarted && !isObserved) {
+      warnOfRegistry(`failed to keep ${this.service} registered at ${this.address}: ${cause.message}`);
+    }
     safeEmit(() => this.emit("close", cause));
   }
 }

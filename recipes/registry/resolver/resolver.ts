@@ -27,6 +27,7 @@ import {
   endpointCodec,
   instancePrefix,
 } from "../records/endpoint-record.ts";
+import { WatchWarnings } from "../warnings.ts";
 import { type ActivePick, Balancer } from "./balancer.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { KeptEndpoints } from "./kept-endpoints.ts";
@@ -69,7 +70,7 @@ export class Resolver<M = unknown>
     change: [change: ResolverChange<M>];
     /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
     invalid: [key: string, error: QuorateError];
-    /** The watch failed and is being retried. */
+    /** The watch failed and is being retried. Without a listener, this becomes a process warning. */
     warning: [error: QuorateError];
     /** The resolver or its client was closed. Emitted once. `error` is `undefined` in both cases. */
     close: [error: QuorateError | undefined];
@@ -81,6 +82,7 @@ export class Resolver<M = unknown>
   /** @internal */
   readonly client: Client;
   readonly #instances: InstanceList<M>;
+  readonly #warnings: WatchWarnings;
   readonly #keepLastMs: number;
   readonly #maxStaleMs: number;
   readonly #balancer: Balancer<M>;
@@ -102,6 +104,7 @@ export class Resolver<M = unknown>
     super();
     this.service = checkedService(service);
     this.client = client;
+    this.#warnings = new WatchWarnings(this, `the instances of ${this.service}`);
     const { keepLastMs, maxStaleMs } = readListOptions(options);
     this.#keepLastMs = keepLastMs;
     this.#maxStaleMs = maxStaleMs;
@@ -127,7 +130,7 @@ export class Resolver<M = unknown>
       nested,
       onChange: (state) => this.#onList(state),
       onInvalid: (key, error) => safeEmit(() => this.emit("invalid", key, error)),
-      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      onError: (error) => this.#warnings.onError(error),
       onEnd: () => void this.close(),
     });
   }
@@ -321,6 +324,7 @@ export class Resolver<M = unknown>
 
   #onList(state: InstanceState<M>): void {
     const { instances, revision, vanished, savedAt } = state;
+    this.#warnings.onList();
     const keepMs = this.#keepMs();
     if (savedAt === undefined) {
       this.#file?.save(instances, revision);
