@@ -412,6 +412,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
   },
   {
+    name: "recipes/sent-post-fails-over",
+    description: "A request whose connection broke goes to the next instance as if the connection had been refused.",
+    file: "recipes/registry/calls/service-caller.ts",
+    line: "if (isUnconnected(attempt.end)) {",
+    broken: 'if (isUnconnected(attempt.end) || attempt.end === "reset") {',
+    killedBy: ["fetch", "a POST that may have been sent is never retried"],
+  },
+  {
     name: "recipes/reused-connection-counts-as-unsent",
     description: "A reset of a keep-alive connection is taken for a request that was not sent, so a POST runs twice.",
     file: "recipes/registry/calls/transport.ts",
