@@ -1,5 +1,7 @@
 // The values of a schedule's keys. Its own key has one flat JSON object with the last run and the pattern in effect.
 
+import { Cron } from "croner";
+
 /**
  * The stored record of a run.
  *
@@ -29,7 +31,7 @@ export interface ScheduleRecord {
   readonly since: Date | undefined;
   /** How many earlier runs of the last slot ended without a record. */
   readonly crashes: number;
-  /** Whether the last run exceeded `runTimeout`. */
+  /** Whether the last run that ended exceeded `runTimeout`. */
   readonly timedOut: true | undefined;
   /** When the leader resigned although it could have continued. Cleared by the next run. */
   readonly handedOverAt: Date | undefined;
@@ -55,6 +57,16 @@ export function decodeCandidate(text: string): CandidateRecord | undefined {
 /** Returns the time up to which every slot has been started or skipped. */
 export const positionOf = ({ run, since }: ScheduleRecord): Date =>
   new Date(Math.max(run?.scheduledAt.getTime() ?? 0, since?.getTime() ?? 0));
+
+/** Returns the first slot that was neither started nor skipped, or `undefined` if there is none or the pattern is invalid. */
+export function nextSlotOf(record: ScheduleRecord): Date | undefined {
+  const [, pattern = "", timezone = ""] = /^(.*) (\S+)$/.exec(record.pattern ?? "") ?? [];
+  try {
+    return new Cron(pattern, { timezone }).nextRun(positionOf(record)) ?? undefined;
+  } catch {
+    return undefined;
+  }
+}
 
 export function encodeRecord({ run, ...rest }: ScheduleRecord): string {
   if (run === undefined) return JSON.stringify(rest);

@@ -350,7 +350,12 @@ export class Schedule
     if (!this.#retriesInterrupted || last.state === "done" || last.state === "failed") return undefined;
     const crashes = record.crashes + (last.state === "running" ? 1 : 0);
     if (crashes < maxCrashes) return this.#start(last.scheduledAt, { ...record, crashes }, context);
-    const failed: ScheduleRecord = { ...record, crashes, run: { ...last, state: "failed", finishedAt: this.#now() } };
+    const failed: ScheduleRecord = {
+      ...record,
+      crashes,
+      timedOut: undefined,
+      run: { ...last, state: "failed", finishedAt: this.#now() },
+    };
     await this.#write(failed, context.leadership);
     const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
     this.#reportFailure(new QuorateError("RUN_INTERRUPTED", text, { outcome: "unknown" }), last.scheduledAt);
@@ -361,7 +366,7 @@ export class Schedule
   async #start(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<ScheduleRecord | undefined> {
     if (context.signal.aborted || this.#closing !== undefined) return undefined;
     this.#slots.onStarted(slot);
-    const running = this.#run(slot, { ...record, timedOut: undefined, handedOverAt: undefined }, context);
+    const running = this.#run(slot, { ...record, handedOverAt: undefined }, context);
     this.#running = Promise.allSettled([running]);
     return running;
   }

@@ -44,8 +44,8 @@ export const messagesZh = {
     "{who} 处理队列 {name} 的一个任务已用时 {workedSeconds}。如果处理函数已挂起，请重启该进程并设置 runTimeout。",
   "queue.waiting": "队列 {name} 的一个任务已等待 {waitedSeconds}。请检查消费者是否在运行，或增加消费者。",
   "queue.deadLetters": "队列 {name} 有 {count} 个死信。排除原因后，可用 quorate queue retry 将其重新入队。",
-  "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列可能未被检查。",
-  "workloads.unread": "未能检查所有队列：{reason}。",
+  "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列和定时任务可能未被检查。",
+  "workloads.unread": "未能检查所有队列和定时任务：{reason}。",
   "queue.due": "下一个未到期的任务将在 {dueSeconds}后到期。",
   "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
 
@@ -184,6 +184,12 @@ export const messagesZh = {
     "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动该成员。",
   "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",
   "store.diverged": "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请比较它们的哈希值，并从备份恢复集群。",
+  "schedule.blocked":
+    "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}，阻塞了下一次运行。如果它已挂起，请重启该进程并设置 runTimeout。",
+  "schedule.slow":
+    "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}。如果它已挂起，请重启该进程并设置 runTimeout。",
+  "schedule.late": "定时任务 {name} 的下一次运行应在 {lateSeconds}前开始，但尚未开始。请检查其 leader 的日志和时钟。",
+  "schedule.timedOut": "定时任务 {name} 上一次结束的运行超过了 runTimeout。",
   "quota.keys": "前缀 {prefix} 已有 {keys} 个键，配额为 {maxKeys} 个。请删除键，或用此命令将配额加倍。",
   "quota.bytes": "前缀 {prefix} 已使用 {usedBytes}，配额为 {maxBytes}。请删除键，或用此命令将配额加倍。",
   "backup.failing":

@@ -48,8 +48,9 @@ export const texts = {
     "An item of queue {name} has waited for a worker for {waitedSeconds}. Check that the consumers are running, or add workers.",
   "queue.deadLetters":
     "Queue {name} has {count} dead letters. Once their cause is fixed, quorate queue retry requeues them.",
-  "workloads.truncated": "The store has too many keys to search all of them, so some queues may not have been checked.",
-  "workloads.unread": "Not all queues were checked: {reason}.",
+  "workloads.truncated":
+    "The store has too many keys or leases to search all of them, so some queues or schedules may not have been checked.",
+  "workloads.unread": "Not all queues and schedules were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
 
@@ -203,6 +204,13 @@ export const texts = {
   "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",
   "store.diverged":
     "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Compare their hashes, and restore the cluster from a backup.",
+  "schedule.blocked":
+    "A run of schedule {name} has been in progress on {who} for {runningSeconds} and blocks the next slot. If it hangs, restart that process, and set runTimeout.",
+  "schedule.slow":
+    "A run of schedule {name} has been in progress on {who} for {runningSeconds}. If it hangs, restart that process, and set runTimeout.",
+  "schedule.late":
+    "The next slot of schedule {name} was due {lateSeconds} ago and has not started. Check the log and the clock of its leader.",
+  "schedule.timedOut": "The last finished run of schedule {name} exceeded its runTimeout.",
   "quota.keys":
     "The prefix {prefix} has {keys} of the {maxKeys} keys that its quota allows. Delete keys, or double the quota with this command.",
   "quota.bytes":

@@ -3,10 +3,10 @@
 
 import { parseHolder } from "../../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
+import { mapConcurrently } from "../../../lib/map-concurrently.ts";
 import { isDenied } from "../../diagnostics/client-errors.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
-import { mapConcurrently } from "../map-concurrently.ts";
 import type { LockKind } from "../shared/coordination.ts";
 import { isFlatLock, type LockKey, parseLockKey, permitsKey } from "./lock-keys.ts";
 

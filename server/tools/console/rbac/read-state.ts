@@ -1,9 +1,9 @@
 // Lists users and roles. A non-root user gets only their own user record and roles.
 import type { Client, RolePermission } from "../../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, endOfPrefix } from "../../../lib/byte-string.ts";
+import { mapConcurrently } from "../../../lib/map-concurrently.ts";
 import { toApiError } from "../http/api-error.ts";
 import { named } from "../keys/key-id.ts";
-import { mapConcurrently } from "../map-concurrently.ts";
 import type { Permission, RbacState, Role, User } from "../shared/rbac.ts";
 
 /** Limit on listed users, and on listed roles. Each one costs an RPC. */

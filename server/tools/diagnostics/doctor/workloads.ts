@@ -1,4 +1,4 @@
-// Checks that the applications' queues make progress. Unlike the other checks, these read keys.
+// Checks that the applications' queues and schedules make progress. Unlike the other checks, these read keys.
 
 import { reasonOf } from "../../../../recipes/errors.ts";
 import type { Client } from "../../../../sdk/index.ts";
@@ -6,6 +6,7 @@ import type { ReportOptions } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { maxNames, NameScan, parseQueueKey } from "../name-scan.ts";
 import { checkQueueProgress } from "./queues.ts";
+import { checkSchedules } from "./schedules.ts";
 
 /** The time for all reads, as a multiple of the timeout of one request. */
 const maxTimeouts = 3;
@@ -15,16 +16,26 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
   const expiry = AbortSignal.timeout(maxTimeouts * (options.timeoutMs ?? 3000));
   const signal = options.signal === undefined ? expiry : AbortSignal.any([options.signal, expiry]);
   const findings: Finding[] = [];
-  try {
+  let isTruncated = false;
+  const queues = async (): Promise<void> => {
     const scan = new NameScan(client, signal, parseQueueKey);
     await scan.read("");
     for (const name of [...scan.names].slice(0, maxNames)) {
       findings.push(...(await checkQueueProgress({ client, name, signal, nowMs: client.clock.wallMs() })));
     }
-    if (scan.isTruncated || scan.names.size > maxNames) findings.push(finding("note", "workloads.truncated", {}));
-  } catch (error) {
-    options.signal?.throwIfAborted();
-    findings.push(finding("note", "workloads.unread", { reason: reasonOf(expiry.aborted ? expiry.reason : error) }));
+    isTruncated ||= scan.isTruncated || scan.names.size > maxNames;
+  };
+  const schedules = async (): Promise<void> => {
+    const checked = await checkSchedules(client, client.clock.wallMs(), { signal });
+    findings.push(...checked.findings);
+    isTruncated ||= !checked.isComplete;
+  };
+  const failure = (await Promise.allSettled([queues(), schedules()])).find((outcome) => outcome.status === "rejected");
+  options.signal?.throwIfAborted();
+  if (isTruncated) findings.push(finding("note", "workloads.truncated", {}));
+  if (failure !== undefined) {
+    const reason = reasonOf(expiry.aborted ? expiry.reason : failure.reason);
+    findings.push(finding("note", "workloads.unread", { reason }));
   }
   return findings;
 }
