@@ -3,20 +3,20 @@
 import {
   type CallOptions,
   type Client,
-  type Compare,
   InvalidArgumentError,
   type Op,
-  op,
-  QuorateError,
   type Txn,
   type TxnResult,
 } from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
-import type { OwnershipLostError } from "../errors.ts";
-import { isUnconfirmed, unconfirmedError } from "../errors.ts";
+import { isUnconfirmed, type OwnershipLostError, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, WaitDeadline } from "../internal/waiting.ts";
+import { commitGuarded } from "../ownership/guarded-commit.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
+
+/** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
+const maxLocks = 128;
 
 const namesOf = (locks: readonly { readonly name: string }[]): string => locks.map(({ name }) => name).join(", ");
 
@@ -58,13 +58,11 @@ export class HeldLocks implements AsyncDisposable {
     if (lost !== undefined) throw lost;
   }
 
-  /** @internal Returns transaction conditions that hold only while all locks are held. */
-  ifOwner(): readonly Compare[] {
-    return this.locks.map((lock) => lock.ifOwner());
-  }
-
   /**
    * Commits a transaction only if all locks are still held. See {@link HeldLock.commit}.
+   *
+   * By default, a server accepts 128 entries in each list of a transaction. Each lock adds one to the conditions and one to the
+   * `else` branch. If that branch writes, each lock also counts towards the `then` branch.
    *
    * @throws {OwnershipLostError} One of the locks is no longer held; nothing was written.
    */
@@ -73,21 +71,7 @@ export class HeldLocks implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<TxnResult<Then, Else>> {
     this.throwIfLost();
-    const result = await this.#client
-      .txn()
-      .if(...this.ifOwner())
-      .then(txn.asOp())
-      .else(...this.locks.map(({ key }) => op.keys(key)))
-      .commit(options);
-    if (result.succeeded) return result.responses[0];
-    for (const [index, lock] of this.locks.entries()) {
-      if (result.responses[index]?.[0]?.createRevision !== lock.token) lock.markNotFound();
-    }
-    this.throwIfLost();
-    throw new QuorateError(
-      "INTERNAL",
-      `failed to commit under ${namesOf(this.locks)}: the ownership check failed although all locks are held`,
-    );
+    return commitGuarded(this.#client, this.locks, txn, options);
   }
 
   /**
@@ -124,8 +108,8 @@ export class HeldLocks implements AsyncDisposable {
  * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
  * callers. `timeout` applies to the whole wait. If the cluster does not respond, the cleanup takes up to 6 s more.
  *
- * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty or
- *   contains a name twice.
+ * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty,
+ *   has more than 128 locks or contains a name twice.
  *
  * @example
  * const [from, to] = [new Mutex(client, "locks/accounts/1"), new Mutex(client, "locks/accounts/2")];
@@ -137,6 +121,12 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
   if (ordered.length === 0) throw new InvalidArgumentError("invalid locks: expected at least one lock");
+  if (ordered.length > maxLocks) {
+    throw new InvalidArgumentError(
+      `invalid locks: expected at most ${maxLocks}, which is the default limit of one transaction (--max-txn-ops), ` +
+        `got ${ordered.length}; use fewer locks that each cover more keys`,
+    );
+  }
   if (twice !== undefined) {
     throw new InvalidArgumentError(`invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }

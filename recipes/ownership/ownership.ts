@@ -19,6 +19,7 @@ import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
 import { backoff, cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
+import { commitGuarded } from "./guarded-commit.ts";
 import { addLocalHolder } from "./local-holders.ts";
 import type { QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
@@ -143,9 +144,7 @@ export abstract class Ownership implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<TxnResult<Then, Else>> {
     this.throwIfLost();
-    const result = await this.client.txn().if(this.ifOwner()).then(txn.asOp()).commit(options);
-    if (result.succeeded) return result.responses[0];
-    throw this.markLost("deleted");
+    return commitGuarded(this.client, [this], txn, options);
   }
 
   /** @internal Published as {@link HeldLock.release} and {@link Leadership.resign}. */

@@ -1,5 +1,6 @@
 // Retries of requests that depend on a session.
 import { QuorateError } from "../../sdk/index.ts";
+import { isUnconfirmed } from "../errors.ts";
 import { anySignal, retry, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 
@@ -18,7 +19,7 @@ export async function retryInSession<T>(
     session.throwIfLost();
     return await retry(deadline, () => call(scope.signal), {
       onFailure: (error) => {
-        if (error instanceof QuorateError && error.outcome === "unknown") onUnknown();
+        if (isUnconfirmed(error)) onUnknown();
         throwIfNoLease(session, error);
         session.throwIfLost();
       },

@@ -158,6 +158,12 @@ export function toClientError(
     return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
   if (code === "RATE_LIMITED") return new RateLimitError(message, retryAfterMsOf(failure) ?? 0, details);
+  if (/too many operations in txn/.test(message)) {
+    const advice =
+      "the conditions and each branch may have 128 entries unless the server sets --max-txn-ops. A nested txn shares that " +
+      "limit with its parent, and locks, runOnce and queues add entries of their own. Split the txn";
+    return errorFor(code, `${message}: ${advice}`, { ...details, cause: failure });
+  }
   if (/user name is empty/.test(message)) {
     const advice =
       "pass `credentials: { username, password }` to `connect`, or set QUORATECTL_USER for `connectService`, NestJS and Fastify";

@@ -70,6 +70,11 @@ export class Txn<Then extends readonly Op<unknown>[] = [], Else extends readonly
     this.#parts = parts;
   }
 
+  /** @internal For recipes that add conditions of their own. */
+  get parts(): Parts {
+    return this.#parts;
+  }
+
   /** Adds conditions. The txn succeeds if all of them hold, or if there are none. */
   if(...compares: readonly Compare[]): Txn<Then, Else> {
     for (const compare of compares) checkSameVersion(compare, "condition");
