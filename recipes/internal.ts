@@ -5,6 +5,7 @@ export { decodeText, parseConfigDocument, parseSetting } from "./config/config-v
 export { findQuotedPath } from "./config/releases/release-edits.ts";
 export { encryptionKeysVariable, splitKeys } from "./config/releases/release-secrets.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
+export { decodeLimit, decodeSharedLimit, sharedLimitKey } from "./lock/permit-limit.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";

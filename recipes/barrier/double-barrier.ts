@@ -14,7 +14,16 @@ import {
   QuorateError,
 } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { anySignal, awaitWatch, retry, retryRead, type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
+import { reasonOf } from "../errors.ts";
+import {
+  anySignal,
+  awaitWatch,
+  cleanupTimeoutMs,
+  retry,
+  retryRead,
+  type WaitDeadline,
+  waitForOthers,
+} from "../internal/waiting.ts";
 import type { LockOptions } from "../lock/mutex.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
 import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../ownership/contenders.ts";
@@ -245,33 +254,50 @@ export class BarrierHandle extends Ownership {
    *   cases.
    */
   async leave(options: CallOptions = {}): Promise<void> {
-    await this.release();
+    await super.release();
     await waitForOthers(this.client, `all participants to leave barrier ${this.name}`, options, (deadline) =>
       this.#untilAllLeft(deadline),
     );
   }
 
   /** Leaves the barrier without waiting for the others. Otherwise like {@link HeldLock.release}. */
-  override release(options: CallOptions = {}): Promise<void> {
-    return super.release(options);
+  override async release(options: CallOptions = {}): Promise<void> {
+    const wasHeld = this.lost === undefined;
+    await super.release(options);
+    if (!wasHeld || this.state !== "released") return;
+    // No other participant may be left to delete the ready key.
+    const limits = { signal: options.signal, timeout: options.timeout ?? cleanupTimeoutMs };
+    await waitForOthers(this.client, `the cleanup of barrier ${this.name}`, limits, async (deadline) => {
+      if ((await this.#readParticipants(deadline)).ahead.size === 0) await this.#deleteReadyKey(deadline);
+    }).catch((error: unknown) => {
+      // The release itself has succeeded, and the key does not affect later rounds.
+      process.emitWarning(`failed to delete ${readyKey(this.name)}: ${reasonOf(error)}`, "QuorateLockWarning");
+    });
   }
 
   async #untilAllLeft(deadline: WaitDeadline): Promise<void> {
-    const { client } = this;
-    const ready = readyKey(this.name);
+    for (;;) {
+      const { revision, range, ahead } = await this.#readParticipants(deadline);
+      if (ahead.size === 0) return this.#deleteReadyKey(deadline);
+      const others = { range, ahead, count: ahead.size };
+      await awaitWatch(waitDelete(this.client, others, revision, { signal: deadline.signal, ref: true }), deadline);
+    }
+  }
+
+  /** Reads the participants of this round that have not left. */
+  async #readParticipants(deadline: WaitDeadline) {
     const range = { prefix: waitersPrefix(this.name) };
     // Keys created after the ready key belong to the next round.
-    const look = client.txn().then(op.keys(range, { createRevision: { max: this.#readyRevision } }));
-    for (;;) {
-      const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
-      const inside = (responses[0] ?? []).filter(({ key }) => isChildKey(range.prefix, key));
-      if (inside.length === 0) break;
-      const ahead = new Set(inside.map(({ key }) => key));
-      const others = { range, ahead, count: ahead.size };
-      await awaitWatch(waitDelete(client, others, revision, { signal: deadline.signal, ref: true }), deadline);
-    }
-    // Delete the ready key, as Go's client does, unless the next round has already rewritten it.
-    const cleanup = client.txn().if(compare(ready).modRevision("==", this.#readyRevision)).then(op.delete(ready));
+    const look = this.client.txn().then(op.keys(range, { createRevision: { max: this.#readyRevision } }));
+    const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
+    const inside = (responses[0] ?? []).filter(({ key }) => isChildKey(range.prefix, key));
+    return { revision, range, ahead: new Set(inside.map(({ key }) => key)) };
+  }
+
+  /** Deletes the ready key, as Go's client does, unless the next round has already rewritten it. */
+  async #deleteReadyKey(deadline: WaitDeadline): Promise<void> {
+    const ready = readyKey(this.name);
+    const cleanup = this.client.txn().if(compare(ready).modRevision("==", this.#readyRevision)).then(op.delete(ready));
     await retry(deadline, (signal) => cleanup.commit({ signal }));
   }
 }

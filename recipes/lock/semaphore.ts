@@ -1,13 +1,14 @@
 // A distributed FIFO semaphore.
-//   <name>/permits                    permit count as a big-endian int32, written by the first user, not leased
 //   <name>/holders/<lease>-<random>   one leased key per holder or waiter, served in create revision order
+// Each key also holds its contender's limit; see permit-limit.ts.
 
 import {
+  bytesCodec,
   type CallOptions,
   type Client,
-  type Codec,
   compare,
   InvalidArgumentError,
+  type KeyValue,
   op,
   QuorateError,
 } from "../../sdk/index.ts";
@@ -22,42 +23,27 @@ import {
   listKeys,
   uniquePart,
 } from "../ownership/contenders.ts";
-import { agreedIn, type LocalLock } from "../ownership/local-queue.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
-import type { KeyWithLease } from "../ownership/waiter-spec.ts";
+import { type KeyWithLease, maxLookBack } from "../ownership/waiter-spec.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
+import { areCompatible, decodeLimit, decodeSharedLimit, type PermitLimit, sharedLimitKey } from "./permit-limit.ts";
 
 /** Options of {@link Semaphore}. */
 export interface SemaphoreOptions extends LockOptions {
   /** Maximum number of concurrent holders, from 1 to 2^31 - 1. Must be the same for all users of the semaphore. */
   readonly permits: number;
   /**
-   * The stored permit count, if it differs from `permits`. Set it to change the limit in a rolling deploy: old and new
+   * The limit of the instances that are being replaced. Set it to change the limit in a rolling deploy: old and new
    * instances then share the semaphore, and the larger of the two limits applies until the old ones have stopped.
-   * Default: none; a different stored count is rejected with `CONFLICT`.
+   * Default: none; a different limit is rejected with `CONFLICT`.
    */
   readonly previousPermits?: number | undefined;
 }
 
 const maxPermits = 2 ** 31 - 1;
-
-/** The permit count's encoding, shared with other client libraries. */
-const int32: Codec<number> = {
-  name: "int32",
-  encode: (value) => {
-    const bytes = new Uint8Array(4);
-    new DataView(bytes.buffer).setInt32(0, value);
-    return bytes;
-  },
-  decode: (stored) => {
-    if (stored.byteLength !== 4)
-      throw new TypeError(`invalid permit count: expected 4 bytes, got ${stored.byteLength}`);
-    return new DataView(stored.buffer, stored.byteOffset).getInt32(0);
-  },
-};
 
 /**
  * A distributed semaphore: at most `permits` concurrent holders in the cluster. Use it to limit concurrency, for
@@ -66,7 +52,7 @@ const int32: Codec<number> = {
  * Like a lock, a permit expires with its session. A paused holder may still be running after its permit has passed to a
  * waiter, so the limit can be exceeded briefly. Use {@link HeldLock.commit} for writes that must not happen then.
  *
- * Acquisition rejects with `CONFLICT` if the stored permit count differs from `permits`.
+ * Acquisition rejects with `CONFLICT` if a current holder or waiter has a different limit. An unused semaphore has no keys.
  *
  * @example
  * const exports = new Semaphore(client, "semaphores/exports", { permits: 3 });
@@ -77,7 +63,7 @@ const int32: Codec<number> = {
 export class Semaphore extends Lockable {
   /** Maximum number of concurrent holders. */
   readonly permits: number;
-  readonly #previousPermits: number | undefined;
+  readonly #limit: PermitLimit;
   readonly #client: Client;
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
@@ -95,7 +81,7 @@ export class Semaphore extends Lockable {
       throw new InvalidArgumentError(`invalid permits: expected an integer from 1 to ${maxPermits}, got ${permits}`);
     }
     this.permits = permits;
-    this.#previousPermits = options.previousPermits;
+    this.#limit = { permits, previousPermits: options.previousPermits };
     this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
@@ -138,36 +124,45 @@ export class Semaphore extends Lockable {
         waiters: { prefix: holdersPrefix(name) },
         isWaiter: (info) => this.#isContender(info),
         capacity: permits,
+        checkWaiters: (keys) => this.#checkLimits(keys),
       }),
-      localLimit: { name: `${name}/holders`, count: permits },
-      value: () => describeHolder(this.#sessions.client, this.#label),
-      check: (session) => this.#compare(agreedIn(session, `${name}/holders`)),
-      prepare: (session, localLock, deadline) => this.#agree(session, localLock, deadline),
+      // A local caller with another limit must reach the server, which shows the conflict.
+      localLimit: { name: `${name}/holders/${permits}`, count: permits },
+      value: () => describeHolder(this.#sessions.client, this.#label, this.#limit),
+      prepare: (session, deadline) => this.#checkBeforeJoining(session, deadline),
     };
   }
 
-  /** Verifies the stored permit count. If users disagreed, there could be more holders than some of them allow. */
-  async #agree(session: Session, localLock: LocalLock, deadline: WaitDeadline): Promise<void> {
-    if (localLock.agreed === undefined) localLock.agree(await this.#readPermits(session, deadline));
-    this.#compare(localLock.agreed);
-  }
-
-  #compare(agreed: number | undefined): void {
-    if (agreed === undefined || agreed === this.permits || agreed === this.#previousPermits) return;
-    const advice = `to change the limit, pass previousPermits: ${agreed}, or delete the key ${this.name}/permits while the semaphore is unused`;
-    throw new QuorateError("CONFLICT", `semaphore ${this.name} has ${agreed} permits, not ${this.permits}: ${advice}`);
-  }
-
-  /** Returns the stored permit count, storing ours if there is none. */
-  async #readPermits(session: Session, deadline: WaitDeadline): Promise<number> {
-    const key = `${this.name}/permits`;
-    const agreement = this.#client
+  /**
+   * Joining checks the limits too, but by then the key of a misconfigured caller exists, and would make correct callers
+   * behind it fail. This also covers the contenders whose limit is in the shared key, and deletes that key once unused.
+   */
+  async #checkBeforeJoining(session: Session, deadline: WaitDeadline): Promise<void> {
+    const holders = { prefix: holdersPrefix(this.name) };
+    const key = sharedLimitKey(this.name);
+    const read = this.#client
       .txn()
-      .if(compare(key).missing())
-      .then(op.put(key, this.permits, { codec: int32 }))
-      .else(op.get(key, { codec: int32 }));
-    const result = await retryInSession(session, deadline, (signal) => agreement.commit({ signal }));
-    return (result.succeeded ? undefined : result.responses[0]?.value) ?? this.permits;
+      .then(op.list(holders, { codec: bytesCodec, limit: maxLookBack }), op.get(key, { codec: bytesCodec }));
+    const { responses } = await retryInSession(session, deadline, (signal) => read.commit({ signal }));
+    const { items } = responses[0]!;
+    const shared = decodeSharedLimit(responses[1]?.value);
+    this.#checkLimits(items, shared);
+    if (shared === undefined || items.length > 0) return;
+    const cleanup = this.#client.txn().if(compare(holders).missing()).then(op.delete(key));
+    await retryInSession(session, deadline, (signal) => cleanup.commit({ signal }));
+  }
+
+  /** If contenders disagreed, there could be more holders than some of them allow. */
+  #checkLimits(keys: readonly KeyValue<Uint8Array>[], shared?: PermitLimit): void {
+    for (const kv of keys) {
+      const other = this.#isContender(kv) ? (decodeLimit(kv.value) ?? shared) : undefined;
+      if (other === undefined || areCompatible(this.#limit, other)) continue;
+      throw new QuorateError(
+        "CONFLICT",
+        `semaphore ${this.name} has ${other.permits} permits, not ${this.permits}: ` +
+          `to change the limit while it is in use, pass previousPermits: ${other.permits}`,
+      );
+    }
   }
 }
 

@@ -5,7 +5,7 @@ import type { CallOptions } from "../../sdk/index.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import type { OwnershipKind } from "../errors.ts";
-import { anySignal, WaitDeadline, withDefaultTimeout } from "../internal/waiting.ts";
+import { anySignal, connectionError, noResponseError, WaitDeadline, withDefaultTimeout } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { explainSelfWait } from "./local-holders.ts";
@@ -29,10 +29,8 @@ export interface Claim {
   readonly localLimit?: LocalLimit;
   /** Returns the value of the key. Called when joining the queue. */
   readonly value: () => string;
-  /** Throws errors that can be detected before waiting. */
-  readonly check?: (session: Session) => void;
-  /** Runs before joining the queue, for example to agree on the number of permits. */
-  readonly prepare?: (session: Session, localLock: LocalLock, deadline: WaitDeadline) => Promise<void>;
+  /** Runs before joining the queue, for example to check the number of permits. */
+  readonly prepare?: (session: Session, deadline: WaitDeadline) => Promise<void>;
   /** Runs after reaching the head of the queue. Returns the revision at which the acquisition completed. */
   readonly complete?: (entry: QueueEntry, deadline: WaitDeadline) => Promise<bigint>;
 }
@@ -51,15 +49,22 @@ export function acquire(claim: Claim, options: CallOptions): Promise<Acquired> {
 async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
   const startMs = claim.sessions.client.clock.nowMs();
   let explain: (() => Error | undefined) | undefined;
-  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, () => explain?.());
   let entry: QueueEntry | undefined;
+  let hasWaitedLocally = false;
+  // A timeout without a cause reads like contention, which is known only once the caller is in a queue.
+  const causeOfDelay = (): Error | undefined => {
+    const { client } = claim.sessions;
+    const isQueued = hasWaitedLocally || (entry !== undefined && entry.token !== 0n);
+    return isQueued ? (explain?.() ?? connectionError(client)) : noResponseError(client)();
+  };
+  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, causeOfDelay);
   try {
     const session = await (claim.sessions.current ?? claim.sessions.get(deadline.signal, deadline.onError));
-    claim.check?.(session);
     explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
     const place = claim.place(session.id);
     const mustWait = isLocalLockTaken(session, place.key, claim.localLimit);
     const scope = mustWait ? anySignal(session.signal, deadline.signal) : undefined;
+    hasWaitedLocally = mustWait;
     const localLock = await acquireLocalLock(session, place.key, scope?.signal, claim.localLimit).finally(scope?.stop);
     await prepared(claim, session, localLock, deadline);
     entry = new QueueEntry(session, localLock, place, claim.value());
@@ -77,7 +82,7 @@ async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
 
 async function prepared(claim: Claim, session: Session, localLock: LocalLock, deadline: WaitDeadline): Promise<void> {
   try {
-    await claim.prepare?.(session, localLock, deadline);
+    await claim.prepare?.(session, deadline);
   } catch (error) {
     localLock.leave();
     throw error;
@@ -106,7 +111,6 @@ async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired 
   const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
   try {
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
-    claim.check?.(session);
     const place = claim.place(session.id);
     const localLock = await tryAcquireLocalLock(session, place.key, claim.localLimit);
     if (localLock === undefined) return undefined;

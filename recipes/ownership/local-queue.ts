@@ -12,8 +12,6 @@ interface Line {
   taken: number;
   /** A write of this key has an unknown outcome and may still be applied at any time until the session ends. */
   hasUnknownWrite: boolean;
-  /** See {@link LocalLock.permits}. */
-  agreed: number | undefined;
   cleaner: OrphanKeyCleaner | undefined;
 }
 
@@ -23,7 +21,7 @@ function lineOf(session: Session, key: string): Line {
   const ofSession = linesOf(session);
   let line = ofSession.get(key);
   if (line === undefined) {
-    line = { waiting: [], taken: 0, hasUnknownWrite: false, agreed: undefined, cleaner: undefined };
+    line = { waiting: [], taken: 0, hasUnknownWrite: false, cleaner: undefined };
     ofSession.set(key, line);
   }
   return line;
@@ -48,16 +46,6 @@ export class LocalLock {
   /** `true` once a write of the key had an unknown outcome. An existing key may then be our own. */
   get hasUnknownWrite(): boolean {
     return this.#line.hasUnknownWrite;
-  }
-
-  /** The semaphore's stored permit count, cached until the last local holder releases. */
-  get agreed(): number | undefined {
-    return this.#permit === undefined ? this.#line.agreed : this.#permit.agreed;
-  }
-
-  agree(number: number): void {
-    if (this.#permit === undefined) this.#line.agreed = number;
-    else this.#permit.agree(number);
   }
 
   markUnknownWrite(): void {
@@ -88,9 +76,6 @@ export interface LocalLimit {
   readonly name: string;
   readonly count: number;
 }
-
-/** See {@link LocalLock.permits}. Returns `undefined` if there is no local holder. */
-export const agreedIn = (session: Session, line: string): number | undefined => linesOf(session).get(line)?.agreed;
 
 const takenOf = (session: Session, line: string): number => linesOf(session).get(line)?.taken ?? 0;
 

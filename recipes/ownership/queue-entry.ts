@@ -217,6 +217,7 @@ export class QueueEntry {
     let pageSize = lookBack(this.#place);
     for (let page = keys; ; ) {
       warnOfData(this.#place, page);
+      this.#place.checkWaiters?.(page);
       const found = findBlockers(this.#place, page, this.#token);
       const last = page.at(-1);
       const isAll = pageSize === 0 || page.length < pageSize || last === undefined || last.createRevision <= 1n;

@@ -16,6 +16,8 @@ export interface WaiterSpec {
   readonly isWaiter: (info: KeyWithLease) => boolean;
   /** Maximum number of concurrent holders, including this one. */
   readonly capacity: number;
+  /** Receives each list of the keys in `waiters`, before it decides ownership. Throws to fail the acquisition. */
+  readonly checkWaiters?: (keys: readonly KeyValue<Uint8Array>[]) => void;
 }
 
 /** The deletions to wait for before reading the queue again. */

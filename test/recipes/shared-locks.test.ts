@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   acquireLocks,
+  DoubleBarrier,
   type HeldLock,
   type Lockable,
   Mutex,
@@ -12,7 +13,16 @@ import {
   ReadWriteLock,
   Semaphore,
 } from "../../recipes/index.ts";
-import { AbortError, type Client, InvalidArgumentError, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
+import {
+  AbortError,
+  bytesCodec,
+  type Client,
+  compare,
+  InvalidArgumentError,
+  op,
+  QuorateError,
+  TimeoutError,
+} from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -56,21 +66,80 @@ eachTarget((world) => {
     await (await semaphore.tryAcquire())?.release();
   });
 
-  test("a different permit count is rejected with the stored one", async () => {
+  test("a different permit count is rejected while the semaphore is in use", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
-    await (await new Semaphore(client, name, { permits: 2 }).acquire()).release();
+    const held = await new Semaphore(client, name, { permits: 2 }).acquire();
     const error = await rejection(new Semaphore(client, name, { permits: 3 }).acquire());
     assert(error instanceof QuorateError && error.code === "CONFLICT");
-    assert.match(error.message, /has 2 permits, not 3: .*delete the key/);
+    assert.match(error.message, /has 2 permits, not 3: .*previousPermits: 2/);
+    await assert.rejects(new Semaphore(client, name, { permits: 1 }).tryAcquire(), /has 2 permits, not 1/);
     assert.throws(() => new Semaphore(client, name, { permits: 0 }), InvalidArgumentError);
-    // While nobody uses it the number may be changed, also for those who used it before.
-    const before = new Semaphore(client, name, { permits: 2 });
-    await (await before.acquire()).release();
-    await client.kv.delete(`${name}/permits`);
-    const permit = await new Semaphore(client, name, { permits: 1 }).acquire();
-    await assert.rejects(before.acquire(), /has 1 permits, not 2/);
-    await permit.release();
+    await held.release();
+    await (await new Semaphore(client, name, { permits: 3 }).acquire()).release();
+  });
+
+  test("a semaphore leaves no key after a release or a crash, nor does a double barrier after a release", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    await new Semaphore(client, `${prefix}released`, { permits: 2 }).runExclusive(() => undefined);
+    const session = await openSession(client, { ttl: "60s" });
+    await new Semaphore(client, `${prefix}crashed`, { permits: 2, session }).acquire();
+    await client.lease.revoke(session.id);
+    const barrier = new DoubleBarrier(client, `${prefix}round`, { count: 2 });
+    for (const handle of await Promise.all([barrier.enter(), barrier.enter()])) await handle.release();
+    assert.deepEqual(await keysBelow(client, prefix), []);
+  });
+
+  test("a limit in the key <name>/permits applies while its client holds a permit, and is then deleted", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}exports`;
+    const session = await openSession(client, { ttl: "60s" });
+    await client.kv.put(`${name}/permits`, Uint8Array.of(0, 0, 0, 1), { codec: bytesCodec });
+    await client.kv.put(`${name}/holders/other`, "", { leaseId: session.id });
+    await assert.rejects(new Semaphore(client, name, { permits: 2 }).acquire(), /has 1 permits, not 2/);
+    assert.equal(await new Semaphore(client, name, { permits: 1 }).tryAcquire(), undefined);
+    await session.close();
+    await new Semaphore(client, name, { permits: 2 }).runExclusive(() => undefined);
+    assert.deepEqual(await keysBelow(client, `${name}/`), []);
+  });
+
+  test("a guarded transaction can have 128 puts, and more than 128 locks are rejected at once", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const mutexes = (length: number) =>
+      Array.from({ length }, (_, index) => new Mutex(client, `${prefix}locks/${index}`));
+    const puts = (length: number) =>
+      client.txn().then(...Array.from({ length }, (_, index) => op.put(`${prefix}data/${index}`, "")));
+    await using held = await acquireLocks(mutexes(65));
+    assert.equal((await held.commit(puts(128))).responses.length, 128);
+    assert.equal((await held.locks[0]!.commit(puts(128))).responses.length, 128);
+    await assert.rejects(held.commit(puts(129)), /too many operations.* 128 entries .*--max-txn-ops/);
+    await assert.rejects(acquireLocks(mutexes(129)), /at most 128, .*--max-txn-ops/);
+  });
+
+  test("the else branch of a guarded transaction runs for a holder, and never writes for a former one", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const key = `${prefix}data`;
+    const failing = client
+      .txn()
+      .if(compare(`${prefix}absent`).exists())
+      .then(op.put(key, "then"));
+    await using lock = await new Mutex(client, `${prefix}lock`).acquire();
+    assert.equal((await lock.commit(failing.else(op.put(key, "else")))).succeeded, false);
+    const read = await lock.commit(failing.else(op.get(key)));
+    assert(!read.succeeded);
+    assert.deepEqual(
+      read.responses.map((kv) => kv?.value),
+      ["else"],
+    );
+    // The commit is sent before the holder can learn of the deletion.
+    const deleting = client.txn().then(op.delete(lock.key), op.delete(key));
+    const late = failing.else(op.put(key, "late"));
+    const [, outcome] = await Promise.allSettled([deleting.commit(), lock.commit(late)]);
+    assert(outcome.status === "fulfilled" || outcome.reason instanceof OwnershipLostError);
+    assert.equal(await client.kv.get(key), undefined);
   });
 
   test("a permit ends with its session, and the next in line gets it", async () => {
@@ -250,4 +319,22 @@ simulate("readers hold together, a writer alone; a reader waits for a writer tha
   await reader.release();
   await (await later).release();
   assert.deepEqual(await keysBelow(client, prefix), []);
+});
+
+simulate("of two concurrent callers with different limits, only one holds the semaphore", async (world) => {
+  const client = await world.connect();
+  const outcomes = await Promise.allSettled(
+    [2, 3].map((permits) => new Semaphore(client, "exports", { permits }).acquire()),
+  );
+  assert.deepEqual(outcomes.map(({ status }) => status).sort(), ["fulfilled", "rejected"]);
+});
+
+simulate("a timeout before the caller has joined the queue names the cluster as its cause", async (world) => {
+  const { client, faults } = await world.start();
+  const held = faults.holdRequest("Lease/LeaseGrant");
+  await assert.rejects(
+    new Mutex(client, "report").acquire({ timeout: 500 }),
+    /lock report: no response from the cluster/,
+  );
+  await held.release();
 });

@@ -32,6 +32,3 @@ export function parseLockKey(key: string, leaseId: bigint): LockKey | undefined 
 /** Reports whether a lock with this name is stored as a single key. */
 export const isFlatLock = (name: string): boolean =>
   flatLocks.some((start) => name.startsWith(start) && name.length > start.length);
-
-/** Returns the key that stores a semaphore's permit count as a 4-byte integer. */
-export const permitsKey = (name: string): string => `${name}/permits`;

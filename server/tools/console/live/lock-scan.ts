@@ -1,14 +1,14 @@
 // Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
 // usually far fewer than keys.
 
-import { parseHolder } from "../../../../recipes/internal.ts";
+import { decodeLimit, decodeSharedLimit, parseHolder, sharedLimitKey } from "../../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
 import { isDenied } from "../../diagnostics/client-errors.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
-import { isFlatLock, type LockKey, parseLockKey, permitsKey } from "./lock-keys.ts";
+import { isFlatLock, type LockKey, parseLockKey } from "./lock-keys.ts";
 
 /** A holder or waiter, as stored in the cluster. */
 export interface Contender {
@@ -140,7 +140,11 @@ async function withLeases(client: Client, keys: readonly LeasedKey[], signal: Ab
 
 async function assemble(client: Client, found: readonly Found[], signal: AbortSignal): Promise<readonly LockState[]> {
   const semaphores = new Set(found.filter(({ kind }) => kind === "semaphore").map(({ name }) => name));
-  const values = await readAll(client, [...found.map(({ key }) => key), ...[...semaphores].map(permitsKey)], signal);
+  const values = await readAll(
+    client,
+    [...found.map(({ key }) => key), ...[...semaphores].map(sharedLimitKey)],
+    signal,
+  );
   const lines = new Map<string, { readonly first: LockKey; readonly contenders: Contender[] }>();
   for (const entry of found) {
     const kv = values.get(entry.key);
@@ -153,7 +157,10 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
   }
   return [...lines.values()].map(({ first: { kind, name }, contenders }) => {
     contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
-    return toLockState(kind, name, contenders, permitsOf(values.get(permitsKey(name))));
+    const shared = decodeSharedLimit(values.get(sharedLimitKey(name))?.value);
+    // During a change of the limit, the larger one applies.
+    const limits = contenders.flatMap(({ key }) => (decodeLimit(values.get(key)!.value) ?? shared)?.permits ?? []);
+    return toLockState(kind, name, contenders, limits.length === 0 ? undefined : Math.max(...limits));
   });
 }
 
@@ -194,12 +201,6 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
     since: info?.requestedAt,
     value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
   };
-}
-
-function permitsOf(kv: KeyValue<Uint8Array> | undefined): number | undefined {
-  if (kv?.value.byteLength !== 4) return undefined;
-  const permits = new DataView(kv.value.buffer, kv.value.byteOffset).getInt32(0);
-  return permits > 0 ? permits : undefined;
 }
 
 async function readAll(

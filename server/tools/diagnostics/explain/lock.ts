@@ -1,6 +1,8 @@
 // Explains a mutex, read-write lock or semaphore. The key layout determines the type.
 import { ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
+import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../../recipes/lock/permit-limit.ts";
 import {
+  isChildKey,
   isContender,
   isSessionKey,
   type LockContender,
@@ -117,15 +119,19 @@ async function readSemaphore(
   { client, name, signal }: ExplainContext,
   keys: readonly KeyWithLease[],
 ): Promise<Queue | undefined> {
-  const key = `${name}/permits`;
-  if (!keys.some((info) => info.key === key)) return undefined;
-  const stored = await client.kv.get(key, { codec: bytesCodec, signal });
-  if (stored?.value.length !== 4) return undefined;
-  const permits = Buffer.from(stored.value).readInt32BE();
-  if (permits < 1) return undefined;
+  const prefix = `${name}/holders/`;
+  const contenders = keys.filter(
+    (info) => info.key.startsWith(prefix) && isChildKey(prefix, info.key) && isSessionKey(info),
+  );
+  const read = async (key: string) => (await client.kv.get(key, { codec: bytesCodec, signal }))?.value;
+  const newest = contenders.sort((a, b) => (a.createRevision < b.createRevision ? 1 : -1)).slice(0, maxListed);
+  const values = await Promise.all(newest.map(({ key }) => read(key)));
+  const limits = values.flatMap((value) => (value && decodeLimit(value)) ?? []);
+  const shared = keys.some(({ key }) => key === sharedLimitKey(name)) ? await read(sharedLimitKey(name)) : undefined;
+  const permits = (limits[0] ?? decodeSharedLimit(shared))?.permits;
+  if (permits === undefined) return undefined;
   const { holders, waiters } = await new Semaphore(client, name, { permits }).inspect({ signal });
-  const values = { name, taken: holders.length, permits, waiters: waiters.length };
-  const kind = [finding("note", "lock.semaphore", values)];
+  const kind = [finding("note", "lock.semaphore", { name, taken: holders.length, permits, waiters: waiters.length })];
   return { holders, waiters, kind, isIn: (_, ahead) => ahead.length < permits };
 }
 
