@@ -161,6 +161,7 @@ export class Client
           ...options,
           invoker: this.#invoker,
           timeoutMs: this.#connectTimeoutMs,
+          hedgeDelayMs: settings.connection.deadAfterMs / 10,
         }),
       hasQuorum: (connection) => this.#membership.hasQuorum(connection),
       isRestore: (mismatch) => this.#guard.isRestore(mismatch),

@@ -3,6 +3,7 @@ import { type ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from
 import type { Connection } from "../connection/connection.ts";
 import type { Endpoint, HandshakeResult } from "../connection/endpoint.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import { hedge } from "../connection/hedge.ts";
 import type { StoreMismatchError } from "../errors.ts";
 import type { ClientOptions } from "../options.ts";
 import { authMethods, lineageMethod, maintenanceMethods, watchMethod } from "./methods.ts";
@@ -12,6 +13,8 @@ import type { UnaryInvoker } from "./unary-invoker.ts";
 export interface HandshakeOptions extends Pick<ClientOptions, "credentials" | "token"> {
   readonly invoker: UnaryInvoker;
   readonly timeoutMs: number;
+  /** How long a request may go without a response before it is also sent again. */
+  readonly hedgeDelayMs: number;
 }
 
 const empty = new Uint8Array(0);
@@ -23,11 +26,14 @@ export async function handshake(
   options: HandshakeOptions,
 ): Promise<HandshakeResult> {
   const { invoker, timeoutMs } = options;
-  const { guard } = invoker;
+  const { guard, clock } = invoker;
   const revisionSeen = guard.revision;
+  // An HTTP/2 proxy chooses a member for each request.
+  const send = (path: string): Promise<Uint8Array> =>
+    hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), { clock, delayMs: options.hedgeDelayMs });
   /** Resolves to undefined if the member responds, but the method is unimplemented or needs auth. */
   const request = (path: string): Promise<Uint8Array | undefined> =>
-    connection.unary(path, empty, { timeoutMs }).catch((error: unknown) => {
+    send(path).catch((error: unknown) => {
       if (error instanceof CallFailure && error.progress === "answered") return undefined;
       throw error;
     });

@@ -4,11 +4,11 @@ import { connectionChannel } from "../diagnostics.ts";
 import { StoreMismatchError } from "../errors.ts";
 import { onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
 import type { Address } from "./address.ts";
 import { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import { CallFailure, grpcStatus, LivenessFailure } from "./grpc-status.ts";
+import { hedge } from "./hedge.ts";
 
 /** What a member reports in the handshake. Unavailable if Status requires authentication. */
 export interface MemberIdentity {
@@ -42,6 +42,12 @@ const mismatchBackoffMs = 5000;
  * consecutive failure doubles the liveness timeout, up to this factor. A success resets it.
  */
 const maxLivenessFactor = 4;
+/**
+ * The delay before a connection attempt is hedged, as a share of the liveness timeout. It is short after a member has
+ * hung, because a balancer may choose that member again while a lease is running out. Otherwise it is long, because the
+ * clients of a restarted or overloaded member all connect at once, and each attempt costs it a TLS handshake.
+ */
+const hedgeShare = { afterHang: 0.1, normal: 0.3 } as const;
 
 export class Endpoint {
   readonly address: Address;
@@ -145,7 +151,7 @@ export class Endpoint {
   async #connect(): Promise<Connection> {
     let opened: Opened;
     try {
-      opened = await this.#connectHedged();
+      opened = await this.#attempt();
     } catch (error) {
       this.#isDown = true;
       this.fail(error as Error);
@@ -163,49 +169,25 @@ export class Endpoint {
     return opened.connection;
   }
 
-  /**
-   * Connects with hedging: while an attempt gets no response, further ones start in parallel. A paused member or a
-   * router may have dropped the first while a new one succeeds at once. The first attempt to settle decides the result.
-   */
-  async #connectHedged(): Promise<Opened> {
-    const over = new AbortController();
-    const stopListening = onAbort(this.#closing.signal, () => over.abort());
-    const attempts: Promise<Opened>[] = [];
-    let first: Opened | undefined;
-    try {
-      for (let attemptTimeoutMs = this.#options.deadAfterMs; first === undefined; attemptTimeoutMs *= 2) {
-        if (over.signal.aborted) throw new CallFailure(grpcStatus.canceled, "the client is closed", "unsent");
-        attempts.push(this.#attempt(over.signal));
-        first =
-          (await Promise.race([
-            ...attempts,
-            sleep(this.#options.clock, attemptTimeoutMs, over.signal, { ref: false }),
-          ])) ?? undefined;
-      }
-      return first;
-    } finally {
-      stopListening();
-      over.abort();
-      for (const attempt of attempts) {
-        // Close any other attempt that also succeeded. The rest fail because they were aborted.
-        attempt.then(
-          (opened) => opened !== first && opened.connection.close(),
-          () => undefined,
-        );
-      }
-    }
-  }
-
-  async #attempt(signal: AbortSignal): Promise<Opened> {
-    // If the connection closes before it becomes current, the handshake reports the failure.
-    const onClose = (cause: CallFailure): void => {
-      if (connection !== undefined && this.#connection === connection) this.#lost(cause);
-    };
+  /** Opens a connection and completes the handshake. */
+  async #attempt(): Promise<Opened> {
+    const { signal } = this.#closing;
+    if (signal.aborted) throw new CallFailure(grpcStatus.canceled, "the client is closed", "unsent");
+    const { clock, deadAfterMs } = this.#options;
     // A getter, so that a reset of the factor also applies to the open connection.
     const options = Object.defineProperty({ ...this.#options }, "deadAfterMs", { get: () => this.deadAfterMs });
-    let connection: Connection | undefined;
-    connection = await Connection.open(this.address, options, onClose, signal);
-    const opened = connection;
+    const dial = async (attemptSignal: AbortSignal): Promise<Connection> => {
+      let connection: Connection | undefined;
+      // If the connection closes before it becomes current, the handshake reports the failure.
+      const onClose = (cause: CallFailure): void => {
+        if (connection !== undefined && this.#connection === connection) this.#lost(cause);
+      };
+      connection = await Connection.open(this.address, options, onClose, attemptSignal);
+      return connection;
+    };
+    const hasHungOnce = this.#livenessFactor === 2;
+    const delayMs = deadAfterMs * (hasHungOnce ? hedgeShare.afterHang : hedgeShare.normal);
+    const opened = await hedge(dial, { clock, delayMs, signal, discard: (spare) => spare.close() });
     const stopListening = onAbort(signal, () => opened.close());
     try {
       const result = await this.#handshake(opened, this);

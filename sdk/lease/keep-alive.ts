@@ -2,6 +2,9 @@
 // another member. A late response still counts, from the time its request was sent. The deadline is checked before a
 // response is accepted, so a buffered response cannot revive a lease that was lost during an event loop stall.
 //
+// An HTTP/2 proxy chooses a member for each stream, and may choose the hung one again. After a timeout, further streams
+// are therefore opened at short intervals until one of them responds.
+//
 // To scale to thousands of leases, they share one timer and each response touches only its own lease. All leases are
 // visited only when a stream opens or fails, or the wall clock jumps.
 
@@ -49,6 +52,10 @@ interface DrainingStream {
 
 const reopenBackoff = { initialMs: 50, maxMs: 500 };
 const reachTimeoutMs = 1000;
+/** How long a new stream gets to respond while no stream has responded since a timeout. */
+const hedgeDelayMs = 400;
+/** Each stream carries the keepalives of all leases, so this limits the load on a cluster that is only slow. */
+const maxHedges = 10;
 /** A timer that is this late indicates an event loop stall. */
 const stallMs = 100;
 const maxRememberedStalls = 64;
@@ -64,8 +71,12 @@ export class KeepAlive {
   /** The next event of each lease: a keepalive is due, a response is overdue, or the deadline passes. */
   readonly #timers = new Heap<LeaseEntry>();
   #stream: OpenStream | undefined;
-  /** At most one stream drains at a time. A newer one replaces it. */
-  #draining: DrainingStream | undefined;
+  /** Oldest first: the last stream that timed out, and the hedges that followed it. */
+  #draining: DrainingStream[] = [];
+  /** How many more streams may be replaced after `hedgeDelayMs`. Set by a timeout, and cleared by any response. */
+  #hedgesLeft = 0;
+  /** Whether a keepalive has been acknowledged since the last timeout. */
+  #hasResponse = true;
   #isOpening = false;
   /** Consecutive failures. The first is retried immediately, later ones with exponential backoff. */
   #failures = 0;
@@ -138,8 +149,12 @@ export class KeepAlive {
   #endStream(): void {
     this.#stream?.call.cancel();
     this.#stream = undefined;
-    this.#draining?.stream.call.cancel();
-    this.#draining = undefined;
+    this.#endDraining();
+    this.#hedgesLeft = 0;
+  }
+
+  #endDraining(keptCount = 0): void {
+    for (const { stream } of this.#draining.splice(keptCount)) stream.call.cancel();
   }
 
   /** Schedules the next event of a lease. */
@@ -157,7 +172,8 @@ export class KeepAlive {
   /** Returns when the keepalive sent at `sentMs` times out, because the stream is unresponsive or skipped it. */
   #overdueMs({ lease }: LeaseEntry, sentMs: number): number {
     const silentSinceMs = Math.max(sentMs, this.#stream?.lastResponseMs ?? 0);
-    return Math.min(silentSinceMs + responseTimeoutMs(lease), sentMs + lease.ttlMs / 3);
+    const timeoutMs = Math.min(responseTimeoutMs(lease), this.#hedgesLeft > 0 ? hedgeDelayMs : Infinity);
+    return Math.min(silentSinceMs + timeoutMs, sentMs + lease.ttlMs / 3);
   }
 
   /** Sets the timer to the earliest scheduled event, if that has changed. */
@@ -202,10 +218,25 @@ export class KeepAlive {
   }
 
   #leave(stream: OpenStream, waitedMs: number): void {
+    if (this.#hedgesLeft > 0) this.#hedge(stream);
+    else this.#onTimeout(stream, waitedMs);
+  }
+
+  #onTimeout(stream: OpenStream, waitedMs: number): void {
     const text = `keepalive timed out after ${Math.round(waitedMs)} ms`;
     this.#invoker.reportTimeout(stream.token);
+    this.#endDraining();
     this.#drain(stream);
+    if (this.#hasResponse) this.#hedgesLeft = maxHedges;
+    this.#hasResponse = false;
     this.#onFailure(new CallFailure(grpcStatus.unavailable, text, "sent"), stream);
+  }
+
+  /** Resends the keepalives on a new stream. The wait was too short to count as a failure of the endpoint. */
+  #hedge(stream: OpenStream): void {
+    this.#hedgesLeft -= 1;
+    this.#drain(stream);
+    this.#resendPending();
   }
 
   #checkClocks(): void {
@@ -300,13 +331,12 @@ export class KeepAlive {
     const sentMs = new Map<bigint, number>();
     for (const entry of this.#entries.values())
       if (entry.sentMs !== undefined) sentMs.set(entry.lease.id, entry.sentMs);
-    this.#draining?.stream.call.cancel();
-    this.#draining = { stream, sentMs };
+    this.#draining.push({ stream, sentMs });
     this.#stream = undefined;
   }
 
   #onEnd(failure: CallFailure, stream: OpenStream): void {
-    if (this.#draining?.stream === stream) this.#draining = undefined;
+    this.#draining = this.#draining.filter((draining) => draining.stream !== stream);
     if (this.#stream === stream) this.#onFailure(failure, stream);
   }
 
@@ -319,10 +349,14 @@ export class KeepAlive {
     }
     if (this.#closing.signal.aborted) return;
     this.#failures += 1;
-    const { endpoint } = stream.ready;
+    const { endpoint, connection } = stream.ready;
     this.#logger.warn({ endpoint: endpoint.address.url, reason: failure.message }, "keepalive stream failed");
     if (isTokenRejected(failure)) this.#invoker.invalidateToken(stream.token);
-    else if (endpoint.connection !== undefined && isTransient(failure)) this.#invoker.pool.fail(endpoint, failure);
+    else if (endpoint.connection === connection && isTransient(failure)) this.#invoker.pool.fail(endpoint, failure);
+    this.#resendPending();
+  }
+
+  #resendPending(): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.sentMs === undefined) continue;
       entry.sentMs = undefined;
@@ -333,7 +367,7 @@ export class KeepAlive {
   }
 
   #onMessage(message: Uint8Array, stream: OpenStream): void {
-    const draining = this.#draining?.stream === stream ? this.#draining : undefined;
+    const draining = this.#draining.find((one) => one.stream === stream);
     if (this.#stream !== stream && draining === undefined) return;
     const now = this.#clock.nowMs();
     stream.lastResponseMs = now;
@@ -354,7 +388,13 @@ export class KeepAlive {
     const sentMs = draining === undefined ? entry?.sentMs : draining.sentMs.get(response.ID);
     if (entry === undefined || sentMs === undefined) return;
     this.#failures = 0;
-    if (draining === undefined) this.#invoker.pool.succeed(endpoint);
+    this.#hedgesLeft = 0;
+    this.#hasResponse = true;
+    if (draining === undefined) {
+      this.#invoker.pool.succeed(endpoint);
+      // The hedges have lost. The stream that timed out had a head start, and may still be the first to renew other leases.
+      this.#endDraining(1);
+    }
     const { lease } = entry;
     if (draining === undefined) entry.sentMs = undefined;
     else draining.sentMs.delete(response.ID);

@@ -25,7 +25,7 @@ const maxStreamsPerConnection = 10_000;
 /** Idle time before a keepalive probe when --dial-keepalive-time is 0. */
 const probeAfterMsDefault = 1_250;
 
-/** Names and defaults are etcd's. */
+/** Names and defaults are etcd's, except `--dial-keepalive-timeout`: 20 s on a hung member would outlast a session. */
 const grpcProxyFlags = [
   ...proxyFlags,
   flag.string(
@@ -48,7 +48,7 @@ const grpcProxyFlags = [
     "Interval for reading fallback endpoints from the member list; 0 to disable",
   ),
   flag.duration("dial-keepalive-time", "Idle time before a keepalive probe to a member; 0 for 1.25s"),
-  flag.duration("dial-keepalive-timeout", "Timeout for the response to a keepalive probe", "20s"),
+  flag.duration("dial-keepalive-timeout", "Timeout for the response to a keepalive probe", "1.25s"),
   flag.integer("max-send-bytes", "Maximum request size in bytes", "1572864"),
   flag.integer("max-recv-bytes", "Maximum response size in bytes", "2147483647"),
   flag.string("cert-file", "Server certificate file for client connections"),
