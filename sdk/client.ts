@@ -283,7 +283,7 @@ export class Client
   }
 
   /**
-   * Waits until a member is connected.
+   * Waits until a member is connected. If that member has no leader, it waits up to 1 s longer for one that has.
    *
    * @throws {TimeoutError} `timeout` elapsed.
    * @throws {QuorateError} `UNAVAILABLE` if `timeout` is not set and no member is reachable within `connectTimeout`.
@@ -293,7 +293,9 @@ export class Client
     const { signal } = options;
     const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
     try {
-      await keepAliveDuring(this.#pool.acquire(timeoutMs, signal));
+      const endMs = this.clock.nowMs() + timeoutMs;
+      const { connection } = await keepAliveDuring(this.#pool.acquire(timeoutMs, signal));
+      await keepAliveDuring(this.#pool.waitForLeader(connection, endMs - this.clock.nowMs(), signal));
     } catch (error) {
       if (signal?.aborted) throw abortError(signal, "notApplied");
       if (this.#state === "closed") throw closedError("the client");

@@ -29,15 +29,18 @@ export async function handshake(
   const { guard, clock } = invoker;
   const revisionSeen = guard.revision;
   // An HTTP/2 proxy chooses a member for each request.
-  const send = (path: string): Promise<Uint8Array> =>
-    hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), { clock, delayMs: options.hedgeDelayMs });
+  const hedging = { clock, delayMs: options.hedgeDelayMs };
   /** Resolves to undefined if the member responds, but the method is unimplemented or needs auth. */
   const request = (path: string): Promise<Uint8Array | undefined> =>
-    send(path).catch((error: unknown) => {
+    hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), hedging).catch((error: unknown) => {
       if (error instanceof CallFailure && error.progress === "answered") return undefined;
       throw error;
     });
-  const [status, lineage] = await Promise.all([request(maintenanceMethods.status.path), request(lineageMethod.path)]);
+  const [status, lineage] = await Promise.all([
+    request(maintenanceMethods.status.path),
+    request(lineageMethod.path),
+    hedge((signal) => connection.sendHealthCheck(timeoutMs, signal), hedging),
+  ]);
   const { url } = connection.address;
   const found = lineage && lineageMethod.response.decode(lineage);
   const hasLineage = found !== undefined;

@@ -1,4 +1,4 @@
-// Converts failed calls to SDK errors. This is the only place that matches etcd's error messages. Status codes alone do
+// Converts failed calls to SDK errors. It matches etcd's error messages, because status codes alone do
 // not distinguish a compacted revision from a future one, or show whether a failed write can still be applied.
 
 import { type CallFailure, grpcStatus, LocalFailure } from "../connection/grpc-status.ts";

@@ -7,7 +7,7 @@ import { laneOf } from "../connection/call-queue.ts";
 import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import type { EndpointPool, Ready } from "../connection/endpoint-pool.ts";
-import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import { CallFailure, grpcStatus, isNoLeader } from "../connection/grpc-status.ts";
 import { callChannel } from "../diagnostics.ts";
 import { toMs } from "../duration.ts";
 import { InvalidArgumentError, type Outcome, QuorateError, StoreMismatchError, TimeoutError } from "../errors.ts";
@@ -180,7 +180,9 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   readonly #endMs: number;
   #attempts = 0;
   #endpoint: Endpoint | undefined;
+  #connection: Connection | undefined;
   #hasNewToken = false;
+  #hasWaitedForLeader = false;
 
   constructor(
     invoker: InvokerOptions,
@@ -243,10 +245,17 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     this.#throwIfEnded();
     try {
       this.#endpoint = ready.endpoint;
+      this.#connection = ready.connection;
       this.#attempts += 1;
       // A write that is lost on a half-open connection cannot be retried, so an idle connection is probed first.
       if (this.#kind === "write" && ready.connection.needsProbe) {
         await ready.connection.verifyAlive(this.#timeoutMs(), signal);
+        this.#throwIfEnded();
+      }
+      if (ready.connection.isLeaderless && this.#mayWaitForLeader) {
+        this.#hasWaitedForLeader = true;
+        // If the connection is replaced meanwhile, this attempt fails as unsent, and the next one uses the replacement.
+        await pool.waitForLeader(ready.connection, this.#timeoutMs(), signal);
         this.#throwIfEnded();
       }
       // The write may be based on data from the replaced store. A read is still valid in the new one.
@@ -289,6 +298,11 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       if (token !== undefined && this.#isTimeout(failure)) this.#tokens?.reportTimeout(token);
       return failure;
     }
+  }
+
+  /** A call that needs a leader waits once for a member that has one. */
+  get #mayWaitForLeader(): boolean {
+    return (this.#kind === "write" || this.#policy.isLinearizable === true) && !this.#hasWaitedForLeader;
   }
 
   /** Includes slow calls that were aborted, since many callers implement their timeout with a signal. */
@@ -350,15 +364,17 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       return sleep(this.#invoker.clock, delayMs, this.#options.signal, { ref: false });
     }
     const endpoint = this.#endpoint;
-    const mayFailOver = isUnprocessed(failure);
+    // The endpoint may already have a new connection, to another member behind the same address.
+    const isConnected = this.#connection !== undefined && endpoint?.connection === this.#connection;
+    const mayFailOver = isUnprocessed(failure) || (isNoLeader(failure) && this.#mayWaitForLeader);
     const mayRetryRead = this.#kind === "read" && isTransient(failure);
-    if (endpoint?.connection !== undefined && (mayFailOver || isTransient(failure)) && !this.#isOver()) {
+    if (endpoint !== undefined && isConnected && (mayFailOver || isTransient(failure)) && !this.#isOver()) {
       // The member is connected but cannot serve requests, so prefer the others for a while.
       pool.fail(endpoint, failure);
     }
     const isAllowed = (mayFailOver || mayRetryRead) && this.#attempts < maxAttempts && !this.#isOver();
     // A request that was never sent caused no load, so resending it on a new connection does not use the retry budget.
-    const isFree = failure.progress === "unsent" && endpoint?.connection === undefined;
+    const isFree = failure.progress === "unsent" && !isConnected;
     if (!isAllowed || !(isFree || budget.spend())) throw this.#errorOf(failure);
     if (!mayFailOver)
       await sleep(this.#invoker.clock, backoffMs(backoff, this.#attempts, this.#invoker.random), this.#options.signal, {

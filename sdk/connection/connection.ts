@@ -6,7 +6,7 @@ import type { Connect, PendingCall, Transport } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
 import { CallQueue, type Lane } from "./call-queue.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
-import { CallFailure, grpcStatus, LivenessFailure, LocalFailure, type Progress } from "./grpc-status.ts";
+import { CallFailure, grpcStatus, isNoLeader, LivenessFailure, LocalFailure, type Progress } from "./grpc-status.ts";
 import { CallbackStream, firstResponse, type StreamCall, type StreamHandlers } from "./stream-call.ts";
 
 /** gRPC request metadata. Names are lowercase and values are printable ASCII. */
@@ -27,6 +27,8 @@ export interface UnaryOptions {
 interface OpenCall {
   /** True for a unary call that has not left its queue. */
   readonly isWaiting?: boolean;
+  /** When a call that has a lane was sent. */
+  readonly sentMs?: number;
   end(failure: CallFailure): void;
 }
 
@@ -44,6 +46,10 @@ interface HealthCheck {
 const minTimeLeft = { share: 0.1, maxMs: 250 } as const;
 
 const probePath = "/grpc.health.v1.Health/Check";
+/** Makes a member without a leader reject the health check. */
+const probeMetadata: Metadata = { hasleader: "true" };
+/** A call that takes this long starts health checks, and a health check that takes this long is repeated. */
+const slowMs = 500;
 const noMetadata: Metadata = {};
 const emptyMessage = new Uint8Array(0);
 
@@ -61,6 +67,8 @@ function timedOut(timeoutMs: number, isWaiting: boolean): CallFailure {
 export class Connection {
   readonly address: Address;
   readonly clock: Clock;
+  /** Called when {@link isLeaderless} changes. */
+  onLeaderChange: (() => void) | undefined;
   readonly #transport: Transport;
   readonly #options: ConnectionOptions;
   #onClose: ((cause: CallFailure) => void) | undefined;
@@ -80,7 +88,9 @@ export class Connection {
   #tickMs = 0;
   /** The tick before the last one. The socket was polled between the two, so newly found data arrived after this time. */
   #previousTickMs = 0;
-  #isProbing = false;
+  /** The latest {@link checkLeader}, while it is in flight. */
+  #leaderCheck: { readonly sentMs: number; readonly hasLeader: Promise<boolean> } | undefined;
+  #isLeaderless = false;
   #retainCount = 0;
   /** Closes the socket of a connection that was destroyed while its socket was retained. */
   #onReleased: (() => void) | undefined;
@@ -157,6 +167,51 @@ export class Connection {
     return this.#transport.watchBytesRead ?? 0;
   }
 
+  /** Whether the member has reported that it has no leader, and has passed no health check since. */
+  get isLeaderless(): boolean {
+    return this.#isLeaderless;
+  }
+
+  #setLeaderless(isLeaderless: boolean): void {
+    if (this.#isLeaderless === isLeaderless) return;
+    this.#isLeaderless = isLeaderless;
+    this.onLeaderChange?.();
+  }
+
+  /**
+   * Sends a health check, which updates {@link isLeaderless}. It is a call instead of an HTTP/2 ping, because etcd closes
+   * connections that ping more often than every 5 s.
+   *
+   * @throws {CallFailure} If there is no response. An error status is a response.
+   */
+  async sendHealthCheck(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    try {
+      await this.unary(probePath, emptyMessage, { metadata: probeMetadata, timeoutMs, signal });
+    } catch (error) {
+      if ((error as CallFailure).progress !== "answered") throw error;
+      if (isNoLeader(error as CallFailure)) return;
+    }
+    this.#setLeaderless(false);
+  }
+
+  /** Sends a health check unless a recent one is in flight. Resolves with whether the member responded and has a leader. */
+  checkLeader(): Promise<boolean> {
+    const sentMs = this.clock.nowMs();
+    if (this.#leaderCheck !== undefined && sentMs - this.#leaderCheck.sentMs < slowMs)
+      return this.#leaderCheck.hasLeader;
+    const hasLeader: Promise<boolean> = this.sendHealthCheck(this.#options.deadAfterMs)
+      .then(
+        () => !this.#isLeaderless,
+        // The watchdog deals with a member that does not respond.
+        () => false,
+      )
+      .finally(() => {
+        if (this.#leaderCheck?.hasLeader === hasLeader) this.#leaderCheck = undefined;
+      });
+    this.#leaderCheck = { sentMs, hasLeader };
+    return hasLeader;
+  }
+
   /** Makes a unary call. Rejects with a {@link CallFailure}. */
   unary(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     if (!this.isUsable) return Promise.reject(this.#notSent());
@@ -184,6 +239,7 @@ export class Connection {
         const sent = isStreaming ? firstResponse(this.#transport, request) : this.#transport.unary(request);
         pending = sent;
         call.isWaiting = false;
+        if (queue !== undefined) call.sentMs = sentMs;
         sent.response.then(
           (response) => {
             release();
@@ -194,6 +250,7 @@ export class Connection {
             release();
             // Middleware that has failed may still have an attempt running, or start one.
             sent.cancel();
+            if (isNoLeader(failure)) this.#setLeaderless(true);
             reject(this.#withCloseCause(failure));
           },
         );
@@ -204,7 +261,7 @@ export class Connection {
         const isUnsent = pending === undefined || pending.cancel() === "unsent";
         reject(isUnsent ? new CallFailure(failure.status, failure.message, "unsent", failure) : failure);
       };
-      const call = { isWaiting: true, sizeBytes: message.length, start, end };
+      const call = { isWaiting: true, sentMs: Number.POSITIVE_INFINITY, sizeBytes: message.length, start, end };
       const timer = this.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, call.isWaiting)));
       this.#add(call);
       if (signal !== undefined) stopListening = onAbort(signal, () => end(aborted("sent")));
@@ -222,7 +279,10 @@ export class Connection {
           : { next: () => Promise.reject(this.#notSent()) },
       {
         onMessage: (message) => handlers.onMessage(message),
-        onEnd: (failure) => handlers.onEnd(failure && this.#withCloseCause(failure)),
+        onEnd: (failure) => {
+          if (failure !== undefined && isNoLeader(failure)) this.#setLeaderless(true);
+          handlers.onEnd(failure && this.#withCloseCause(failure));
+        },
       },
       () => this.#remove(call),
     );
@@ -280,11 +340,10 @@ export class Connection {
       over.abort();
     });
     try {
-      await this.unary(probePath, emptyMessage, { timeoutMs: Number.POSITIVE_INFINITY, signal: over.signal });
+      await this.sendHealthCheck(Number.POSITIVE_INFINITY, over.signal);
       return "response";
     } catch (error) {
-      const { status, message, progress, cause } = error as CallFailure;
-      if (progress === "answered") return "response";
+      const { status, message, cause } = error as CallFailure;
       if (error instanceof LocalFailure) return new LocalFailure(cause, "unsent");
       if (!over.signal.aborted) return new CallFailure(status, message, "unsent", error);
       // After an event loop stall, timers run before I/O is polled, so the response may be waiting in the socket.
@@ -405,6 +464,8 @@ export class Connection {
     if (bytesRead !== this.#lastBytesRead) this.#aliveMs = Math.max(this.#aliveMs, this.#previousTickMs);
     this.#previousTickMs = this.#tickMs;
     this.#tickMs = now;
+    // A partitioned member keeps its connections alive, and lets calls wait until they time out.
+    if (this.#hasCallSentBefore(now - slowMs)) void this.checkLeader();
     // After an event loop stall, responses may be waiting unread in the socket, so the stall does not count.
     if (bytesRead !== this.#lastBytesRead || sinceTickMs > this.#options.probeAfterMs) {
       this.#lastBytesRead = bytesRead;
@@ -415,15 +476,15 @@ export class Connection {
     if (quietMs >= this.#options.deadAfterMs) {
       const text = `connection to ${this.address.url} lost: no data received for ${Math.round(quietMs)} ms`;
       this.destroy(new LivenessFailure(text));
-    } else if (quietMs >= this.#options.probeAfterMs && !this.#isProbing) {
-      this.#isProbing = true;
-      // A call instead of an HTTP/2 ping, because etcd closes connections that ping more often than every 5 s. Its
-      // result is ignored: any response increases `bytesRead`.
-      this.unary(probePath, emptyMessage, { timeoutMs: this.#options.deadAfterMs })
-        .catch(() => undefined)
-        .finally(() => {
-          this.#isProbing = false;
-        });
+    } else if (quietMs >= this.#options.probeAfterMs) {
+      // Any response increases `bytesRead`.
+      void this.checkLeader();
     }
+  }
+
+  /** Calls leave their queues roughly in order, so the first that was sent is taken for the oldest. */
+  #hasCallSentBefore(timeMs: number): boolean {
+    for (const { sentMs = Infinity } of this.#calls) if (sentMs !== Infinity) return sentMs <= timeMs;
+    return false;
   }
 }

@@ -11,8 +11,9 @@ import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import type { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
-import { Endpoint, type Handshake } from "./endpoint.ts";
+import { Endpoint, type EndpointListener, type Handshake } from "./endpoint.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";
+import { LeaderSearch } from "./leader-search.ts";
 import { readTls } from "./tls-source.ts";
 
 /** An endpoint with a usable connection. */
@@ -53,6 +54,7 @@ export class EndpointPool {
   readonly #options: PoolOptions;
   readonly #clock: Clock;
   readonly #closing = new AbortController();
+  readonly #leaderSearch: LeaderSearch;
   #endpoints: readonly Endpoint[] = [];
   #advertised: readonly Address[] = [];
   /** The advertised addresses that are not configured, in order of preference. */
@@ -71,6 +73,17 @@ export class EndpointPool {
   constructor(options: PoolOptions) {
     this.#options = options;
     this.#clock = options.connection.clock;
+    this.#leaderSearch = new LeaderSearch({
+      clock: this.#clock,
+      random: options.connection.random,
+      closing: this.#closing.signal,
+      endpoints: () => this.#ranked(),
+      fallbacks: () => this.#fallbacks,
+      onFound: (endpoint) => {
+        if (this.#current?.connection?.isLeaderless !== false) this.#useAtOnce(endpoint);
+      },
+      onSpare: (endpoint) => this.#dropSpare(endpoint),
+    });
     this.setEndpoints(options.endpoints);
   }
 
@@ -135,10 +148,14 @@ export class EndpointPool {
     // `rejectUnauthorized: false` applies only to the configured addresses, because the application did not choose the others.
     const tls = async () => ({ ...(await readTls(connection.tls)), rejectUnauthorized: true });
     const options = isFallback ? { ...connection, tls } : connection;
+    const listener: EndpointListener = {
+      onClosed: (endpoint) => this.#onClosed(endpoint),
+      onLeaderChange: (endpoint, changed) => this.#leaderSearch.update(endpoint, changed),
+    };
     return [...new Map(addresses.map((address) => [address.url, address])).values()].map(
       (address) =>
         known.find((endpoint) => endpoint.address.url === address.url) ??
-        new Endpoint(address, isFallback, options, handshake, (closed) => this.#onClosed(closed)),
+        new Endpoint(address, isFallback, options, handshake, listener),
     );
   }
 
@@ -165,12 +182,12 @@ export class EndpointPool {
       if (connection === undefined) {
         // Connect in the background. The endpoint joins the rotation once it is connected.
         if (endpoint.retryAtMs <= now) endpoint.open().catch(() => undefined); // The endpoint records the failure.
-      } else if (found === undefined && endpoint.retryAtMs <= now) {
+      } else if (found === undefined && endpoint.retryAtMs <= now && !connection.isLeaderless) {
         found = { endpoint, connection };
         this.#next = (this.#next + step + 1) % count;
       }
     }
-    // Endpoints in backoff are skipped only while there are alternatives.
+    // Endpoints in backoff or without a leader are skipped only while there are alternatives.
     if (found !== undefined) return found;
     const endpoint = this.isOnFallback ? this.connected : this.#bestConnected();
     return endpoint?.connection && { endpoint, connection: endpoint.connection };
@@ -195,6 +212,11 @@ export class EndpointPool {
       if (leftMs <= 0) throw this.#unreachable(timeoutMs);
       await this.#found(leftMs, signal);
     }
+  }
+
+  /** See {@link LeaderSearch.wait}. */
+  waitForLeader(connection: Connection, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    return this.#leaderSearch.wait(connection, timeoutMs, signal);
   }
 
   /** Records a successful call, which resets the endpoint's backoff. */
@@ -337,6 +359,13 @@ export class EndpointPool {
     void this.#returnFromFallback();
   }
 
+  /** Uses an endpoint that was connected outside the search, and ends the search. */
+  #useAtOnce(endpoint: Endpoint): void {
+    this.#use(endpoint);
+    this.#search?.resolve();
+    this.#pause?.abort();
+  }
+
   /** Whether every configured endpoint is down or has failed since its last successful call. */
   get #mayFallBack(): boolean {
     return this.#endpoints.every(({ isDown, failures }) => isDown || failures > 0);
@@ -352,9 +381,7 @@ export class EndpointPool {
     endpoint.open().then(
       () => {
         if (!isNeeded() || endpoint.connection === undefined) return this.#dropSpare(endpoint);
-        this.#use(endpoint);
-        this.#search?.resolve();
-        this.#pause?.abort();
+        this.#useAtOnce(endpoint);
       },
       () => this.#tryFallback(),
     );

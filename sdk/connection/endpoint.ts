@@ -29,6 +29,13 @@ export type Handshake = (
   endpoint: Pick<Endpoint, "mismatch" | "isFallback">,
 ) => Promise<HandshakeResult>;
 
+export interface EndpointListener {
+  /** The connection was lost. */
+  onClosed(endpoint: Endpoint): void;
+  /** The member has lost or regained its leader, or had none when the connection was opened. */
+  onLeaderChange(endpoint: Endpoint, connection: Connection): void;
+}
+
 interface Opened extends HandshakeResult {
   readonly connection: Connection;
 }
@@ -48,6 +55,8 @@ const maxLivenessFactor = 4;
  * clients of a restarted or overloaded member all connect at once, and each attempt costs it a TLS handshake.
  */
 const hedgeShare = { afterHang: 0.1, normal: 0.3 } as const;
+/** How long calls may take to finish on an abandoned connection, in case its member has only just elected a leader. */
+const abandonDelayMs = 200;
 
 export class Endpoint {
   readonly address: Address;
@@ -55,9 +64,10 @@ export class Endpoint {
   readonly isFallback: boolean;
   readonly #options: ConnectionOptions;
   readonly #handshake: Handshake;
-  readonly #onClosed: (endpoint: Endpoint) => void;
+  readonly #listener: EndpointListener;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
+  #isConnectingToLeader = false;
   #isDown = false;
   #failures = 0;
   #retryAtMs = 0;
@@ -73,13 +83,13 @@ export class Endpoint {
     isFallback: boolean,
     options: ConnectionOptions,
     handshake: Handshake,
-    onClosed: (endpoint: Endpoint) => void,
+    listener: EndpointListener,
   ) {
     this.address = address;
     this.isFallback = isFallback;
     this.#options = options;
     this.#handshake = handshake;
-    this.#onClosed = onClosed;
+    this.#listener = listener;
   }
 
   /** The connection, if it accepts new calls. */
@@ -153,20 +163,69 @@ export class Endpoint {
     try {
       opened = await this.#attempt();
     } catch (error) {
-      this.#isDown = true;
-      this.fail(error as Error);
-      this.#publish(error instanceof StoreMismatchError ? "rejected" : "failed", error as Error);
+      this.#onConnectFailed(error as Error);
       throw error;
     }
+    this.#adopt(opened);
+    return opened.connection;
+  }
+
+  /**
+   * Opens a connection, and keeps it only if it reaches a voter with a leader. It then replaces a connection without one.
+   * Resolves with whether it was kept.
+   */
+  async connectToLeader(): Promise<boolean> {
+    if (this.#isConnectingToLeader || this.isConnecting) return false;
+    this.#isConnectingToLeader = true;
+    let opened: Opened;
+    try {
+      opened = await this.#attempt();
+    } catch (error) {
+      if (this.connection === undefined) this.#onConnectFailed(error as Error);
+      return false;
+    } finally {
+      this.#isConnectingToLeader = false;
+    }
+    const previous = this.connection;
+    const isNeeded = !this.isConnecting && (previous === undefined || previous.isLeaderless);
+    if (!isNeeded || opened.connection.isLeaderless || opened.identity?.isLearner) {
+      opened.connection.close();
+      return false;
+    }
+    this.#retryAtMs = 0;
+    this.#adopt(opened);
+    if (previous !== undefined) this.abandon(previous);
+    return true;
+  }
+
+  /** Gives up a connection whose member has no leader. Its streams and waiting calls move at once, and the rest fail soon. */
+  abandon(connection: Connection): void {
+    if (!connection.isUsable) return;
+    const cause = new CallFailure(grpcStatus.unavailable, `the member at ${this.address.url} has no leader`, "sent");
+    if (this.#connection === connection) this.#lost(cause);
+    connection.drain(cause);
+    this.#options.clock.setTimer(abandonDelayMs, () => connection.destroy(cause));
+  }
+
+  #onConnectFailed(error: Error): void {
+    this.#isDown = true;
+    this.fail(error);
+    this.#publish(error instanceof StoreMismatchError ? "rejected" : "failed", error);
+  }
+
+  #adopt(opened: Opened): void {
+    const { connection } = opened;
     this.#isDown = false;
-    this.#failures = 0;
+    // The backoff keeps growing while each new connection is abandoned.
+    if (!connection.isLeaderless) this.#failures = 0;
     this.#identity = opened.identity ?? this.#identity;
     this.#hasLineage = opened.hasLineage;
     if (this.#mismatch !== undefined) this.#lastFailure = undefined;
     this.#mismatch = undefined;
-    this.#connection = opened.connection;
+    this.#connection = connection;
     this.#publish("open", undefined);
-    return opened.connection;
+    connection.onLeaderChange = () => this.#listener.onLeaderChange(this, connection);
+    if (connection.isLeaderless) this.#listener.onLeaderChange(this, connection);
   }
 
   /** Opens a connection and completes the handshake. */
@@ -215,7 +274,7 @@ export class Endpoint {
     if (isRetained) this.#failures = 0;
     this.fail(cause);
     this.#publish("closed", cause);
-    this.#onClosed(this);
+    this.#listener.onClosed(this);
   }
 
   /** Resets the backoff and the liveness timeout after a successful call. */

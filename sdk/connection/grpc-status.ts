@@ -58,6 +58,10 @@ export class LocalFailure extends CallFailure {
   }
 }
 
+/** Whether a member rejected the call, before processing it, because it has no leader. */
+export const isNoLeader = ({ progress, message }: CallFailure): boolean =>
+  progress === "answered" && message.startsWith("etcdserver: no leader");
+
 /** The failure for a long-lived stream that the server closed with status OK. */
 export const streamEnded = (): CallFailure =>
   new CallFailure(grpcStatus.unavailable, "stream closed by the server", "answered");

@@ -20,6 +20,14 @@ export function lagMsOf({ cancelReason }: WatchResponse): number {
   return Number(/^quorate: member lag is at most (\d+) ms$/.exec(cancelReason)?.[1] ?? 0);
 }
 
+/** Less than an election timeout, and more than the time for which probes share a read barrier. */
+const maxConfirmedLagMs = 500;
+
+/** Whether the response to a probe shows that its member has just been in contact with a leader. */
+export function confirmsLeader(response: WatchResponse): boolean {
+  return response.cancelReason.startsWith("quorate: ") && lagMsOf(response) <= maxConfirmedLagMs;
+}
+
 export interface LivenessTimes {
   readonly probeAfterMs: number;
   readonly deadAfterMs: number;

@@ -134,6 +134,7 @@ export class WatchMux {
         onCreated: (isAhead) => this.#onCreated(stream, isAhead),
         onCanceled: (watcher, response) => this.#onCanceled(stream, watcher, response),
         onProbeAnswered: (isLagging) => this.#liveness.onProbeAnswered(isLagging),
+        onLeaderUnconfirmed: () => void ready.connection.checkLeader(),
       });
       const ticker = repeat(clock, this.#liveness.tickMs, () => this.#checkLiveness(stream));
       const stream: OpenStream = { call, ready, token, isVerified: false, watches, ticker };

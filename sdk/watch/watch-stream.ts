@@ -7,7 +7,7 @@ import type { Clock } from "../internal/clock.ts";
 import { ageMsOf, type Instant, instantOf } from "../internal/instant.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { CatchUp, type Position } from "./catch-up.ts";
-import { lagMsOf, probeRequest } from "./stream-liveness.ts";
+import { confirmsLeader, lagMsOf, probeRequest } from "./stream-liveness.ts";
 
 /** The callbacks through which the multiplexer drives a watch. */
 export interface MuxWatcher {
@@ -41,6 +41,8 @@ export interface WatchStreamOptions {
   /** The member has rejected or canceled a watch, which has been removed from the stream. */
   readonly onCanceled: (watcher: MuxWatcher, response: WatchResponse) => void;
   readonly onProbeAnswered: (isLagging: boolean) => void;
+  /** The response to a probe does not show that the member is in contact with a leader. etcd's never does. */
+  readonly onLeaderUnconfirmed: () => void;
 }
 
 /** A watch whose create request has been sent. */
@@ -209,6 +211,7 @@ export class WatchStream {
     const hasStoppedApplying = memberRevision === last.memberRevision && memberRevision < last.revisionSeen;
     this.#lastResult = { memberRevision, revisionSeen };
     this.#options.onProbeAnswered(hasStoppedApplying || lagMs > this.#options.maxLagMs);
+    if (!confirmsLeader(response)) this.#options.onLeaderUnconfirmed();
   }
 
   #onWatchResponse(watch: StreamWatch, response: WatchResponse): void {

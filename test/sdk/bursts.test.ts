@@ -27,6 +27,8 @@ class Traffic {
       const [unary, stream] = [transport.unary.bind(transport), transport.stream.bind(transport)];
       transport.unary = (request) => {
         this.#count(request.path);
+        // Slow calls start health checks, which have no queue.
+        if (request.path.startsWith("/grpc.health.")) return unary(request);
         this.maxInFlight = Math.max(this.maxInFlight, ++this.inFlight);
         const call = unary(request);
         const response = call.response.finally(() => this.inFlight--);
