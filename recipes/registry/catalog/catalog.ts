@@ -3,9 +3,9 @@
 import { EventEmitter } from "node:events";
 import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
+import { WatchWarnings } from "../../internal/registry-warnings.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
-import { WatchWarnings } from "../warnings.ts";
 import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 import {

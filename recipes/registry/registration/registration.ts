@@ -11,6 +11,7 @@ import { registrationChannel } from "../../diagnostics.ts";
 import { toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../../internal/leased-key/presence.ts";
+import { warnOfRegistry } from "../../internal/registry-warnings.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { defaultTimeoutMs, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
@@ -28,7 +29,6 @@ import {
   sharedKey,
 } from "../records/endpoint-record.ts";
 import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
-import { warnOfRegistry } from "../warnings.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import { type Status, StatusKey } from "./status-key.ts";
 

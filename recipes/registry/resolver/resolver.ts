@@ -16,6 +16,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
+import { WatchWarnings } from "../../internal/registry-warnings.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { type ServiceEndpoint, toEndpoints } from "../catalog/endpoint.ts";
@@ -27,7 +28,6 @@ import {
   endpointCodec,
   instancePrefix,
 } from "../records/endpoint-record.ts";
-import { WatchWarnings } from "../warnings.ts";
 import { type ActivePick, Balancer } from "./balancer.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { KeptEndpoints } from "./kept-endpoints.ts";

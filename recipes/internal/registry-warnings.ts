@@ -1,7 +1,7 @@
 // Reports the failures after which an application would wrongly believe that it is registered or has a current list.
 import type { EventEmitter } from "node:events";
 import type { QuorateError } from "../../sdk/index.ts";
-import { safeEmit } from "../internal/safe-emit.ts";
+import { safeEmit } from "./safe-emit.ts";
 
 export const warnOfRegistry = (message: string): void => process.emitWarning(message, "QuorateRegistryWarning");
 
