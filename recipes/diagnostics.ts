@@ -77,7 +77,7 @@ export interface RecipeDiagnostics {
   };
   /** Published when a job or a queue handler does not make progress. */
   "quorate:job": {
-    readonly kind: "schedule" | "singleton" | "once" | "queue";
+    readonly kind: "schedule" | "singleton" | "once" | "queue" | "topic";
     /**
      * `slow`: a run without a `runTimeout` takes long. `timeout`: a run exceeded its `runTimeout`. `stuck`: a run continues
      * although its signal has aborted. `skipped`: slots of a schedule were not run. `waiting`: an item of a queue has

@@ -20,6 +20,7 @@ import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { reasonOf } from "../errors.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
+import { RunMonitor } from "../internal/run-monitor.ts";
 import {
   backoff,
   isRetryable,
@@ -148,6 +149,8 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   #saved: Cursor | undefined;
   /** In the order of their positions. */
   #holds: Hold[] = [];
+  /** Reports a loop body that hangs. Set from the return of a message until the next one is requested. */
+  #monitor: RunMonitor | undefined;
   #hasSaveFailed = false;
   #saving: Promise<void> | undefined;
 
@@ -185,6 +188,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    * @throws {QuorateError} `FUTURE_REVISION` if the position is ahead of the store, which happens after a snapshot restore.
    */
   async next(options?: CallOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
+    this.#monitor?.[Symbol.dispose]();
     this.#pending ??= this.#next().catch((error) => {
       if (this.#ending.signal.aborted) return this.return();
       this.#pending = undefined;
@@ -196,6 +200,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       ? keepAliveDuring(pending)
       : waitForOthers(this.#client, subject, options, ({ signal }) => raceAbort(pending, signal)));
     this.#pending = undefined;
+    if (result.done !== true) this.#monitorProcessing(result.value.position);
     return result;
   }
 
@@ -213,6 +218,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const waitOptions = { ...options, timeout: options.timeout ?? defaultSaveTimeoutMs };
     await waitForCluster(this.#client, `topic ${this.#name}`, waitOptions, async ({ signal }) => {
       this.#ending.abort();
+      this.#monitor?.[Symbol.dispose]();
       this.#deadline.dispose();
       this.#saveSoon();
       if (this.#saving !== undefined) await raceAbort(this.#saving, signal).catch((error) => this.#warnUnsaved(error));
@@ -255,6 +261,20 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
         this.#reportInvalid(error, kv.createRevision);
       }
     }
+  }
+
+  #monitorProcessing(position: bigint): void {
+    this.#monitor?.[Symbol.dispose]();
+    if (this.#ending.signal.aborted) return;
+    this.#monitor = new RunMonitor({
+      clock: this.#client.clock,
+      kind: "topic",
+      name: this.#name,
+      subject: `the processing of message ${position} of topic ${this.#name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      remedy: "Later messages may expire meanwhile; request the next one, or close the reader",
+      warn: ({ message }) => warn(message),
+    });
   }
 
   async #reportMissed(count: number): Promise<void> {

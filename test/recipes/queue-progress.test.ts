@@ -222,6 +222,12 @@ simulate("without any option, a hung handler and items that wait for long are re
   await taken.addAll(["done", "forgotten"]);
   await (await taken.take()).done();
   await taken.take();
+  const topic = new Topic(client, "topic");
+  const [stopped, closed] = [topic.read(), new Topic(client, "closed").read()];
+  await Promise.all([stopped.ready, closed.ready]);
+  await Promise.all([topic.publish("a"), new Topic(client, "closed").publish("a")]);
+  await Promise.all([stopped.next(), closed.next()]);
+  await closed.close();
   const events = new Set<string>();
   const stop = listen({ job: ({ name, event }) => events.add(`${name} ${event}`) });
   for (let minute = 0; minute < 8; minute++) {
@@ -231,7 +237,10 @@ simulate("without any option, a hung handler and items that wait for long are re
   }
   stop();
   const waiting = ["hung", "overdue", "starved", "unattended"];
-  assert.deepEqual([...events].sort(), ["hung slow", "taken slow", ...waiting.map((name) => `${name} waiting`)].sort());
+  assert.deepEqual(
+    [...events].sort(),
+    ["hung slow", "taken slow", "topic slow", ...waiting.map((name) => `${name} waiting`)].sort(),
+  );
   const warned = world.warnings.flatMap((text) => /an item of queue (\w+) has waited/.exec(text)?.[1] ?? []);
   assert.deepEqual([...new Set(warned)].sort(), waiting);
   assert(world.warnings.some((text) => /of queue hung is still running after 300 s/.test(text)));

@@ -356,6 +356,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["queue-progress", "a suspect that crashes beside other items"],
   },
   {
+    name: "recipes/timed-out-item-is-retried-at-once",
+    description: "An item is redelivered while its aborted handler is still running, without a warning.",
+    file: "recipes/queue/consumer.ts",
+    line: "abort: (error) => item.abort(error),",
+    broken: "abort: (error) => { item.abort(error); void item.fail(error); },",
+    killedBy: ["queue-progress", "runTimeout aborts a handler"],
+  },
+  {
     name: "recipes/message-read-before-its-time",
     description: "A message is marked as read on delivery, so a crash loses it.",
     file: "recipes/topic/topic-reader.ts",

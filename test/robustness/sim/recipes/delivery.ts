@@ -53,7 +53,9 @@ export const queue: Workload = (cluster) => {
     if (delivered.has(item.value)) note("item redelivered");
     delivered.add(item.value);
     await app.dwell();
-    if (app.random.below(8) === 0) await item.fail("try again");
+    const fate = app.random.below(16);
+    if (fate < 2) await item.fail("try again");
+    else if (fate === 2) await item.release({ delay: app.pick([0, 200]) });
     else await item.done(app.client.txn().then(op.put("data/queue", item.value)));
   }
 
