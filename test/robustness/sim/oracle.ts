@@ -23,6 +23,8 @@ export interface LeaseEnd {
 
 export class Oracle implements WatchTruth {
   readonly changes = new Map<number, RevisionChanges>();
+  /** By revision, when the first member applied it. */
+  readonly appliedAtMs = new Map<number, number>();
   readonly compactions: { readonly revision: number; readonly time: number }[] = [];
   readonly leaseEnds = new Map<bigint, LeaseEnd>();
   /** The store revision after each lease expiry, by lease ID. */
@@ -100,6 +102,7 @@ export class Oracle implements WatchTruth {
     this.#digestOfRevision.set(revision, digest);
     const changes = events.map(({ kind, keyValue }) => ({ kind, keyValue: toKeyValue(keyValue) }));
     this.changes.set(revision, { revision, changes });
+    this.appliedAtMs.set(revision, this.#nowMs());
     for (const { kind, keyValue } of changes) {
       const versions = this.#versions.get(keyValue.key) ?? [];
       this.#versions.set(keyValue.key, versions);

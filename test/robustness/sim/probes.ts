@@ -101,7 +101,14 @@ export const recipeProbes = [
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
   ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],
-  ...["write applied unconfirmed", "write not applied", "watch resynced", "burst succeeded", "burst interrupted"],
+  ...[
+    "write applied unconfirmed",
+    "write not applied",
+    "watch resynced",
+    "watch reported as stale",
+    "burst succeeded",
+    "burst interrupted",
+  ],
 ];
 
 export type Probe = keyof typeof probes | (typeof joinProbes)[number];

@@ -1,25 +1,49 @@
 // The SDK alone. A write is applied at most once and its outcome is accurate. A watch reports the exact history, or
-// resyncs to the correct state.
+// resyncs to the correct state, and is never older than its `staleForMs()` admits.
 import assert from "node:assert/strict";
-import { op, type WatchOptions } from "../../../../sdk/index.ts";
+import { op, type Watch, type WatchOptions } from "../../../../sdk/index.ts";
 import { type App, changesOf, valuesOf, type Workload } from "./app.ts";
 import { Outcomes } from "./delivery.ts";
 
 const prefix = "kv/";
 const keys = Array.from({ length: 6 }, (_, index) => prefix + index);
+/** The documented age of a watch that reports itself as current. */
+const maxCurrentAgeMs = 2500;
+/** A simulated clock runs at least this fast. */
+const minClockRate = 0.95;
 
 export const kv: Workload = (cluster) => {
-  const { truth, note } = cluster.world;
+  const { truth, note, scheduler, isFaultPhase } = cluster.world;
   const outcomes = new Outcomes();
   const views: { readonly app: App; readonly state: Map<string, string> }[] = [];
   const stateAt = (revision: number) =>
     new Map(keys.flatMap((key) => truth.keyAt(key, revision) ?? []).map(({ key, value }) => [key, value]));
 
+  /** Checks at random times, and so also in the first timer after a pause. */
+  async function checkStaleness(app: App, watch: Watch, lastRevision: () => number): Promise<void> {
+    const startedAtMs = scheduler.nowMs;
+    for (; isFaultPhase(); await app.sleep(500)) {
+      const missed = changesOf(cluster, prefix).find(({ revision }) => revision > lastRevision());
+      if (missed === undefined) continue;
+      const ageMs = scheduler.nowMs - truth.appliedAtMs.get(missed.revision)!;
+      const staleForMs = watch.staleForMs();
+      // A watch that has never been current counts from its start.
+      const reportableMs = staleForMs === 0 ? ageMs : Math.min(ageMs, scheduler.nowMs - startedAtMs);
+      assert(
+        reportableMs * minClockRate <= Math.max(maxCurrentAgeMs, staleForMs),
+        `staleForMs() is ${staleForMs}, but the watch lacks revision ${missed.revision} after ${ageMs} ms`,
+      );
+      if (ageMs > maxCurrentAgeMs) note("watch reported as stale");
+    }
+  }
+
   async function follow(app: App, options: WatchOptions<string>, maxPauseMs: number): Promise<void> {
     const state = new Map<string, string>();
     views.push({ app, state });
     let last = 0;
-    for await (const { kind, events, isFullState, ...batch } of app.client.watch({ prefix }, options)) {
+    const watch = app.client.watch({ prefix }, options);
+    checkStaleness(app, watch, () => last).catch((error) => cluster.fail("a watch hid its staleness", error));
+    for await (const { kind, events, isFullState, ...batch } of watch) {
       const revision = Number(batch.revision);
       const revisions = events.map(({ modRevision }) => Number(modRevision));
       assert(revision > last, `${kind} at ${revision} after ${last}`);
@@ -49,7 +73,7 @@ export const kv: Workload = (cluster) => {
       assert.deepEqual(state, stateAt(revision));
       last = revision;
       // A slow reader falls ever further behind, so it must speed up to converge.
-      await app.sleep(cluster.world.isFaultPhase() ? maxPauseMs : 0);
+      await app.sleep(isFaultPhase() ? maxPauseMs : 0);
     }
   }
 
