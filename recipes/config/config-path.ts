@@ -4,7 +4,7 @@
 export type Path = readonly string[];
 
 /** In a pattern, an unquoted `*` stands for any name. */
-export const anyName = Symbol("any name");
+export const anyName = Symbol.for("quorate.config.anyName");
 export type Pattern = readonly (string | typeof anyName)[];
 
 /** Names that are printed without quotes. A leading dash would start a flag on a command line. */

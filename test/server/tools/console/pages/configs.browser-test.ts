@@ -9,7 +9,7 @@ import {
   openSession,
   releaseSource,
 } from "../../../../../recipes/index.ts";
-import { connect } from "../../../../../sdk/index.ts";
+import { type Client, connect } from "../../../../../sdk/index.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
 import { waitFor } from "../../../../support/wait.ts";
 import { startConsole } from "../console.ts";
@@ -34,6 +34,20 @@ async function expectReadOnlyCanary(endpoint: string, name: string): Promise<voi
   assert.equal(await narrow.page.getByRole("button", { name: /发布|回滚|恢复/ }).count(), 0);
   assert(await narrow.page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
   await expectAccessible(narrow.page);
+}
+
+/** Publishes a canary whose instance then crashes. That fails the release, but only a publisher rolls it back. */
+async function crashCanary(
+  client: Client,
+  releases: ConfigReleases,
+  encryptionKeys: string[],
+): Promise<AsyncDisposable> {
+  const session = await openSession(client);
+  const sources = [releaseSource(client, releases.name, { instance: "c", encryptionKeys, session })];
+  const config = await loadConfig({ schema: z.object({}), logger, sources });
+  await releases.publish({ limit: 13, token: "***" }, { canary: { instances: ["c"] } });
+  await session.close();
+  return config;
 }
 
 test("creates, edits, withdraws, promotes and restores releases", async () => {
@@ -97,12 +111,7 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await confirm("Close");
 
   await page.getByRole("row", { name: /^3 Rolled back.*<b>unlucky<\/b>/ }).waitFor();
-  // A canary that crashes fails the release, but only a publisher rolls that back.
-  const session = await openSession(client);
-  const sources = [releaseSource(client, name, { instance: "c", encryptionKeys, session })];
-  await using _c = await loadConfig({ schema: z.object({}), logger, sources });
-  await shop.publish({ limit: 13, token: "***" }, { canary: { instances: ["c"] } });
-  await session.close();
+  await using _c = await crashCanary(client, shop, encryptionKeys);
   await page.getByText(/c disappeared without shutting down/).waitFor();
   assert(await page.getByRole("button", { name: "Promote" }).isDisabled());
   await expectAccessible(page);
