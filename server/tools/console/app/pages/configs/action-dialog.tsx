@@ -113,7 +113,7 @@ export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.
           </Field>
         )}
         {needsDecision && (
-          <Choice
+          <Choice<Decision>
             label={t.secrets}
             options={decisions.map((value) => ({ value, title: t.decisions[value] }))}
             value={secrets}
