@@ -57,8 +57,11 @@ export async function runMatrixCommand(args: string[]): Promise<number> {
     exitWithUsage("--write needs the whole matrix");
   const faults = select(topologyFaults, values.faults, ({ name }) => name);
   const rows = select(topologies, values.topologies, ({ name }) => name).flatMap((topology) =>
-    select(securities, values.security, String).map((security) => ({ topology, security })),
+    select(securities, values.security, String)
+      .filter((security) => security === "plain" || !topology.lacksAuth)
+      .map((security) => ({ topology, security })),
   );
+  if (rows.length === 0) exitWithUsage("the selected topologies have no secure row");
 
   const results = await runMatrix({
     rows,

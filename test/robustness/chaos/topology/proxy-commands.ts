@@ -169,7 +169,5 @@ export function namespaceProxy(context: ProxyContext): Command {
     ...["grpc-proxy", "start", ...endpointFlags(context), `--data-dir=${directory}/proxy`],
     ...[`--namespace=${namespace}`, "--advertise-client-url="],
     ...(tls ? [`--cacert=${tls.caFile}`, `--cert-file=${tls.certFile}`, `--key-file=${tls.keyFile}`] : []),
-    // etcd's proxy does not start with --cacert alone, even if the members ask for no client certificate.
-    ...(tls && etcd ? [`--cert=${tls.certFile}`, `--key=${tls.keyFile}`] : []),
   ];
 }

@@ -21,6 +21,8 @@ export interface Topology {
   readonly namespace?: string;
   /** The release of etcd that runs the members. Default: Quorate runs them. */
   readonly etcdSeries?: string;
+  /** The topology has no secure row. */
+  readonly lacksAuth?: boolean;
 }
 
 const namespaced = { proxy: namespaceProxy, namespace: "staging/" };
@@ -35,7 +37,14 @@ export const topologies: readonly Topology[] = [
   { name: "traefik", title: "Traefik", proxy: traefik },
   { name: "namespace", title: "`quorate grpc-proxy --namespace`", ...namespaced },
   { name: "etcd", title: "etcd 3.7", etcdSeries: "3.7" },
-  { name: "etcd-namespace", title: "etcd 3.7, `etcd grpc-proxy --namespace`", etcdSeries: "3.7", ...namespaced },
+  {
+    name: "etcd-namespace",
+    title: "etcd 3.7, `etcd grpc-proxy --namespace`",
+    etcdSeries: "3.7",
+    // No session survives there; see findings/etcd-grpc-proxy-auth-does-not-renew-leases.sh.
+    lacksAuth: true,
+    ...namespaced,
+  },
 ];
 
 /** `secure` is TLS for clients, and auth with a password. */
