@@ -67,10 +67,12 @@ interface Probe {
 const everyWatch = -1n;
 /** Limits the confirmations that a probe or an event can wait behind, when thousands of watches start at once. */
 const maxPendingCreates = 256;
+/** Older requests are taken to have been ignored. */
+const maxPendingProgress = 16;
 
 export class WatchStream {
   readonly #options: WatchStreamOptions;
-  readonly #catchUp = new CatchUp(() => this.#send({ $case: "progressRequest", value: {} }));
+  readonly #catchUp = new CatchUp(() => this.#sendProgressRequest());
   /** Watches whose create request has not been sent, oldest first. */
   readonly #waiting = new Set<MuxWatcher>();
   readonly #watches = new Map<MuxWatcher, StreamWatch>();
@@ -87,8 +89,10 @@ export class WatchStream {
   #lastProbe: Probe | undefined;
   /** The previous probe's response, and the revision that the client had seen when it sent that probe. */
   #lastResult = { memberRevision: 0n, revisionSeen: 0n };
-  /** Whether the application waits for a progress notification. Those that only serve as evidence are not passed on. */
-  #isProgressWanted = false;
+  /** Progress requests without a response, including those that the member has ignored. */
+  #pendingProgress = 0;
+  /** How many notifications to pass on, up to the one that the application requested. The others only serve as evidence. */
+  #wantedProgress = 0;
   #responses = 0;
 
   constructor(options: WatchStreamOptions) {
@@ -118,8 +122,8 @@ export class WatchStream {
   }
 
   requestProgress(): void {
-    this.#isProgressWanted = true;
-    this.#send({ $case: "progressRequest", value: {} });
+    this.#sendProgressRequest();
+    this.#wantedProgress = this.#pendingProgress;
   }
 
   /** Sends a probe if the last one was answered and is `intervalMs` old. */
@@ -145,6 +149,11 @@ export class WatchStream {
 
   #send(requestUnion: NonNullable<WatchRequest["requestUnion"]>): void {
     this.#options.call.write(WatchRequest.encode({ requestUnion }).finish());
+  }
+
+  #sendProgressRequest(): void {
+    this.#pendingProgress = Math.min(maxPendingProgress, this.#pendingProgress + 1);
+    this.#send({ $case: "progressRequest", value: {} });
   }
 
   #cancel(watchId: bigint): void {
@@ -236,8 +245,9 @@ export class WatchStream {
 
   #onStreamProgress({ header }: WatchResponse): void {
     if (header === undefined) return;
-    if (this.#isProgressWanted) for (const { watcher } of [...this.#byId.values()]) watcher.onProgress(header);
-    this.#isProgressWanted = false;
+    if (this.#wantedProgress > 0) for (const { watcher } of [...this.#byId.values()]) watcher.onProgress(header);
+    this.#wantedProgress = Math.max(0, this.#wantedProgress - 1);
+    this.#pendingProgress = Math.max(0, this.#pendingProgress - 1);
     this.#catchUp.onProgress(header.revision);
   }
 }

@@ -242,3 +242,18 @@ simulate("watches work through etcd's gRPC proxy, which assigns its own watch ID
     assert.equal(watch.staleForMs(), 0);
   }
 });
+
+simulate("a requested progress notification is not mistaken for the response to a probe", async (simulation) => {
+  const writer = await simulation.connect();
+  const { client, proxy } = await simulation.start();
+  const watch = client.watch("key", { progress: true });
+  await watch.ready;
+  proxy.delay(200, "toClient");
+  // The requests fall into every phase of the probe interval.
+  for (let round = 0; round < 30; round++) {
+    const { revision } = await writer.kv.put("other", "");
+    watch.requestProgress();
+    await sleep(230);
+    assert.equal(watch.inspect().received, String(revision));
+  }
+});
