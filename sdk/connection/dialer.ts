@@ -23,7 +23,14 @@ import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
-import { adjustRequests, onGoaway, onSession, onStreamLimit, warnOfMissingSession } from "./http2-session.ts";
+import {
+  adjustRequests,
+  onGoaway,
+  onPeerKnown,
+  onSession,
+  onStreamLimit,
+  warnOfMissingSession,
+} from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
 
 const scheme = "quorate-endpoint";
@@ -92,6 +99,8 @@ export interface Dialed {
   readonly socket: Socket;
   /** Returns the server's current limit of concurrent streams. */
   readonly maxStreams: () => number;
+  /** Whether the HTTP/2 connection ends at a member or at Quorate's gRPC proxy, which rejects what it cannot forward. */
+  readonly isDirect: boolean;
   /** See `Transport.watchBytesRead`. */
   readonly watchData: { readonly bytesRead: number };
 }
@@ -117,6 +126,7 @@ export function dial(
   let socketError: Error | undefined;
   let goaway: string | undefined;
   let hasSession = false;
+  let isDirect = false;
   let maxStreams = Number.POSITIVE_INFINITY;
   let isAtProxy = proxy !== undefined;
 
@@ -139,6 +149,9 @@ export function dial(
       onSession(ready, (session) => {
         hasSession = true;
         adjustRequests(session, watchData);
+        onPeerKnown(session, (isMember) => {
+          isDirect = isMember;
+        });
         onStreamLimit(session, (limit) => {
           maxStreams = limit;
         });
@@ -190,7 +203,7 @@ export function dial(
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();
       else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
-      resolve({ channel, socket: ready, maxStreams: () => maxStreams, watchData });
+      resolve({ channel, socket: ready, maxStreams: () => maxStreams, isDirect, watchData });
     };
     const onState = (): void => {
       const state = channel.getConnectivityState(false);

@@ -151,13 +151,14 @@ class GrpcClient implements Transport {
   readonly #clock: Clock;
   readonly #watchData: Dialed["watchData"];
   readonly #url: string;
+  readonly #isDirect: boolean;
   readonly #factory: ClientFactory<RecordOption>;
   readonly #messageTypes: ConnectionOptions["messageTypes"];
   readonly #unaryStubs = new Map<string, Stub>();
   readonly #streamStubs = new Map<string, Stub>();
   readonly #pipeline: Pipeline | undefined;
 
-  constructor({ channel, socket, maxStreams, watchData }: Dialed, url: string, options: ConnectionOptions) {
+  constructor({ channel, socket, isDirect, maxStreams, watchData }: Dialed, url: string, options: ConnectionOptions) {
     const { clock, middleware = [], messageTypes } = options;
     this.#channel = channel;
     this.#socket = socket;
@@ -169,7 +170,9 @@ class GrpcClient implements Transport {
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
     // Without middleware nothing reads the messages here, so they stay encoded.
     this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
-    this.#pipeline = this.#openPipeline(options);
+    this.#isDirect = isDirect;
+    // A proxy routes, limits and times out whole streams. It would also keep all calls on a member that hangs.
+    this.#pipeline = isDirect ? this.#openPipeline(options) : undefined;
   }
 
   #openPipeline({
@@ -185,7 +188,7 @@ class GrpcClient implements Transport {
     // Middleware sees the calls, not the stream that carries them.
     const stub = this.#createStub(createClientFactory().use(recorder), pipelinePath, true, rawTypes);
     return new Pipeline({
-      start: (messages, signal) => this.#directStream(stub, messages, signal),
+      start: (messages, signal) => this.#stream(stub, messages, { signal }),
       clock: { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn },
       url: this.#url,
       maxReceiveBytes,
@@ -264,27 +267,12 @@ class GrpcClient implements Transport {
   }
 
   stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
-    const stub = this.#stub(path, true);
-    if (path === bindPath) return this.#directStream(stub, messages, signal, headers);
-    return this.#stream(stub, messages, { signal }, headers);
-  }
-
-  /**
-   * Opens a stream that fails through an HTTP/2 proxy. The member recognizes the proxies that add request headers. Others,
-   * such as nginx, add only response headers.
-   */
-  #directStream(stub: Stub, messages: AsyncIterable<Uint8Array>, signal: AbortSignal, headers?: Headers) {
-    let isProxied = false;
-    const onHeader = (received: GrpcMetadata): void => {
-      isProxied = received.has("server") || received.has("via");
-    };
-    const responses = this.#stream(stub, messages, { signal, onHeader }, headers);
-    const next = async (): Promise<IteratorResult<Uint8Array>> => {
-      const result = await responses.next();
-      if (isProxied) throw new CallFailure(grpcStatus.unimplemented, "the call went through a proxy", "answered");
-      return result;
-    };
-    return { next };
+    // The lease would be bound to the proxy's connection, whose loss says nothing about this process.
+    if (path === bindPath && !this.#isDirect) {
+      const failure = new CallFailure(grpcStatus.unimplemented, "the endpoint is etcd or an HTTP/2 proxy", "answered");
+      return { next: () => Promise.reject(failure) };
+    }
+    return this.#stream(this.#stub(path, true), messages, { signal }, headers);
   }
 
   async *#stream(

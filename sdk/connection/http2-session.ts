@@ -34,6 +34,17 @@ export function onGoaway(session: ClientHttp2Session, listener: (code: number, d
   session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
 }
 
+/** A member's SETTINGS_MAX_HEADER_LIST_SIZE (`server/transport/limits.ts`), which is no other server's default. */
+const memberHeaderListBytes = 65_537;
+
+/**
+ * Reports whether the HTTP/2 connection ends at a Quorate server. Settings apply to one hop, so this also reveals the
+ * proxies that change no header, such as HAProxy.
+ */
+export function onPeerKnown(session: ClientHttp2Session, listener: (isMember: boolean) => void): void {
+  session.once("remoteSettings", ({ maxHeaderListSize }) => listener(maxHeaderListSize === memberHeaderListBytes));
+}
+
 /** Reports the server's limit of concurrent streams, and each change of it. */
 export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams: number) => void): void {
   const onSettings = ({ maxConcurrentStreams }: Settings): void => listener(maxConcurrentStreams ?? Infinity);

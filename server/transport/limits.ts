@@ -107,7 +107,8 @@ export const defaultLimits: TransportLimits = {
   // As in etcd: --max-request-bytes (1.5 MiB) plus 512 KiB of gRPC overhead.
   maxReceiveMessageBytes: 2 * mebibyte,
   maxSendMessageBytes: 0x7fff_ffff,
-  maxHeaderListBytes: 64 * kibibyte,
+  // The odd value tells the SDK that no HTTP/2 proxy is in between (`sdk/connection/http2-session.ts`).
+  maxHeaderListBytes: 64 * kibibyte + 1,
   maxHeaderBlockBytes: 64 * kibibyte,
   maxContinuationFrames: 16,
   streamWindowBytes: 256 * kibibyte,

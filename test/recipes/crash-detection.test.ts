@@ -10,7 +10,7 @@ import type { Route } from "../robustness/sim/recipes/client-network.ts";
 import type { SimProcess } from "../robustness/sim/sim-process.ts";
 import { leaderOf } from "../robustness/sim/world.ts";
 import { startProxy } from "../server/tools/proxy/support.ts";
-import { startHeaderProxy } from "../support/header-proxy.ts";
+import { startHttp2Proxy } from "../support/http2-proxy.ts";
 import { LocalCluster } from "../support/local-cluster.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { launchNode } from "../support/process.ts";
@@ -377,17 +377,17 @@ test("bindings leave half of a connection's streams to other calls", async () =>
   await reach(5);
 });
 
-for (const kind of ["grpc-proxy", "nginx"]) {
+for (const kind of ["grpc-proxy", "an HTTP/2 proxy"]) {
   test(`a lease is not bound to the connection of ${kind}, and the process is warned`, async (t) => {
     const cluster = await LocalCluster.start(1);
-    using nginx = await startHeaderProxy(cluster.endpoints[0]!);
-    const endpoint = kind === "nginx" ? nginx.endpoint : (await startProxy(t, cluster.endpoints[0]!)).url;
+    using http2Proxy = await startHttp2Proxy(cluster.endpoints[0]!);
+    const endpoint = kind !== "grpc-proxy" ? http2Proxy.endpoint : (await startProxy(t, cluster.endpoints[0]!)).url;
     t.after(() => cluster[Symbol.asyncDispose]());
     await using client = await connect(endpoint);
     const warn = t.mock.method(process, "emitWarning", () => undefined);
     await client.lease.open(options);
     await waitFor("the warning", () => warn.mock.callCount() > 0);
-    const reason = kind === "nginx" ? "the call went through a proxy" : "unknown service";
+    const reason = kind === "grpc-proxy" ? "unknown service" : "etcd or an HTTP/2 proxy";
     assert.match(String(warn.mock.calls[0]!.arguments[0]), new RegExp(`only the TTL applies .*${reason}`));
   });
 }

@@ -9,7 +9,7 @@ import { bytesCodec, connect, op, type QuorateError } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../sdk/internal/transport.ts";
 import { ManualClock } from "../server/transport/support/memory-link.ts";
-import { startHeaderProxy } from "../support/header-proxy.ts";
+import { startHttp2Proxy } from "../support/http2-proxy.ts";
 import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
 import { eachTarget, lenientLiveness } from "./harness.ts";
 
@@ -222,8 +222,8 @@ eachTarget((world) => {
     assert.equal((await kv.get(key))?.value, "changed");
   });
 
-  test("there is no pipeline through a proxy that only names itself in responses", async () => {
-    using proxy = await startHeaderProxy(world.server.endpoint);
+  test("there is no pipeline through a proxy that changes no header", async () => {
+    using proxy = await startHttp2Proxy(world.server.endpoint);
     await using client = await connect({ endpoints: proxy.endpoint, ...lenientLiveness });
     const observed = await observe(world.server, () => client.kv.put(world.prefix(), "v"));
     assert.deepEqual(observed, { puts: 1, isPipelined: false });

@@ -172,7 +172,7 @@ export const LeaseBindingDefinition = {
      * the stream and waits for the status. The member ends the stream with NOT_FOUND once the
      * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
      * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
-     * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
+     * headers; the client must detect other proxies by the connection's HTTP/2 settings. It fails with RESOURCE_EXHAUSTED
      * if bindings would take more than half of the connection's streams.
      */
     bind: {
@@ -201,7 +201,7 @@ export interface LeaseBindingServiceImplementation<CallContextExt = {}> {
    * the stream and waits for the status. The member ends the stream with NOT_FOUND once the
    * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
    * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
-   * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
+   * headers; the client must detect other proxies by the connection's HTTP/2 settings. It fails with RESOURCE_EXHAUSTED
    * if bindings would take more than half of the connection's streams.
    */
   bind(
@@ -225,7 +225,7 @@ export interface LeaseBindingClient<CallOptionsExt = {}> {
    * the stream and waits for the status. The member ends the stream with NOT_FOUND once the
    * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
    * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
-   * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
+   * headers; the client must detect other proxies by the connection's HTTP/2 settings. It fails with RESOURCE_EXHAUSTED
    * if bindings would take more than half of the connection's streams.
    */
   bind(

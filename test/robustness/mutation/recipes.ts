@@ -20,6 +20,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: "disconnects",
   },
   {
+    name: "recipes/proxy-taken-for-member",
+    description: "The SDK uses the pipeline and lease bindings through an HTTP/2 proxy that changes no header.",
+    file: "sdk/connection/http2-session.ts",
+    line: "maxHeaderListSize === memberHeaderListBytes",
+    broken: "true",
+    killedBy: ["../sdk/pipeline", "there is no pipeline through a proxy that changes no header"],
+  },
+  {
     name: "recipes/plaintext-fallback",
     description: "A client with TLS endpoints falls back to a plaintext URL.",
     file: "sdk/call/membership.ts",

@@ -1,10 +1,10 @@
-// An HTTP/2 proxy that, like nginx's `grpc_pass`, names itself only in responses.
+// An HTTP/2 proxy that, like HAProxy, changes no header and shares one upstream connection among its clients.
 import { once } from "node:events";
 import { connect, createServer } from "node:http2";
 import type { AddressInfo } from "node:net";
 
 /** Dispose of the proxy after its clients have closed. */
-export async function startHeaderProxy(endpoint: string): Promise<{ readonly endpoint: string } & Disposable> {
+export async function startHttp2Proxy(endpoint: string): Promise<{ readonly endpoint: string } & Disposable> {
   const upstream = connect(endpoint).on("error", () => undefined);
   const proxy = createServer().on("stream", (stream, headers) => {
     const forwarded = upstream.request(headers).on("error", () => stream.destroy());
@@ -14,7 +14,7 @@ export async function startHeaderProxy(endpoint: string): Promise<{ readonly end
     forwarded.on("response", (response) => {
       if (stream.destroyed) return;
       const isComplete = "grpc-status" in response;
-      stream.respond({ ...response, server: "nginx" }, { waitForTrailers: !isComplete, endStream: isComplete });
+      stream.respond(response, { waitForTrailers: !isComplete, endStream: isComplete });
       if (!isComplete) forwarded.pipe(stream);
     });
     stream.pipe(forwarded);
