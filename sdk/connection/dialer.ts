@@ -167,18 +167,7 @@ export function dial(
   };
 
   const channel = new Channel(`${scheme}:${address.authority}`, new SocketCredentials(address.isTls, prepare), {
-    "grpc.primary_user_agent": userAgent,
-    "grpc.max_receive_message_length": options.maxReceiveBytes,
-    "grpc-node.flow_control_window": 4 * 1024 * 1024,
-    "grpc.enable_channelz": 0,
-    ...options.channelOptions,
-    // The options below are in `reservedChannelOptions`.
-    "grpc.enable_retries": 0,
-    "grpc.enable_http_proxy": 0,
-    "grpc.use_local_subchannel_pool": 1,
-    "grpc.client_idle_timeout_ms": maxTimerMs,
-    // Disables the connect timeout that nice-grpc adds. The caller has its own.
-    "grpc.min_reconnect_backoff_ms": 0,
+    ...channelOptionsOf(options),
     [addressOption]: { ...(proxy ?? address).target, signal: connecting.signal },
   });
 
@@ -215,6 +204,23 @@ export function dial(
     onState();
     stopListening = onAbort(signal, () => fail(signal.reason));
   });
+}
+
+function channelOptionsOf(options: ConnectionOptions): ChannelOptions {
+  return {
+    "grpc.primary_user_agent": userAgent,
+    "grpc.max_receive_message_length": options.maxReceiveBytes,
+    "grpc-node.flow_control_window": 4 * 1024 * 1024,
+    "grpc.enable_channelz": 0,
+    ...options.channelOptions,
+    // The options below are in `reservedChannelOptions`.
+    "grpc.enable_retries": 0,
+    "grpc.enable_http_proxy": 0,
+    "grpc.use_local_subchannel_pool": 1,
+    "grpc.client_idle_timeout_ms": maxTimerMs,
+    // Disables the connect timeout that nice-grpc adds. The caller has its own.
+    "grpc.min_reconnect_backoff_ms": 0,
+  };
 }
 
 /** grpc-js reveals why it failed to connect only in the status of a call. The call is never sent. */

@@ -88,13 +88,7 @@ export class GrpcProxy implements AsyncDisposable {
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
     const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes, queuePool });
     const keepAlives = new KeepAliveService(upstream);
-    metrics.beforeScrape(() => {
-      const { hits, misses, inFlight } = reads.counts;
-      metrics.gauge("etcd_grpc_proxy_cache_hits_total").set(hits);
-      metrics.gauge("etcd_grpc_proxy_cache_misses_total").set(misses);
-      metrics.gauge("etcd_grpc_proxy_cache_keys_total").set(inFlight);
-      metrics.gauge("etcd_grpc_proxy_watchers_coalescing_total").set(watches.joinedCount);
-    });
+    metrics.beforeScrape(() => sampleCoalescing(metrics, reads, watches));
 
     const callMetrics = createCallMetrics(metrics);
     metrics.beforeScrape(callMetrics.initializeSeries);
@@ -187,6 +181,14 @@ export class GrpcProxy implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
+}
+
+function sampleCoalescing(metrics: PrometheusMetrics, reads: SharedReads, watches: WatchService): void {
+  const { hits, misses, inFlight } = reads.counts;
+  metrics.gauge("etcd_grpc_proxy_cache_hits_total").set(hits);
+  metrics.gauge("etcd_grpc_proxy_cache_misses_total").set(misses);
+  metrics.gauge("etcd_grpc_proxy_cache_keys_total").set(inFlight);
+  metrics.gauge("etcd_grpc_proxy_watchers_coalescing_total").set(watches.joinedCount);
 }
 
 /** During shutdown, idle connections are closed after this time. */
