@@ -3,6 +3,7 @@
 import {
   type CallOptions,
   type Client,
+  type Compare,
   type KeyInfo,
   type Op,
   op,
@@ -10,9 +11,17 @@ import {
   type Txn,
   type TxnResult,
 } from "../../sdk/index.ts";
-import type { Ownership } from "./ownership.ts";
+import type { OwnershipLostError } from "../errors.ts";
 
 type Ops = readonly Op<unknown>[];
+
+/** A held lock or leadership. */
+interface Owner {
+  readonly key: string;
+  readonly token: bigint;
+  ifOwner(): Compare;
+  markNotFound(): OwnershipLostError;
+}
 
 /**
  * A server limits the longest list of a txn plus that of a txn nested in it (`--max-txn-ops`). The ownership conditions
@@ -23,7 +32,7 @@ type Ops = readonly Op<unknown>[];
  */
 export async function commitGuarded<Then extends Ops, Else extends Ops>(
   client: Client,
-  owners: readonly Ownership[],
+  owners: readonly Owner[],
   txn: Txn<Then, Else>,
   options: CallOptions,
 ): Promise<TxnResult<Then, Else>> {
@@ -50,7 +59,7 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
 }
 
 /** `stored` has the key of each owner, as read by the transaction that failed. */
-function throwIfAnyLost(owners: readonly Ownership[], stored: readonly (readonly KeyInfo[])[]): void {
+function throwIfAnyLost(owners: readonly Owner[], stored: readonly (readonly KeyInfo[])[]): void {
   const lost = owners.filter(({ token }, index) => stored[index]?.[0]?.createRevision !== token);
   const [error] = lost.map((owner) => owner.markNotFound());
   if (error !== undefined) throw error;
