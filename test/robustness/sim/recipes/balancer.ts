@@ -1,6 +1,6 @@
 // One address in front of several members: a TCP balancer, or an HTTP/2 proxy such as nginx or Envoy. Both use round
 // robin without health checks. They skip a member that refuses connections, but not one that hangs.
-import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
+import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import type { Connect, Headers, PendingCall, Transport, UnaryRequest } from "../../../../sdk/internal/transport.ts";
 import type { SimMember } from "../sim-member.ts";
 import type { SimProcess } from "../sim-process.ts";
@@ -50,27 +50,24 @@ export class Balancer {
   }
 }
 
-/** A connection to an HTTP/2 proxy. The loss of a member fails that member's calls, and the connection stays open. */
+const bindPath = "/quoratepb.LeaseBinding/Bind";
+
+/**
+ * A connection to an HTTP/2 proxy. The loss of a member fails that member's calls, and the connection stays open. Like the
+ * real transport behind a proxy, it has no pipeline and no lease bindings.
+ */
 class ProxyConnection implements Transport {
   readonly maxStreams = 100;
   readonly #network: ClientNetwork;
   readonly #balancer: Balancer;
   readonly #process: SimProcess;
   readonly #upstreams = new Map<Route, SimConnection>();
-  readonly #pipeline: Pipeline;
   #bytesOfLostUpstreams = 0;
 
   constructor(network: ClientNetwork, balancer: Balancer, process: SimProcess) {
     this.#network = network;
     this.#balancer = balancer;
     this.#process = process;
-    // The pipeline is one stream, so all of its calls reach the same member.
-    this.#pipeline = new Pipeline({
-      start: (messages, signal) => this.#upstreamFor(pipelinePath).startPipeline(messages, signal),
-      clock: process.clock,
-      url: balancer.endpoint,
-      maxReceiveBytes: Number.POSITIVE_INFINITY,
-    });
   }
 
   get bytesRead(): number {
@@ -78,15 +75,19 @@ class ProxyConnection implements Transport {
   }
 
   unary(request: UnaryRequest): PendingCall {
-    return this.#pipeline.unary(request, (single) => this.#upstreamFor(single.path).unary(single));
+    return this.#upstreamFor(request.path).unary(request);
   }
 
   stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
+    if (path === bindPath) {
+      const failure = new CallFailure(grpcStatus.unimplemented, "the endpoint is an HTTP/2 proxy", "answered");
+      return { next: () => Promise.reject(failure) };
+    }
     return this.#upstreamFor(path).stream(path, messages, headers, signal);
   }
 
   close(): void {
-    this.#pipeline.close();
+    // Calls in flight continue, and there is no pipeline to end.
   }
 
   destroy(onClosed: () => void): void {

@@ -2,6 +2,7 @@
 // resyncs to the correct state, and is never older than its `staleForMs()` admits.
 import assert from "node:assert/strict";
 import { op, type Watch, type WatchOptions } from "../../../../sdk/index.ts";
+import type { SimCluster } from "../sim-cluster.ts";
 import { type App, changesOf, valuesOf, type Workload } from "./app.ts";
 import { Outcomes } from "./delivery.ts";
 
@@ -12,37 +13,38 @@ const maxCurrentAgeMs = 2500;
 /** A simulated clock runs at least this fast. */
 const minClockRate = 0.95;
 
-export const kv: Workload = (cluster) => {
+/** Checks at random times, and so also in the first timer after a pause. */
+async function checkStaleness(cluster: SimCluster, app: App, watch: Watch, lastRevision: () => number): Promise<void> {
   const { truth, note, scheduler, isFaultPhase } = cluster.world;
+  const startedAtMs = scheduler.nowMs;
+  for (; isFaultPhase(); await app.sleep(500)) {
+    const missed = changesOf(cluster, prefix).find(({ revision }) => revision > lastRevision());
+    if (missed === undefined) continue;
+    const ageMs = scheduler.nowMs - truth.appliedAtMs.get(missed.revision)!;
+    const staleForMs = watch.staleForMs();
+    // A watch that has never been current counts from its start.
+    const reportableMs = staleForMs === 0 ? ageMs : Math.min(ageMs, scheduler.nowMs - startedAtMs);
+    assert(
+      reportableMs * minClockRate <= Math.max(maxCurrentAgeMs, staleForMs),
+      `staleForMs() is ${staleForMs}, but the watch lacks revision ${missed.revision} after ${ageMs} ms`,
+    );
+    if (ageMs > maxCurrentAgeMs) note("watch reported as stale");
+  }
+}
+
+export const kv: Workload = (cluster) => {
+  const { truth, note, isFaultPhase } = cluster.world;
   const outcomes = new Outcomes();
   const views: { readonly app: App; readonly state: Map<string, string> }[] = [];
   const stateAt = (revision: number) =>
     new Map(keys.flatMap((key) => truth.keyAt(key, revision) ?? []).map(({ key, value }) => [key, value]));
-
-  /** Checks at random times, and so also in the first timer after a pause. */
-  async function checkStaleness(app: App, watch: Watch, lastRevision: () => number): Promise<void> {
-    const startedAtMs = scheduler.nowMs;
-    for (; isFaultPhase(); await app.sleep(500)) {
-      const missed = changesOf(cluster, prefix).find(({ revision }) => revision > lastRevision());
-      if (missed === undefined) continue;
-      const ageMs = scheduler.nowMs - truth.appliedAtMs.get(missed.revision)!;
-      const staleForMs = watch.staleForMs();
-      // A watch that has never been current counts from its start.
-      const reportableMs = staleForMs === 0 ? ageMs : Math.min(ageMs, scheduler.nowMs - startedAtMs);
-      assert(
-        reportableMs * minClockRate <= Math.max(maxCurrentAgeMs, staleForMs),
-        `staleForMs() is ${staleForMs}, but the watch lacks revision ${missed.revision} after ${ageMs} ms`,
-      );
-      if (ageMs > maxCurrentAgeMs) note("watch reported as stale");
-    }
-  }
 
   async function follow(app: App, options: WatchOptions<string>, maxPauseMs: number): Promise<void> {
     const state = new Map<string, string>();
     views.push({ app, state });
     let last = 0;
     const watch = app.client.watch({ prefix }, options);
-    checkStaleness(app, watch, () => last).catch((error) => cluster.fail("a watch hid its staleness", error));
+    checkStaleness(cluster, app, watch, () => last).catch((error) => cluster.fail("a watch hid its staleness", error));
     for await (const { kind, events, isFullState, ...batch } of watch) {
       const revision = Number(batch.revision);
       const revisions = events.map(({ modRevision }) => Number(modRevision));
