@@ -1,7 +1,7 @@
 // The administrator of a cluster. It connects to each member directly, as root, so that no proxy affects it. It keeps
 // changing what the application watches, guards the decoy keys, and reads what is stored at the end.
 import { type Client, type ClientOptions, compare, connect, op, QuorateError } from "../../../../sdk/index.ts";
-import { waitFor } from "../../../support/wait.ts";
+import { sleep, waitFor } from "../../../support/wait.ts";
 import { eventsOf, nowMs, type Recorder } from "./history.ts";
 import { applicationPrefixes, decoy, layout } from "./layout.ts";
 
@@ -32,16 +32,29 @@ export interface OperatorOptions {
   readonly recorder: Recorder;
 }
 
+/** Repeats a write that was not applied. A new cluster on a busy machine can lose its leader before any fault. */
+async function retryUnapplied<T>(write: () => Promise<T>): Promise<T> {
+  const deadlineMs = nowMs() + 60_000;
+  for (;;) {
+    try {
+      return await write();
+    } catch (error) {
+      if (!(error instanceof QuorateError && error.retryable) || nowMs() > deadlineMs) throw error;
+      await sleep(250);
+    }
+  }
+}
+
 async function enableAuth({ auth }: Client, namespace: string): Promise<void> {
   for (const { username, password } of [rootUser, applicationUser]) {
-    await auth.roles.add(username, patient);
-    await auth.users.add(username, password, patient);
-    await auth.users.grantRole(username, username, patient);
+    await retryUnapplied(() => auth.roles.add(username, patient));
+    await retryUnapplied(() => auth.users.add(username, password, patient));
+    await retryUnapplied(() => auth.users.grantRole(username, username, patient));
   }
   // The role includes the decoys. Otherwise auth would hide that a client has left its namespace.
   for (const prefix of new Set(applicationPrefixes.flatMap((prefix) => [prefix, namespace + prefix])))
-    await auth.roles.grantPermission(applicationUser.username, "readwrite", { prefix }, patient);
-  await auth.enable(patient);
+    await retryUnapplied(() => auth.roles.grantPermission(applicationUser.username, "readwrite", { prefix }, patient));
+  await retryUnapplied(() => auth.enable(patient));
 }
 
 export class Operator implements AsyncDisposable {
@@ -85,7 +98,7 @@ export class Operator implements AsyncDisposable {
   async #writeEnvironment(prefix: string, environment: string, version: number): Promise<bigint> {
     const puts = [op.put(prefix + layout.environmentKey, environment), ...putVersion(prefix, version)];
     const txn = this.#client.txn().then(...puts);
-    return (await txn.commit(patient)).revision;
+    return (await retryUnapplied(() => txn.commit(patient))).revision;
   }
 
   /** Records every change outside the namespace, until {@link audit} writes the last decoy. */
@@ -149,7 +162,7 @@ export class Operator implements AsyncDisposable {
     await waitFor("the queue is drained", hasEnded, Number.POSITIVE_INFINITY, 250);
     this.#recorder.record({ kind: "stored", writes: await this.#idsUnder(layout.writes), jobs: [...jobs] });
     if (this.#namespace === "") return;
-    await this.#client.kv.put(lastDecoyKey, "", patient);
+    await retryUnapplied(() => this.#client.kv.put(lastDecoyKey, "", patient));
     await this.#decoyGuard;
   }
 
