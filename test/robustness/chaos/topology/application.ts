@@ -242,6 +242,8 @@ let pause = new AbortController();
 let working = Promise.resolve();
 quorate.signal.addEventListener("abort", () => pause.abort());
 
+// The parent cannot clean up if it is killed.
+process.on("disconnect", () => process.exit(1));
 process.on("message", async (command: Command) => {
   if (command.kind === "resume") {
     pause = new AbortController();

@@ -6,7 +6,7 @@ import { topologyFaults } from "./faults.ts";
 import { runMatrix } from "./matrix.ts";
 import { topologies } from "./topologies.ts";
 
-/** A stream that hangs unnoticed exceeds these too, because a member stays hung until the application has recovered. */
+/** A client that stays on a hung member exceeds these too, because the member hangs until the application has recovered. */
 const limits: Limits = { maxUnreportedAgeMs: 15_000, maxRecoveryMs: 45_000, maxRoundMs: 15_000 };
 /** A busy machine can delay keepalives beyond the session's TTL, which also deregisters instances. */
 const dependOnSpeed: readonly ViolationKind[] = ["lost session", "failed call"];

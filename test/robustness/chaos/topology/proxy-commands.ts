@@ -1,6 +1,7 @@
 // The command lines and configuration files of the proxies. docs/operations/proxies.md gives users the same settings.
 //
-// No balancer has a health check that would notice a hung or cut-off member, so the SDK has to handle those by itself.
+// An HTTP/2 proxy must stop sending calls to a hung member: nginx keeps each connection on one member, and the others check
+// /readyz. No proxy closes the streams of such a member, so the SDK has to notice it by itself.
 // With TLS, a TCP balancer passes it through. The others terminate it, and verify the members' certificates.
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -46,7 +47,7 @@ export function nginx(context: ProxyContext): Command {
   http {
     access_log off;
     ${["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((use) => `${use}_temp_path ${directory};`).join(" ")}
-    upstream quorate { ${members.map(({ host }) => `server ${host} max_fails=0;`).join(" ")} keepalive 64; }
+    upstream quorate { hash $connection; ${members.map(({ host }) => `server ${host} max_fails=0;`).join(" ")} keepalive 64; }
     server {
       listen ${listen.host} ${tls ? "ssl" : ""} http2;
       ${tlsDirectives ?? ""}
@@ -62,6 +63,7 @@ export function nginx(context: ProxyContext): Command {
 
 function haproxy(context: ProxyContext, mode: "tcp" | "http", bindOptions: string, serverOptions: string): Command {
   const servers = context.members.map(({ host }, at) => `server m${at + 1} ${host} check ${serverOptions}`);
+  const healthCheck = "option httpchk GET /readyz\n    timeout check 1s\n    default-server inter 1s fall 2 rise 1";
   const config = `global
     maxconn 1024
   defaults
@@ -73,6 +75,7 @@ function haproxy(context: ProxyContext, mode: "tcp" | "http", bindOptions: strin
   listen quorate
     bind ${context.listen.host} ${bindOptions}
     balance roundrobin
+    ${mode === "http" ? healthCheck : ""}
     ${servers.join("\n    ")}`;
   return ["haproxy", "-db", "-f", writeConfig(context, "haproxy.cfg", config)];
 }
@@ -81,8 +84,8 @@ export const haproxyTcp = (context: ProxyContext): Command => haproxy(context, "
 
 export function haproxyHttp2(context: ProxyContext): Command {
   const { tls } = context;
-  if (tls === undefined) return haproxy(context, "http", "proto h2", "proto h2");
-  const serverOptions = `ssl alpn h2 verify required ca-file ${tls.caFile}`;
+  if (tls === undefined) return haproxy(context, "http", "proto h2", "proto h2 check-proto h2");
+  const serverOptions = `ssl alpn h2 check-alpn h2 verify required ca-file ${tls.caFile}`;
   return haproxy(context, "http", `ssl crt ${tls.certAndKeyFile} alpn h2`, serverOptions);
 }
 
@@ -116,6 +119,12 @@ export function envoy(context: ProxyContext): Command {
   const endpoints = members.map((member) => ({ endpoint: { address: envoyAddress(member) } }));
   const cluster = {
     name: "quorate",
+    health_checks: [
+      {
+        http_health_check: { path: "/readyz", host: "localhost", codec_client_type: "HTTP2" },
+        ...{ interval: "1s", no_traffic_interval: "1s", timeout: "1s", unhealthy_threshold: 2, healthy_threshold: 1 },
+      },
+    ],
     load_assignment: { cluster_name: "quorate", endpoints: [{ lb_endpoints: endpoints }] },
     typed_extension_protocol_options: {
       "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
@@ -137,7 +146,7 @@ export async function traefik(context: ProxyContext): Promise<Command> {
   const config = {
     http: {
       routers: { quorate: { rule: "PathPrefix(`/`)", service: "quorate", tls: tls && {} } },
-      services: { quorate: { loadBalancer: { servers } } },
+      services: { quorate: { loadBalancer: { servers, healthCheck: { path: "/readyz", interval: "1s", timeout: "2s" } } } },
     },
     tls: tls && { stores: { default: { defaultCertificate: { certFile: tls.certFile, keyFile: tls.keyFile } } } },
   };
