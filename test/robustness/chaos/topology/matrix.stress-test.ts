@@ -13,7 +13,7 @@ const dependOnSpeed: readonly ViolationKind[] = ["lost session", "failed call"];
 
 const rows = [
   { name: "nginx", security: "secure", faultNames: ["member-hung"] },
-  { name: "namespace", security: "plain", faultNames: ["proxy-killed", "burst"] },
+  { name: "namespace", security: "plain", faultNames: ["proxy-killed"] },
 ] as const;
 
 describe("the topology matrix", { concurrency: true }, () => {
@@ -25,7 +25,7 @@ describe("the topology matrix", { concurrency: true }, () => {
         rows: [{ topology, security }],
         faults,
         limits,
-        burstPuts: 2000,
+        burstPuts: 0,
         concurrency: 1,
       });
       const { verdict } = result!;

@@ -146,7 +146,9 @@ export async function traefik(context: ProxyContext): Promise<Command> {
   const config = {
     http: {
       routers: { quorate: { rule: "PathPrefix(`/`)", service: "quorate", tls: tls && {} } },
-      services: { quorate: { loadBalancer: { servers, healthCheck: { path: "/readyz", interval: "1s", timeout: "2s" } } } },
+      services: {
+        quorate: { loadBalancer: { servers, healthCheck: { path: "/readyz", interval: "1s", timeout: "2s" } } },
+      },
     },
     tls: tls && { stores: { default: { defaultCertificate: { certFile: tls.certFile, keyFile: tls.keyFile } } } },
   };
