@@ -55,9 +55,9 @@ export interface TopicReadOptions {
    */
   readonly timeout?: Duration | undefined;
   /**
-   * Called for messages that the codec cannot decode, which are skipped. For 30 minutes, a named reader does not save a
-   * position beyond such a message, so that a newer version that replaces it receives the message. Default: a process
-   * warning.
+   * Called for messages that the codec cannot decode, which are skipped. Until such a message is 30 minutes old, a named
+   * reader does not save a position beyond it, so that a newer version that replaces the reader receives the message.
+   * Default: a process warning.
    */
   readonly onInvalid?: (error: unknown, position: bigint) => void;
   /**
@@ -81,6 +81,9 @@ export interface TopicMessage<T = string> {
 
 export const messageKeyPrefix = (name: string): string => `${name}/messages/n-`;
 export const publishedKey = (name: string): string => `${name}/published/count`;
+
+/** Returns when a message was published, in Unix milliseconds, or 0 if its key has no time. */
+const publishedMsOf = (key: string): number => Number(/@(\d+)$/.exec(key)?.[1] ?? 0);
 
 /** How far a reader has come. */
 interface Cursor {
@@ -257,7 +260,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       try {
         return { done: false, value: { position: kv.createRevision, value: await this.#codec.decode(kv.value) } };
       } catch (error) {
-        this.#hold(before);
+        this.#hold(before, publishedMsOf(kv.key));
         this.#reportInvalid(error, kv.createRevision);
       }
     }
@@ -286,9 +289,12 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     );
   }
 
-  #hold(cursor: Cursor): void {
-    if (this.#options.name === undefined) return;
-    const untilMs = this.#client.clock.nowMs() + rollingDeployMs;
+  /** A hold counts from the publication. If it started again in each process, a reader that restarts often would never advance. */
+  #hold(cursor: Cursor, publishedMs: number): void {
+    const { clock } = this.#client;
+    const ageMs = Math.max(0, clock.wallMs() - publishedMs);
+    if (this.#options.name === undefined || ageMs >= rollingDeployMs) return;
+    const untilMs = clock.nowMs() + rollingDeployMs - ageMs;
     const last = this.#holds.at(-1);
     if (last === undefined || untilMs - last.untilMs >= holdSpacingMs) this.#holds.push({ cursor, untilMs });
   }

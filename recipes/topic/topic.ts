@@ -1,8 +1,9 @@
 // Publish/subscribe. Each message is a key that is retained for a while, so that disconnected readers can catch up.
-//   <name>/messages/n-<lease>-<random>  a message, leased for the retention period; its create revision is its position
-//   <name>/published/count              written with every message, so that its version is the number of messages
-//   <name>/readers/<reader>             the position of a named reader, as a decimal string
-//   <name>/counts/<reader>              "<position> <count>": how many messages the reader had passed at that position
+//   <name>/messages/n-<lease>-<random>@<time>  a message, leased for the retention period; its create revision is its position
+//   <name>/published/count                     written with every message, so that its version is the number of messages
+//   <name>/readers/<reader>                    the position of a named reader, as a decimal string
+//   <name>/counts/<reader>                     "<position> <count>": how many messages the reader had passed at that position
+// <time> is the publisher's time in Unix milliseconds.
 
 import {
   bytesCodec,
@@ -102,7 +103,8 @@ export class Topic<T = string> {
   async #publish(value: Uint8Array, deadline: WaitDeadline): Promise<bigint> {
     for (;;) {
       const leaseId = await this.#leases.current(deadline);
-      const key = messageKeyPrefix(this.name) + uniquePart(this.#client, leaseId);
+      const publishedMs = Math.floor(this.#client.clock.wallMs());
+      const key = `${messageKeyPrefix(this.name)}${uniquePart(this.#client, leaseId)}@${publishedMs}`;
       // The key is unique to this call, so a retry cannot publish a duplicate.
       const publishing = this.#client
         .txn()

@@ -101,6 +101,26 @@ simulate("a named topic reader leaves a message that it cannot decode to its suc
   assert.equal(await firstOf("not replaced"), "mail");
 });
 
+simulate("a named topic reader that restarts often gets past a message that nobody can decode", async (world) => {
+  const publisher = await world.connect();
+  const wallMs = publisher.clock.wallMs.bind(publisher.clock);
+  mock.method(publisher.clock, "wallMs", () => wallMs() - 30 * minuteMs + 10_000);
+  const updated = new Topic(publisher, "events", { codec: newCodec });
+  const positions: bigint[] = [];
+  for (const value of ["sms", "mail", "mail", "mail"] as const) positions.push(await updated.publish(value));
+  const topic = new Topic(await world.connect(), "events", { codec: oldCodec });
+  /** Acknowledges one message, and returns its position. */
+  const runBatch = async (): Promise<bigint | undefined> => {
+    await using reader = topic.read({ name: "batch", from: "oldest" });
+    const { value } = await reader.next();
+    await reader.next();
+    return value?.position;
+  };
+  assert.deepEqual([await runBatch(), await runBatch()], [positions[1], positions[1]]);
+  await sleep(10_000);
+  assert.deepEqual([await runBatch(), await runBatch()], [positions[1], positions[2]]);
+});
+
 simulate("a suspect neither waits for other items nor stops them", async (world) => {
   const client = await world.connect();
   const queue = new Queue(client, "jobs");
