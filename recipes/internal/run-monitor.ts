@@ -10,7 +10,7 @@ import { type JobDiagnostics, jobChannel } from "../diagnostics.ts";
 /** How long a run without a time limit may take before the first warning. */
 export const slowRunMs = 5 * 60_000;
 /** How long a run may take to settle after its signal has aborted, before it counts as stuck. */
-export const stuckRunMs = 30_000;
+const stuckRunMs = 30_000;
 /** The interval between the warnings about one run doubles up to this. */
 const maxWarningIntervalMs = 60 * 60_000;
 
@@ -20,6 +20,10 @@ export function toRunTimeoutMs(runTimeout: Duration | undefined): number {
   if (ms === 0) throw new InvalidArgumentError("invalid runTimeout: expected a positive duration, got 0");
   return ms;
 }
+
+/** Returns after how long an observer in another process reports a run, given its time limit, if any. */
+export const overdueAfterMs = (runTimeoutMs: number | undefined): number =>
+  runTimeoutMs === undefined ? slowRunMs : runTimeoutMs + stuckRunMs;
 
 export interface MonitoredRun {
   readonly clock: Clock;

@@ -34,6 +34,13 @@ interface Taker {
   hasSeenAll: boolean;
 }
 
+interface FetcherOptions {
+  /** Whether an item that is held for long is reported. A consumer monitors its handlers instead. */
+  readonly reportsSlowItems: boolean;
+  /** The time limit of a consumer's handler. It is stored in each claim, so that the doctor knows what is normal. */
+  readonly runTimeoutMs?: number;
+}
+
 /** Maximum number of items claimed per read. */
 const maxClaims = 16;
 /** How long the watches stay open after the last taker has left, unless an item is held. */
@@ -45,6 +52,7 @@ export class Fetcher {
   readonly #context: QueueContext;
   readonly #client: Client;
   readonly #reportsSlowItems: boolean;
+  readonly #runTimeoutMs: number | undefined;
   readonly #finder: Finder;
   readonly #suspectSlot: SuspectSlot;
   readonly #takers = new Set<Taker>();
@@ -63,9 +71,9 @@ export class Fetcher {
   #isSweepDue = true;
   #isClosed = false;
 
-  /** With `reportsSlowItems`, an item that is held for long is reported. A consumer monitors its handlers instead. */
-  constructor(context: QueueContext, { reportsSlowItems }: { readonly reportsSlowItems: boolean }) {
+  constructor(context: QueueContext, { reportsSlowItems, runTimeoutMs }: FetcherOptions) {
     this.#reportsSlowItems = reportsSlowItems;
+    this.#runTimeoutMs = Number.isFinite(runTimeoutMs) ? runTimeoutMs : undefined;
     this.#context = context;
     this.#client = context.client;
     this.#finder = new Finder(context.client);
@@ -303,7 +311,9 @@ export class Fetcher {
     const { kv, record } = candidate;
     const text = recordText(record);
     // Identifies the consumer, and identifies our own claim after a lost response.
-    const mark = describeHolder(session.client, uniquePart(session.client, session.id));
+    const mark = describeHolder(session.client, uniquePart(session.client, session.id), {
+      runTimeoutMs: this.#runTimeoutMs,
+    });
     const claiming = this.#client
       .txn()
       .if(compare(kv.key).modRevision("==", kv.modRevision))

@@ -18,6 +18,7 @@ import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/
 import { encodeValue, toMs } from "../../sdk/internal.ts";
 import { SharedWriters } from "../internal/batcher.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
+import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
@@ -247,7 +248,8 @@ export class Queue<T = string> {
    * `body` returns and failed when it throws, unless `body` has settled it, for example with {@link QueueItem.release}.
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
-    const fetcher = new Fetcher(this.#context, { reportsSlowItems: false });
+    const runTimeoutMs = toRunTimeoutMs(options.runTimeout);
+    const fetcher = new Fetcher(this.#context, { reportsSlowItems: false, runTimeoutMs });
     const source = {
       timing: this.#context.client,
       work: this.#context.client.work,

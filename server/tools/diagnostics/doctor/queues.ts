@@ -1,13 +1,13 @@
 // Finds the items of a queue that make no progress.
 
-import { slowRunMs } from "../../../../recipes/internal/run-monitor.ts";
+import { overdueAfterMs } from "../../../../recipes/internal/run-monitor.ts";
 import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
 import { longWaitMs, readWaitingItems } from "../../../../recipes/queue/backlog-monitor.ts";
 import { LayoutSelector, type Layouts } from "../../../../recipes/queue/layout-selector.ts";
 import { bytesCodec, type KeyValue, op } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { readAttributions } from "../attribution.ts";
-import { describeHolder, type ExplainContext, holderOf } from "../explain/explanation.ts";
+import { describeHolder, type ExplainContext, holderOf, textOf } from "../explain/explanation.ts";
 import { type Finding, finding } from "../finding.ts";
 
 /** Reports the item that has been processed for longest, the one that has waited for longest, and dead letters. */
@@ -36,13 +36,19 @@ function slowFindings({ name, nowMs }: ExplainContext, claims: readonly KeyValue
   return claims.flatMap(({ value, leaseId }) => {
     const holder = holderOf(value);
     const workedMs = nowMs - (holder?.requestedAt.getTime() ?? nowMs);
-    if (holder === undefined || workedMs < slowRunMs) return [];
+    if (holder === undefined || workedMs < overdueAfterMs(runTimeoutMsOf(value))) return [];
     // A claim's label is only a unique ID, so it is not displayed.
     const { label: _, ...info } = holder;
     return [
       finding("warning", "queue.slow", { name, who: describeHolder(info, leaseId), workedSeconds: workedMs / 1000 }),
     ];
   });
+}
+
+/** `claim` must be a JSON object, as every value that has a holder is. */
+function runTimeoutMsOf(claim: Uint8Array): number | undefined {
+  const { runTimeoutMs } = JSON.parse(textOf(claim)) as { readonly runTimeoutMs?: unknown };
+  return typeof runTimeoutMs === "number" ? runTimeoutMs : undefined;
 }
 
 async function waitingFindings(

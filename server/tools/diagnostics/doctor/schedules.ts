@@ -1,7 +1,7 @@
 // Finds the schedules that do not make progress. The store has no index of schedules, so they are found through the leases
 // of their candidates.
 
-import { slowRunMs, stuckRunMs } from "../../../../recipes/internal/run-monitor.ts";
+import { overdueAfterMs } from "../../../../recipes/internal/run-monitor.ts";
 import {
   decodeCandidate,
   decodeRecord,
@@ -86,7 +86,7 @@ function checkSchedule({ name, record, leader }: StoredSchedule, nowMs: number):
   if (isRunning) {
     const runningMs = nowMs - run.startedAt.getTime();
     const runTimeoutMs = decodeCandidate(leader.value)?.runTimeoutMs;
-    const isLong = runningMs > (runTimeoutMs === undefined ? slowRunMs : runTimeoutMs + stuckRunMs);
+    const isLong = runningMs > overdueAfterMs(runTimeoutMs);
     const values = { name, who: run.by, runningSeconds: runningMs / 1000 };
     if (lateMs > blockedSlotMs) return [finding("warning", "schedule.blocked", values, advice)];
     if (isLong) return [finding("warning", "schedule.slow", values, advice)];

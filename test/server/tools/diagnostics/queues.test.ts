@@ -1,8 +1,10 @@
 // Tests the doctor's findings about queues.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { Queue } from "../../../../recipes/index.ts";
 import { runDoctor } from "../../../../server/tools/diagnostics/index.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { eachServer } from "./each-server.ts";
 
 eachServer((world) => {
@@ -18,6 +20,19 @@ eachServer((world) => {
     const hung = new Queue(client, "hung");
     await hung.add("a");
     await hung.take();
+    // The limit says how long a handler may take.
+    for (const [name, runTimeout] of [
+      ["long", "1h"],
+      ["overrun", "2m"],
+    ] as const) {
+      const queue = new Queue(client, name);
+      await queue.add("a");
+      const consumer = queue
+        .consume(({ signal }) => once(signal, "abort"), { runTimeout })
+        .on("warning", () => undefined);
+      t.after(() => consumer.close({ timeout: 0 }));
+      await waitFor("the handler runs", () => consumer.inFlight === 1);
+    }
     assert.deepEqual(await diagnose(), []);
 
     const failing = new Queue(client, "failing", { retry: { maxAttempts: 1 } });
@@ -28,6 +43,12 @@ eachServer((world) => {
     t.mock.method(doctor.clock, "wallMs", () => laterMs);
     // etcd does not record the age of a ready item.
     const ready = world.name === "etcd" ? "ready queue.idle" : "ready queue.waiting";
-    assert.deepEqual(await diagnose(), ["due queue.waiting", "failing queue.deadLetters", "hung queue.slow", ready]);
+    assert.deepEqual(await diagnose(), [
+      "due queue.waiting",
+      "failing queue.deadLetters",
+      "hung queue.slow",
+      "overrun queue.slow",
+      ready,
+    ]);
   });
 });
