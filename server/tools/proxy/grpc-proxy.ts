@@ -87,7 +87,7 @@ export class GrpcProxy implements AsyncDisposable {
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
     const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes, queuePool });
-    const keepAlives = new KeepAliveService(upstream);
+    const keepAlives = new KeepAliveService(upstream, clock);
     metrics.beforeScrape(() => sampleCoalescing(metrics, reads, watches));
 
     const callMetrics = createCallMetrics(metrics);

@@ -1,9 +1,13 @@
 // Multiplexes the keepalives of clients with the same credentials onto one upstream stream. Requests for the same lease
 // are coalesced, but never with one already in flight: a client measures the TTL from its own request, so an earlier
 // renewal would be unsafe.
+//
+// Behind an HTTP/2 proxy, the upstream connection outlives a member that hangs. A client then times out and opens another
+// stream, which must not lead to the same upstream stream.
 
 import { ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../../sdk/internal.ts";
+import type { Clock } from "../../../lib/clock.ts";
 import { readInt64Field, WireReader } from "../../../lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
@@ -17,6 +21,11 @@ const responseIdTag = 16;
 const unavailable = 14;
 /** The proxy stops reading from a client that has this many pending responses. */
 const maxWaiting = 1_000;
+/**
+ * An upstream stream that owes a response and has been silent this long gets no new clients. It stays open for those that it
+ * has, because the cluster may only be slow. The time is below the interval at which the SDK hedges its stream.
+ */
+const maxSilenceMs = 250;
 
 /** An encoded keepalive request and its lease ID. */
 export interface KeepAlive {
@@ -92,6 +101,7 @@ class ClientKeepAlives {
 /** The clients that have the same credentials, and their upstream stream. */
 class SharedKeepAlives {
   readonly #upstream: Upstream;
+  readonly #clock: Clock;
   readonly #metadata: Metadata;
   readonly #onEmpty: () => void;
   readonly #clients = new Set<ClientKeepAlives>();
@@ -99,11 +109,18 @@ class SharedKeepAlives {
   readonly #closing = new AbortController();
   #call: StreamCall | undefined;
   #isOpening = false;
+  /** When the last response arrived, or when a request was made while none was pending. */
+  #silentSinceMs = 0;
 
-  constructor(upstream: Upstream, metadata: Metadata, onEmpty: () => void) {
+  constructor(upstream: Upstream, clock: Clock, metadata: Metadata, onEmpty: () => void) {
     this.#upstream = upstream;
+    this.#clock = clock;
     this.#metadata = metadata;
     this.#onEmpty = onEmpty;
+  }
+
+  get isSilent(): boolean {
+    return this.#leases.size > 0 && this.#clock.nowMs() - this.#silentSinceMs >= maxSilenceMs;
   }
 
   join(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
@@ -125,6 +142,7 @@ class SharedKeepAlives {
   }
 
   ask({ id, request }: KeepAlive, renewal: PendingRenewal): void {
+    if (this.#leases.size === 0) this.#silentSinceMs = this.#clock.nowMs();
     const queue = this.#leases.get(id) ?? { request, inFlight: [], next: [] };
     this.#leases.set(id, queue);
     queue.next.push(renewal);
@@ -161,6 +179,7 @@ class SharedKeepAlives {
   }
 
   #onMessage(message: Uint8Array): void {
+    this.#silentSinceMs = this.#clock.nowMs();
     const id = readInt64Field(new WireReader(message), responseIdTag);
     const queue = this.#leases.get(id);
     if (queue === undefined) return;
@@ -186,25 +205,35 @@ class SharedKeepAlives {
 
 export class KeepAliveService {
   readonly #upstream: Upstream;
-  readonly #shared = new Map<string, SharedKeepAlives>();
+  readonly #clock: Clock;
+  /** The groups that new clients join, by their credentials. */
+  readonly #current = new Map<string, SharedKeepAlives>();
+  /** All groups that have clients. */
+  readonly #all = new Set<SharedKeepAlives>();
 
-  constructor(upstream: Upstream) {
+  constructor(upstream: Upstream, clock: Clock) {
     this.#upstream = upstream;
+    this.#clock = clock;
   }
 
   keepAlive(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
-    const metadata = metadataOf(context);
+    return this.#groupFor(metadataOf(context)).join(requests, context);
+  }
+
+  #groupFor(metadata: Metadata): SharedKeepAlives {
     const credentialsKey = credentialsKeyOf(metadata);
-    const shared =
-      this.#shared.get(credentialsKey) ??
-      new SharedKeepAlives(this.#upstream, metadata, () => {
-        if (this.#shared.get(credentialsKey) === shared) this.#shared.delete(credentialsKey);
-      });
-    this.#shared.set(credentialsKey, shared);
-    return shared.join(requests, context);
+    const current = this.#current.get(credentialsKey);
+    if (current !== undefined && !current.isSilent) return current;
+    const shared = new SharedKeepAlives(this.#upstream, this.#clock, metadata, () => {
+      this.#all.delete(shared);
+      if (this.#current.get(credentialsKey) === shared) this.#current.delete(credentialsKey);
+    });
+    this.#all.add(shared);
+    this.#current.set(credentialsKey, shared);
+    return shared;
   }
 
   close(): void {
-    for (const shared of this.#shared.values()) shared.close();
+    for (const shared of this.#all) shared.close();
   }
 }
