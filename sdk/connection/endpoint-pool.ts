@@ -79,6 +79,7 @@ export class EndpointPool {
       closing: this.#closing.signal,
       endpoints: () => this.#ranked(),
       fallbacks: () => this.#fallbacks,
+      hasQuorum: options.hasQuorum,
       onFound: (endpoint) => {
         if (this.#current?.connection?.isLeaderless !== false) this.#useAtOnce(endpoint);
       },

@@ -171,15 +171,18 @@ export class Endpoint {
   }
 
   /**
-   * Opens a connection, and keeps it only if it reaches a voter with a leader. It then replaces a connection without one.
-   * Resolves with whether it was kept.
+   * Opens a connection, and keeps it only if it reaches a voter with a leader and passes `isBetter`. It then replaces a
+   * connection without a leader. Resolves with whether it was kept.
    */
-  async connectToLeader(): Promise<boolean> {
+  async connectToLeader(isBetter: (connection: Connection) => Promise<boolean>): Promise<boolean> {
     if (this.#isConnectingToLeader || this.isConnecting) return false;
     this.#isConnectingToLeader = true;
     let opened: Opened;
+    let isSuitable: boolean;
     try {
       opened = await this.#attempt();
+      const { connection, identity } = opened;
+      isSuitable = !connection.isLeaderless && !identity?.isLearner && (await isBetter(connection));
     } catch (error) {
       if (this.connection === undefined) this.#onConnectFailed(error as Error);
       return false;
@@ -188,7 +191,7 @@ export class Endpoint {
     }
     const previous = this.connection;
     const isNeeded = !this.isConnecting && (previous === undefined || previous.isLeaderless);
-    if (!isNeeded || opened.connection.isLeaderless || opened.identity?.isLearner) {
+    if (!isNeeded || !isSuitable || this.#closing.signal.aborted) {
       opened.connection.close();
       return false;
     }

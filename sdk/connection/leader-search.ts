@@ -1,6 +1,7 @@
 // Moves a client away from members that have no leader. Such a member may be partitioned from its peers, but it also may
 // be in an election, or the whole cluster may have lost its quorum. Its connection therefore stays in use until another
-// connection has shown a leader. That may be a new one to the same address, which a balancer gives to another member.
+// connection has shown a leader that this member does not know. That may be a new one to the same address, which a balancer
+// gives to another member.
 import { createDeferred } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, waitAtMost } from "../internal/clock.ts";
@@ -14,6 +15,8 @@ export interface LeaderSearchOptions {
   readonly closing: AbortSignal;
   readonly endpoints: () => readonly Endpoint[];
   readonly fallbacks: () => readonly Endpoint[];
+  /** Makes a linearizable read if the client can. Never rejects. */
+  readonly hasQuorum: (connection: Connection) => Promise<boolean>;
   /** Called with an endpoint whose member has a leader, before the other connections are abandoned. */
   readonly onFound: (endpoint: Endpoint) => void;
   /** Called with each endpoint that the search has connected, which is spare unless it is now in use. */
@@ -24,6 +27,8 @@ export interface LeaderSearchOptions {
 const backoff = { initialMs: 100, maxMs: 3000 };
 /** The longest wait of a call, after which it is sent to a member without a leader. */
 const maxWaitMs = 1000;
+/** The time limit of each request that compares two members. */
+const comparisonTimeoutMs = 1000;
 
 export class LeaderSearch {
   readonly #options: LeaderSearchOptions;
@@ -81,18 +86,38 @@ export class LeaderSearch {
     for (const endpoint of voters) {
       const { connection } = endpoint;
       if (connection !== undefined && !connection.isLeaderless) {
-        void connection.checkLeader().then((hasLeader) => hasLeader && this.#moveTo(endpoint));
+        void connection.checkLeader().then(async (hasLeader) => {
+          if (hasLeader && (await this.#isBetter(connection))) this.#moveTo(endpoint);
+        });
         continue;
       }
       // The configured endpoints get a head start. A backoff at a connected address may be due to its member alone.
       if (endpoint.isFallback && round === 1) continue;
       if (connection === undefined && endpoint.retryAtMs > clock.nowMs()) continue;
-      void endpoint.connectToLeader().then((isConnected) => {
+      const isBetter = (opened: Connection): Promise<boolean> => this.#isBetter(opened);
+      void endpoint.connectToLeader(isBetter).then((isConnected) => {
         if (!isConnected) return;
         this.#moveTo(endpoint);
         onSpare(endpoint);
       });
     }
+  }
+
+  /**
+   * Whether `candidate` has a leader that another member still lacks. A health check alone does not show that: during an
+   * election, some members still trust the old leader, and some learn of the new one first. Moving then would fail the
+   * calls that a member holds through the election. Never rejects.
+   */
+  async #isBetter(candidate: Connection): Promise<boolean> {
+    const { clock, closing, hasQuorum } = this.#options;
+    if (this.#leaderless.size === 0) return false;
+    // Only the wait matters, because the read also fails for a client that is not authenticated.
+    const read = await waitAtMost(clock, hasQuorum(candidate), comparisonTimeoutMs, closing);
+    if (read === undefined) return false;
+    // A shared check could predate the read. A member that does not respond stays leaderless.
+    await Promise.allSettled([...this.#leaderless.keys()].map((one) => one.sendHealthCheck(comparisonTimeoutMs)));
+    this.#prune();
+    return this.#leaderless.size > 0 && candidate.isUsable && !candidate.isLeaderless;
   }
 
   #moveTo(found: Endpoint): void {

@@ -135,6 +135,25 @@ for (const [topology, optionsFor] of Object.entries(topologies)) {
   });
 }
 
+for (const roundTripMs of [80, 250]) {
+  simulate(`an election fails no write if the members are ${roundTripMs} ms apart`, async (simulation) => {
+    const { world, route, connect } = simulation;
+    const clients = [];
+    for (const member of followersOf(simulation)) {
+      clients.push(await connect(topologies["a list of members"]!(simulation, member)));
+      clients.push(await connect({ endpoints: route(member).endpoint, followMembership: false }));
+    }
+    world.network.shape({ roundTripMs, bytesPerMs: 1e6 });
+    leaderOf(world)!.life!.process.pause();
+    const errors: Promise<string | undefined>[] = [];
+    for (let count = 0; count < 12; count++) {
+      for (const client of clients) errors.push(client.kv.put("key", "value").then(() => undefined, String));
+      await sleep(250);
+    }
+    assert.deepEqual(new Set(await Promise.all(errors)), new Set([undefined]));
+  });
+}
+
 simulate("roundRobin skips a member without a leader", async (simulation) => {
   const [member] = followersOf(simulation);
   const endpoints = [...simulation.world.members.values()].map((one) => simulation.route(one).endpoint);
