@@ -23,7 +23,8 @@ import { backoff, isRetryable } from "../internal/waiting.ts";
 /**
  * State of a {@link Session}.
  * - `held`: the last keepalive was acknowledged in time.
- * - `suspended`: keepalives are failing, but the lease cannot have expired yet.
+ * - `suspended`: keepalives are failing, but the deadline has not passed. Or the wall clock has jumped, as after a
+ *   sleep of the machine, and the lease may have expired.
  * - `lost`: the lease has expired, may have expired, or was revoked by another client. Final.
  * - `closed`: the session or its client was closed before that. Final.
  */

@@ -402,6 +402,10 @@ export class KeepAlive {
       lease.markLost("notFound", "it has expired or was revoked");
       return;
     }
+    if (lease.hasJumpedSince(sentMs)) {
+      this.renewSoon(lease);
+      return;
+    }
     lease.renewed({ ttlMs: Number(response.TTL) * 1000, sentMs });
     // After a response on a draining stream, the resent keepalive is still pending and schedules the next one.
     if (draining === undefined) entry.nextMs = nextDueMs(lease, sentMs, this.#invoker.random.next());

@@ -11,7 +11,7 @@ import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts"
 
 /**
  * The state of a lease. `held`: the last keepalive was acknowledged in time. `suspended`: keepalives are failing, but
- * the lease cannot have expired yet. `lost`: it has expired or may have. `closed`: `close()` or
+ * the deadline has not passed; or the wall clock has jumped, as after a sleep of the machine. `lost`: it has expired or may have. `closed`: `close()` or
  * `detach()` was called before that. The last two are final.
  */
 export type LeaseState = "held" | "suspended" | "lost" | "closed";
@@ -66,6 +66,8 @@ export class LeaseHandle
   #revoking: Promise<void> | undefined;
   /** Wall clock minus monotonic clock at the last renewal. It jumps if the machine is suspended. */
   #wallOffsetMs: number;
+  /** When the last jump was noticed, on the monotonic clock. */
+  #jumpMs = Number.NEGATIVE_INFINITY;
 
   /** @internal */
   constructor(id: bigint, times: LeaseTimes, keeper: LeaseKeeper, marginMinMs: number) {
@@ -168,9 +170,15 @@ export class LeaseHandle
     // adjustment, so the lease is only suspended until the server confirms it.
     if (this.#keeper.clock.wallMs() - now - this.#wallOffsetMs > this.marginMs) {
       this.#wallOffsetMs = this.#keeper.clock.wallMs() - now;
+      this.#jumpMs = now;
       this.markLate();
       this.#keeper.renewSoon(this);
     }
+  }
+
+  /** @internal Whether the machine may have been suspended since `sentMs`, so that a response to that keepalive proves nothing. */
+  hasJumpedSince(sentMs: number): boolean {
+    return sentMs < this.#jumpMs;
   }
 
   /** @internal Records the response to the keepalive sent at `times.sentMs`. */

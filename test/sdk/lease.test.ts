@@ -316,6 +316,21 @@ simulate("a stall that ends before the deadline does not lose the lease", async 
   await untilRenewed(lease);
 });
 
+simulate("a keepalive that was sent before the machine slept does not confirm the lease", async (world) => {
+  const { client, process, proxy } = await world.start();
+  const lease = await client.lease.open({ ttl: "9s" });
+  const states: string[] = [];
+  lease.on("state", (state) => states.push(state));
+  const ttls = [9n, 0n];
+  proxy.scripts.set("/etcdserverpb.Lease/LeaseKeepAlive", (call) => {
+    // The machine sleeps while the first response is in flight, and the lease expires meanwhile.
+    process.wallOffsetMs += ttls.length === 2 ? 3_600_000 : 0;
+    call.send(LeaseKeepAliveResponse.encode({ header: undefined, ID: lease.id, TTL: ttls.shift()! }).finish());
+  });
+  await sleep(3500);
+  assert.deepEqual(states, ["suspended", "lost"]);
+});
+
 simulate("a wall clock jump alone does not lose the lease", async (world) => {
   const { client, process } = await world.start();
   const lease = await client.lease.open({ ttl: "9s" });

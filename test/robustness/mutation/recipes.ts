@@ -244,6 +244,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/bursts", "calls that end while they wait"],
   },
   {
+    name: "recipes/keepalive-predates-sleep",
+    description: "A keepalive that was sent before the machine slept confirms a lease that has expired since.",
+    file: "sdk/lease/keep-alive.ts",
+    line: "if (lease.hasJumpedSince(sentMs)) {",
+    broken: "if (false) {",
+    killedBy: ["../sdk/lease", "a keepalive that was sent before the machine slept"],
+  },
+  {
     name: "recipes/close-looks-like-crash",
     description: "A client closes its socket while a lease is still bound, so the member revokes a detached lease.",
     file: "sdk/lease/lease.ts",
