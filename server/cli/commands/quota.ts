@@ -1,6 +1,6 @@
 // `quota set|list|remove|export|import` and `rate-limit set|list|remove`.
 import { readFile } from "node:fs/promises";
-import { text } from "node:stream/consumers";
+import { buffer } from "node:stream/consumers";
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { size } from "../../tools/diagnostics/finding.ts";
@@ -126,12 +126,12 @@ function userOf({ args, flags }: CommandContext): string {
 }
 
 /** Validates the whole file, so that an invalid one changes nothing. */
-function parseExport(json: string): { readonly quotas: QuotaLimits[]; readonly rateLimits: UserLimits[] } {
+function parseExport(bytes: Uint8Array): { readonly quotas: QuotaLimits[]; readonly rateLimits: UserLimits[] } {
   const invalid = (cause: string): CommandError =>
     new CommandError(`failed to import: ${cause}; expected the output of \`quota export\``, exitStatus.invalidInput);
   let parsed: { readonly [section: string]: unknown } | null;
   try {
-    parsed = JSON.parse(json);
+    parsed = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (error) {
     throw invalid((error as Error).message);
   }
@@ -217,10 +217,10 @@ export const commands: readonly Command[] = [
     async run(context) {
       context.expectAtMost(1, "quota import takes one file");
       const [file = "-"] = context.args;
-      const json = await (file === "-" ? text(context.io.input) : readFile(file, "utf8")).catch((error: Error) => {
+      const bytes = await (file === "-" ? buffer(context.io.input) : readFile(file)).catch((error: Error) => {
         throw new CommandError(`failed to read ${file}: ${error.message}`, exitStatus.io);
       });
-      const { quotas, rateLimits } = parseExport(json);
+      const { quotas, rateLimits } = parseExport(bytes);
       for (const quota of quotas) await setQuota(context, quota);
       for (const limits of rateLimits) await setRateLimit(context, limits);
       const prefixes = quotas.map(({ prefix }) => prefix);

@@ -51,7 +51,7 @@ const notInFile = new Set([
 export function readConfigFile(path: string, label: string): Settings {
   let text: string;
   try {
-    text = readFileSync(path, "utf8");
+    text = new TextDecoder("utf-8", { fatal: true }).decode(readFileSync(path));
   } catch (error) {
     const found = `${path}: ${(error as Error).message}`;
     const problem = { label, found, expected: "a readable YAML file", suggestion: `${label}=FILE` };

@@ -331,6 +331,8 @@ test("an unreadable, malformed or mistyped configuration file is reported", asyn
   assert.match(missing[0]?.found ?? "", /ENOENT/);
   await withFile("name: [a\n", async (path) => {
     assert.equal((await problemsOf(["--config-file", path]))[0]?.label, path);
+    writeFileSync(path, "data-dir: caf\u00e9\n", "latin1");
+    assert.match((await problemsOf(["--config-file", path]))[0]?.found ?? "", /not valid for encoding utf-8/);
   });
   await withFile("- a\n", async (path) => {
     assert.equal((await problemsOf(["--config-file", path]))[0]?.found, "a scalar or a sequence");
