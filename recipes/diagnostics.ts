@@ -75,16 +75,16 @@ export interface RecipeDiagnostics {
     /** The affected paths. Values are never published. */
     readonly paths: readonly string[];
   };
-  /** Published when a job or a queue handler does not make progress. */
+  /** Published when a job, a queue handler or a callback of a configuration does not make progress. */
   "quorate:job": {
-    readonly kind: "schedule" | "singleton" | "once" | "queue" | "topic";
+    readonly kind: "schedule" | "singleton" | "once" | "queue" | "topic" | "config";
     /**
      * `slow`: a run without a `runTimeout` takes long. `timeout`: a run exceeded its `runTimeout`. `stuck`: a run continues
      * although its signal has aborted. `skipped`: slots of a schedule were not run. `waiting`: an item of a queue has
      * waited long for a worker. `slow`, `stuck` and `waiting` are repeated.
      */
     readonly event: "slow" | "timeout" | "stuck" | "skipped" | "waiting";
-    /** Name of the job or queue. */
+    /** Name of the job or queue, or of the configuration's last source. */
     readonly name: string;
     /** Number of skipped slots; 1 for the other events. */
     readonly count: number;

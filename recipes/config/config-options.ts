@@ -11,7 +11,8 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
   /** Sources in ascending precedence: {@link defaultsSource}, {@link fileSource}, {@link envSource}, {@link clusterSource}, {@link releaseSource}. */
   readonly sources: readonly ConfigSource[];
   /**
-   * Path of a file that caches the last valid values from the cluster, used to start during an outage. Default: none.
+   * Path of a file that caches the last valid values from the cluster, used to start during an outage or after their keys
+   * were deleted. Default: none.
    */
   readonly lastGood?: string | undefined;
   /**
@@ -26,7 +27,7 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
   /**
    * Puts valid values into effect before they become `current`, at startup and after each change. If it throws or
    * rejects, the values are rejected with its message, and it must leave the previous ones in effect. Calls do not
-   * overlap, and later updates wait for it. Default: none.
+   * overlap, and later updates wait for it; after 30 s, the configuration emits `warning`. Default: none.
    */
   apply?(next: DeepReadonly<SchemaOutput<S>>): void | Promise<void>;
   /**

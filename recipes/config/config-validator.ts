@@ -35,6 +35,8 @@ export interface Slot {
   inEffect: ConfigSourceState | undefined;
   /** The state that was in effect when the source's keys were last deleted. */
   kept?: ConfigSourceState;
+  /** The state in the `lastGood` file at startup. */
+  saved?: ConfigSourceState | undefined;
 }
 
 type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };

@@ -17,8 +17,9 @@ import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, toQuorateError } from "../errors.ts";
+import { RunMonitor } from "../internal/run-monitor.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { isRetryable, systemTiming, WaitDeadline } from "../internal/waiting.ts";
+import { isRetryable, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { groupSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigFallback, ConfigOptions, ConfigRejection } from "./config-options.ts";
@@ -46,6 +47,8 @@ import { findSaved, loadLastGood, restoreState, type SavedConfig, saveLastGood }
 
 /** How long to wait for the cluster at startup before falling back. */
 const waitDefault: Duration = "5s";
+/** How long the schema or `apply` may take before the first warning. */
+const slowCallbackMs = 30_000;
 
 const isPermanent = (lastError: unknown): boolean => lastError !== undefined && !isRetryable(lastError);
 
@@ -75,8 +78,8 @@ export class Config<T>
      */
     recovered: [rejection: ConfigRejection];
     /**
-     * Saving the `lastGood` file failed, a watch failed and is being retried, the keys of a source were deleted, or a
-     * release was rolled back.
+     * Saving the `lastGood` file failed, a watch failed and is being retried, the keys of a source were deleted, a
+     * release was rolled back, or the schema or `apply` has been running for 30 s (`RUN_OVERDUE`).
      */
     warning: [error: QuorateError];
     /** The state has changed. */
@@ -273,7 +276,10 @@ export class Config<T>
     const saved = await this.#readLastGood();
     for (const slot of this.#slots) {
       if (slot.source.kind === "static") slot.state = await readStatic(slot.source);
-      else slot.applied = saved && findSaved(saved, slot.source);
+      else if (saved !== undefined) {
+        slot.applied = findSaved(saved, slot.source);
+        slot.saved = await restoreState(saved, slot.source);
+      }
     }
     const arrivals = this.#watch();
     const timeout = options.timeout ?? waitDefault;
@@ -297,10 +303,12 @@ export class Config<T>
     await this.#waitFor(Promise.all(this.#reports), { timeout, signal }).catch(ignoreTimeout);
   }
 
+  get #timing(): Timing {
+    return this.#slots.map(({ source }) => source).find((source) => source.kind === "live")?.timing ?? systemTiming;
+  }
+
   async #waitFor(work: Promise<unknown>, options: CallOptions): Promise<void> {
-    const live = this.#slots.map(({ source }) => source).find((source) => source.kind === "live");
-    const timing = live?.timing ?? systemTiming;
-    const deadline = new WaitDeadline(timing, "configuration", options);
+    const deadline = new WaitDeadline(this.#timing, "configuration", options);
     try {
       await keepAliveDuring(raceAbort(work, deadline.signal));
     } finally {
@@ -356,11 +364,7 @@ export class Config<T>
   }
 
   async #beginWithLastGood(saved: SavedConfig, reason: ConfigError): Promise<ConfigError | undefined> {
-    const states = await Promise.all(
-      this.#slots.map(async ({ source, state }) =>
-        source.kind === "static" ? state : ((await restoreState(saved, source)) ?? silence),
-      ),
-    );
+    const states = this.#slots.map((slot) => (slot.source.kind === "static" ? slot.state : (slot.saved ?? silence)));
     const failure = await this.#apply(states, undefined, { isRestored: true });
     if (failure !== undefined) {
       const text = `${reason.message}; the last good configuration is also invalid: ${failure.message}`;
@@ -536,14 +540,15 @@ export class Config<T>
     { isRestored = false } = {},
   ): Promise<ConfigError | undefined> {
     for (const state of states) for (const path of state?.secrets ?? []) this.#secrets.add(path);
-    const outcome = await this.#validator.validate(this.#slots, states);
+    const outcome = await this.#monitor("the schema", () => this.#validator.validate(this.#slots, states));
     if (outcome instanceof ConfigError) return outcome;
     const previous = this.#current;
     const next = freezeDeep(outcome.value);
     this.#followSecrets(states, next);
     const differences = previous === undefined ? [] : differingPaths(previous, next);
     try {
-      if (previous === undefined || differences.length > 0) await this.#options.apply?.(next);
+      if (previous === undefined || differences.length > 0)
+        await this.#monitor("the `apply` callback", () => this.#options.apply?.(next));
     } catch (error) {
       // The error is not kept as the cause, because its message may contain a secret.
       const trees = states.map((state) => state?.tree);
@@ -559,6 +564,24 @@ export class Config<T>
     // Do not save a state that lacks the cluster's values.
     if (!isRestored && !states.includes(silence)) await this.#save(states);
     return undefined;
+  }
+
+  /** Warns while a callback of the application does not settle. Abandoning it would let two calls overlap. */
+  async #monitor<R>(callback: string, run: () => R | Promise<R>): Promise<R> {
+    using _monitor = new RunMonitor({
+      clock: this.#timing.clock,
+      kind: "config",
+      name: this.#slots.at(-1)?.source.name ?? "",
+      subject: `${callback} of the configuration`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      slowMs: slowCallbackMs,
+      remedy: "All later updates wait for it, so give it a time limit",
+      warn: (warning) => {
+        this.#warn(warning.message);
+        safeEmit(() => this.emit("warning", warning));
+      },
+    });
+    return await run();
   }
 
   /** Records which state of each source `current` was built from. */

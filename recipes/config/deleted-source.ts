@@ -6,9 +6,10 @@ import type { Slot } from "./config-validator.ts";
 /** Returns the state that stands for `state`, and remembers in `slot` what a deletion has kept. */
 export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourceState {
   const { absence, revision, fallback } = state;
-  if (absence === "deleted" && slot.inEffect !== undefined && Object.keys(slot.inEffect.tree).length > 0) {
-    const { fallback: _fallback, earlier: _earlier, ...kept } = slot.inEffect;
-    const effect = "keeping its last values until it has new ones or the process restarts";
+  const last = slot.inEffect ?? savedInSameCluster(slot);
+  if (absence === "deleted" && last !== undefined && Object.keys(last.tree).length > 0) {
+    const { fallback: _fallback, earlier: _earlier, ...kept } = last;
+    const effect = "keeping its last values until it has new ones, or the process restarts without a lastGood file";
     slot.kept = { ...kept, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };
     return { ...slot.kept, revision };
   }
@@ -17,3 +18,7 @@ export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourc
   if (absence === "unreleased") return { ...slot.kept, revision, release: state.release! };
   return fallback === undefined ? state : { ...state, fallback: keepIfDeleted(slot, fallback) };
 }
+
+/** Another cluster has never had the keys, so their absence is no deletion. */
+const savedInSameCluster = ({ source, applied, saved }: Slot): ConfigSourceState | undefined =>
+  source.kind === "live" && source.clusterId() === applied?.clusterId ? saved : undefined;

@@ -67,6 +67,50 @@ eachTarget((world) => {
     await shop.publish({ db }, { restoreSecrets: secrets });
   });
 
+  test("a rollback does not let a stale file bring back an old password", async () => {
+    const { client, encryptionKeys, name, shop } = await setUp();
+    await using _a = await startInstance(client, name, "a", { encryptionKeys });
+    const assertStale = (password: string) =>
+      assertFails(shop.publish({ db: { password } }), "CONFIG_INVALID", /db.password: the secret had this value/);
+    await shop.publish({ db }, { secrets });
+    await shop.publish({ db, n: 1 }, { canary: { percent: 100 } });
+    await shop.rollback();
+    await shop.set({ "db.password": "hunter2/second" });
+    await assertStale(db.password);
+    await shop.set({ "db.password": "hunter2/third" }, { canary: { percent: 100 } });
+    await shop.rollback();
+    await shop.set({ "db.password": "hunter2/third" });
+    await shop.rollback({ to: 1, keepSecrets: secrets });
+    await assertStale(db.password);
+    await assertStale("hunter2/second");
+  });
+
+  test("a restart after a deletion starts with the values of the lastGood file", async (t) => {
+    const { client, encryptionKeys, name, shop } = await setUp();
+    const lastGood = join(tempDir(t), "cache");
+    const warnings: string[] = [];
+    const logger = { ...silent, warn: (_: object, message: string) => void warnings.push(message) };
+    const start = () => startWith(anything, client, name, { encryptionKeys }, { lastGood, logger });
+    await shop.publish({ db }, { secrets });
+    await (await start()).close();
+    await shop.delete();
+    await (await start()).close();
+    await using config = await start();
+    assert.deepEqual(config.current["db"], db);
+    assert.equal(warnings.filter((text) => /were deleted/.test(text)).length, 2);
+    assert.doesNotMatch(readFileSync(lastGood, "utf8"), /hunter2/);
+    assert.equal((await shop.publish({ n: 2 }, { wait: true })).state, "released");
+    assert.deepEqual([config.current["db"], config.current["n"]], [undefined, 2]);
+  });
+
+  test("a promotion that the instances cannot roll back has a warning", async () => {
+    const { client, encryptionKeys, name, shop } = await setUp();
+    await using _a = await startInstance(client, name, "a", { encryptionKeys });
+    await shop.publish({ db });
+    await shop.publish({ db }, { secrets, canary: { percent: 100 }, wait: true, autoPromote: false });
+    assert.match((await shop.promote()).warnings?.[0]?.message ?? "", /is not rolled back if an instance rejects it/);
+  });
+
   test("an automatic return to earlier values names the old secrets that it makes live", async () => {
     const { client, encryptionKeys, name, shop } = await setUp();
     await shop.publish({ db }, { secrets });

@@ -12,17 +12,22 @@ import {
   releaseSource,
 } from "../../recipes/index.ts";
 import type { Client, StandardSchema } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep } from "../support/wait.ts";
 import { assertFails, silent } from "./releases-support.ts";
 
 const name = "shop";
 
-/** Starts an instance that rejects the values whose `breaks` is its ID. It has no JSON Schema, which needs a thread. */
-async function load(id: string, ...sources: readonly ConfigSource[]) {
+/** Rejects the values whose `breaks` is `id`. It has no JSON Schema, which needs a thread. */
+function schemaFor(id: string): StandardSchema<ConfigTree> {
   const validate = (value: unknown) =>
     (value as ConfigTree)["breaks"] === id ? { issues: [{ message: "broken" }] } : { value: value as ConfigTree };
-  const schema: StandardSchema<ConfigTree> = { "~standard": { version: 1, vendor: "test", validate } };
+  return { "~standard": { version: 1, vendor: "test", validate } };
+}
+
+async function load(id: string, ...sources: readonly ConfigSource[]) {
+  const schema = schemaFor(id);
   const config = await loadConfig({ schema, sources: [defaultsSource({ n: 0 }), ...sources], logger: silent });
   const [seen, warnings]: [unknown[], string[]] = [[config.current["n"]], []];
   config.on("change", (next) => seen.push(next["n"]));
@@ -90,6 +95,76 @@ simulate("without a publisher, only a failure during the bake time rolls a relea
   const late = await start(await connect(), "new code");
   await sleep(1000);
   assert.deepEqual([a.seen, late.seen, (await shop.get())?.version], [[1, 2, 1, 3], [1], 3]);
+});
+
+simulate("a rollout whose publisher gave up is not rolled back by a later outage", async ({ connect }) => {
+  const shop = new ConfigReleases(await connect(), name);
+  await shop.publish({ n: 1 });
+  let isHealthy = true;
+  const a = await start(await connect(), "a", { check: { run: () => isHealthy, interval: 100, failureThreshold: 1 } });
+  await assertFails(shop.publish({ n: 2 }, { bakeTime: "2s", wait: true, timeout: "1s" }), "TIMEOUT", /./);
+  for (const next of [false, true]) {
+    await sleep(2000);
+    isHealthy = next;
+  }
+  await sleep(1000);
+  assert.deepEqual([a.seen, (await shop.get())?.version], [[1, 2], 2]);
+  assert.match((await shop.finish()).reason!, /a turned unhealthy/);
+});
+
+simulate("a rollback passes over a release that was replaced before it was rejected", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, name);
+  await shop.publish({ n: 1 });
+  const b = await start(await connect(), "b");
+  const apply = async ({ breaks }: ConfigTree) => {
+    await sleep(200);
+    if (breaks) throw new Error("broken");
+  };
+  const sources = [releaseSource(await connect(), name, { instance: "a" })];
+  const a = await loadConfig({ schema: schemaFor("a"), sources, apply, logger: silent });
+  const running = () => [a.current["n"], b.config.current["n"]];
+  await shop.publish({ n: 2, breaks: true });
+  await shop.set({ n: 3 });
+  await sleep(2000);
+  assert.deepEqual([...running(), (await listConfigs(client))[0]?.stable?.version], [1, 1, 1]);
+  assert.deepEqual((await start(await connect(), "late", { report: false })).seen, [1]);
+  assert.deepEqual(await states(shop), ["3 rolledBack", "2 rolledBack", "1 released"]);
+
+  await shop.set({ n: 4 });
+  await shop.set({ breaks: true });
+  await sleep(2000);
+  assert.deepEqual(running(), [4, 4]);
+  assert.deepEqual(await states(shop), ["5 rolledBack", "4 released", "3 rolledBack", "2 rolledBack", "1 released"]);
+});
+
+simulate("instances and publishers agree on the release after a failure key is deleted", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, name);
+  await shop.publish({ n: 1 });
+  const [a, b] = [await start(await connect(), "a"), await start(await connect(), "b")];
+  await shop.publish({ n: 2, breaks: "a" });
+  await sleep(1000);
+  await a.config.close();
+  await client.kv.delete({ prefix: `${name}/reports/verdicts/` });
+  await sleep(1000);
+  assert.deepEqual([b.seen, (await shop.get())?.version], [[1, 2, 1, 2], 2]);
+});
+
+simulate("an apply callback that hangs is reported", async ({ connect }) => {
+  const client = await connect();
+  const hang = createDeferred<void>();
+  const apply = ({ n }: ConfigTree) => (n === 1 ? hang.promise : undefined);
+  const sources = [clusterSource(client, { key: "doc" })];
+  const config = await loadConfig({ schema: schemaFor("a"), sources, apply, logger: silent });
+  const warnings: string[] = [];
+  config.on("warning", ({ code, message }) => warnings.push(`${code} ${message}`));
+  await client.kv.put("doc", '{"n": 1}');
+  await sleep(31_000);
+  hang.resolve();
+  await sleep(65_000);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0]!, /^RUN_OVERDUE the `apply` callback .* is still running after 30 s/);
 });
 
 simulate(

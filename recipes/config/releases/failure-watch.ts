@@ -6,7 +6,7 @@ import { isRetryable } from "../../internal/waiting.ts";
 import { lenientText } from "./release-layout.ts";
 
 export class FailureWatch {
-  /** Why the release has failed. It stays set, because the next publisher deletes the key when it replaces the release. */
+  /** Why the release has failed. */
   reason: string | undefined;
   /** Why the key cannot be read. */
   error: QuorateError | undefined;
@@ -14,16 +14,20 @@ export class FailureWatch {
   readonly #watch: ListWatch<string>;
   #isEstablished = false;
 
-  /** `onChange` is called when `reason` or `error` is set. */
-  constructor(client: Client, key: string, onChange: () => Promise<void>) {
-    const onBatch = async ({ events }: WatchBatch<string>): Promise<void> => {
-      const failure = events.find((event) => event.type === "put");
-      const isNew = failure !== undefined && this.reason === undefined;
-      if (isNew) this.reason = failure.kv.value;
+  /**
+   * `onChange` is called when `reason` changes or `error` is set. A publisher deletes the key when it replaces the
+   * release, which must not come back meanwhile, so a deletion only counts unless `isReplaced`.
+   */
+  constructor(client: Client, key: string, isReplaced: () => Promise<boolean>, onChange: () => Promise<void>) {
+    const onBatch = async ({ events, isFullState }: WatchBatch<string>): Promise<void> => {
+      const previous = this.reason;
+      this.reason ??= events.find((event) => event.type === "put")?.kv.value;
+      const isMissing = events.length === 0 ? isFullState : events.at(-1)!.type === "delete";
+      if (isMissing && this.reason !== undefined && !(await isReplaced())) this.reason = undefined;
       this.error = undefined;
       this.#isEstablished = true;
       this.#first.resolve();
-      if (isNew) await onChange();
+      if (this.reason !== previous) await onChange();
     };
     const onError = (error: QuorateError): void => {
       if (isRetryable(error) || this.error !== undefined) return;

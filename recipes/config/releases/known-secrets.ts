@@ -17,7 +17,8 @@ import { encryptedPaths, isEncrypted, type Keyring } from "./release-secrets.ts"
 
 export const noSecrets: SecretRecord = { version: 0, patterns: [], secrets: [] };
 
-const maxValuesPerPath = 3;
+/** Counts ciphertexts. A retry after a rollback, or a key rotation, adds one for the same value. */
+const maxValuesPerPath = 10;
 /** Beyond this size, the record keeps only the paths of older secrets. */
 const maxValueBytes = 128 * 1024;
 
@@ -26,12 +27,21 @@ export const patternsOf = ({ patterns, secrets }: SecretRecord): readonly (strin
   ...secrets.map(({ path }) => path),
 ];
 
+export const firstVersionOf = ({ since, version }: KnownSecret): number => since ?? version;
+
 /** Adds the secrets of a release. */
 export function remember(
   record: SecretRecord,
   { version, values, secretPatterns = [] }: Pick<StoredRelease, "version" | "values" | "secretPatterns">,
 ): SecretRecord {
-  const added = encryptedPaths(values).map((path) => ({ path, version, value: valueAt(values, path) }));
+  const idOf = (path: Path, value: unknown): string => JSON.stringify([path, value]);
+  const firstVersions = new Map(
+    record.secrets.map((secret) => [idOf(secret.path, secret.value), firstVersionOf(secret)]),
+  );
+  const added = encryptedPaths(values).map((path) => {
+    const value = valueAt(values, path);
+    return { path, version, since: firstVersions.get(idOf(path, value)) ?? version, value };
+  });
   const seen = new Map<string, Set<string | undefined>>();
   const isNew = ({ path, value }: KnownSecret): boolean => {
     const texts = seen.get(pathId(path)) ?? new Set();

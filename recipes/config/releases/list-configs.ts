@@ -5,6 +5,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import {
+  type Current,
   codecs,
   currentSuffix,
   historyEntryOf,
@@ -47,11 +48,10 @@ export async function listConfigs(
       // Any application may have a key with this suffix.
       if (stored?.value === undefined) continue;
       const name = key.slice(0, -currentSuffix.length);
-      const version = name === "" || name.endsWith("/") ? undefined : revocableVersion(stored.value);
-      const failureKey = version === undefined ? undefined : new ReleaseKeys(name).failure(version);
-      const failures =
-        failureKey === undefined ? 0 : await retryRead(deadline, (signal) => client.kv.count(failureKey, { signal }));
-      const { stable, canary } = failures === 0 ? stored.value : withoutFailed(stored.value);
+      const isValidName = name !== "" && !name.endsWith("/");
+      const { stable, canary } = isValidName
+        ? await afterRollbacks(client, new ReleaseKeys(name), stored.value, deadline)
+        : stored.value;
       configs.push({
         name,
         stable: stable && infoOf(historyEntryOf(stable, "released")),
@@ -60,6 +60,18 @@ export async function listConfigs(
     }
     return configs;
   });
+}
+
+async function afterRollbacks(
+  client: Client,
+  keys: ReleaseKeys,
+  current: Current,
+  deadline: WaitDeadline,
+): Promise<Current> {
+  const version = revocableVersion(current);
+  if (version === undefined) return current;
+  const failures = await retryRead(deadline, (signal) => client.kv.count(keys.failure(version), { signal }));
+  return failures === 0 ? current : afterRollbacks(client, keys, withoutFailed(current), deadline);
 }
 
 /** Each page is read at the latest revision and retried on its own, so that a compaction does not restart the scan. */

@@ -9,9 +9,12 @@ import {
   mergeTrees,
   type Path,
   PathPatterns,
+  pathId,
   valueAt,
   withValueAt,
 } from "../config-tree.ts";
+import { firstVersionOf } from "./known-secrets.ts";
+import type { KnownSecret, SecretRecord } from "./release-layout.ts";
 import { isEncrypted, type Keyring, unmask } from "./release-secrets.ts";
 import type { RollbackOptions } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
@@ -77,14 +80,17 @@ export async function findStaleSecrets(
   const { tree: now } = await keyring.decrypt(stable?.values ?? {});
   const restored = new PathPatterns(restoreSecrets);
   const problems: SourceProblem[] = [];
-  for (const { path, version, value } of snapshot.secrets.secrets) {
-    const given = valueAt(plain, path);
-    // The secret of a release that was just rolled back is newer than the stable one, and the next attempt repeats it.
-    if (version > (stable?.previous ?? 0) || restored.has(path)) continue;
-    if (given === undefined || valueAt(now, path) === undefined || isDeepStrictEqual(given, valueAt(now, path)))
+  const paths = new Map(snapshot.secrets.secrets.map(({ path }) => [pathId(path), path]));
+  for (const path of paths.values()) {
+    const [given, present] = [valueAt(plain, path), valueAt(now, path)];
+    if (restored.has(path) || given === undefined || present === undefined || isDeepStrictEqual(given, present))
       continue;
-    const old = valueAt((await keyring.decrypt(withValueAt({}, path, value))).tree, path);
-    if (!isDeepStrictEqual(given, old)) continue;
+    const uses = await usesOf(keyring, snapshot.secrets, path, given);
+    if (uses.length === 0) continue;
+    const { version } = uses[0]!;
+    const presentSince = firstUseOf(await usesOf(keyring, snapshot.secrets, path, present));
+    // The secret of a release that was just rolled back is newer than the stable one, and the next attempt repeats it.
+    if (version > (stable?.previous ?? 0) && firstUseOf(uses) > presentSince) continue;
     const remedy = `write "${masked}" to keep the present value, or add the path to \`restoreSecrets\` (--restore-secrets)`;
     problems.push({
       path,
@@ -93,3 +99,15 @@ export async function findStaleSecrets(
   }
   return problems;
 }
+
+/** Returns the entries in which the secret at `path` has the value `wanted`, newest first. */
+async function usesOf(keyring: Keyring, record: SecretRecord, path: Path, wanted: unknown): Promise<KnownSecret[]> {
+  const uses: KnownSecret[] = [];
+  for (const secret of record.secrets.filter((other) => isDeepStrictEqual(other.path, path))) {
+    const { tree } = await keyring.decrypt(withValueAt({}, path, secret.value));
+    if (isDeepStrictEqual(valueAt(tree, path), wanted)) uses.push(secret);
+  }
+  return uses;
+}
+
+const firstUseOf = (uses: readonly KnownSecret[]): number => Math.min(...uses.map(firstVersionOf));

@@ -138,6 +138,13 @@ export class CallTimeout {
   }
 }
 
+export const unprotectedWarning: ConfigIssue = {
+  path: "",
+  message:
+    "this release is not rolled back if an instance rejects it, because the instances cannot be given the previous " +
+    "values, which are too large or have a secret in plain text; check the status",
+};
+
 export const releasedResult = (version: number): PublishResult => ({
   state: "released",
   version,

@@ -2,7 +2,14 @@
 import { isDeepStrictEqual } from "node:util";
 import type { CallOptions } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../config-error.ts";
-import { canaryResult, type Publisher, readResult, releasedResult, type Verb } from "./publisher.ts";
+import {
+  canaryResult,
+  type Publisher,
+  readResult,
+  releasedResult,
+  unprotectedWarning,
+  type Verb,
+} from "./publisher.ts";
 import { audienceOf } from "./release-audience.ts";
 import { secretsOf } from "./release-draft.ts";
 import type { Canary } from "./release-layout.ts";
@@ -47,16 +54,20 @@ export function promoteCanary(publisher: Publisher, options: PromoteOptions): Pr
   const { force: isForced = false, wait: isAwaited = false } = options;
   return publisher.withStore(options, async (store) => {
     let snapshot = asStored(await store.readForDraft());
-    const { version } = requireCanary(publisher, "promote", snapshot, options.version).release;
+    const { release, earlierVersions = [] } = requireCanary(publisher, "promote", snapshot, options.version);
+    const { version } = release;
+    const { stable } = snapshot.current;
+    const isUnprotected = !isForced && !isAwaited && stable !== undefined && !earlierVersions.includes(stable.version);
+    const warnings = isUnprotected ? { warnings: [unprotectedWarning] } : {};
     do {
       if (!isForced) await throwIfUnproven(publisher, "promote", store, snapshot);
-      if (await store.promote(snapshot, { isForced, isAwaited })) return releasedResult(version);
+      if (await store.promote(snapshot, { isForced, isAwaited })) return { ...releasedResult(version), ...warnings };
       snapshot = asStored(await store.readForDraft());
     } while (snapshot.current.canary?.release.version === version);
 
     // The canary is gone. Another publisher, or an attempt whose response was lost, may have promoted it.
     const result = await readResult(store, snapshot, version);
-    if (result.state === "released") return result;
+    if (result.state === "released") return { ...result, ...warnings };
     throw noCanaryError(publisher, "promote", version);
   });
 }

@@ -34,7 +34,8 @@ interface Received {
   /** 0 if the key is missing. */
   readonly modRevision: bigint;
   readonly revision: bigint;
-  readonly failure: FailureWatch | undefined;
+  /** One for each release that successive failures would roll back, newest first. */
+  readonly failures: readonly FailureWatch[];
 }
 
 export class ReleaseFeed implements LiveFeed {
@@ -67,7 +68,11 @@ export class ReleaseFeed implements LiveFeed {
 
   staleForMs(): number {
     if (this.#waitingSinceMs !== undefined) return this.#options.client.clock.nowMs() - this.#waitingSinceMs;
-    return Math.max(this.#watch.staleForMs(), this.#received?.failure?.staleForMs() ?? 0);
+    return Math.max(...this.#watches.map((watch) => watch.staleForMs()));
+  }
+
+  get #watches(): readonly (ListWatch<Current | undefined> | FailureWatch)[] {
+    return [this.#watch, ...(this.#received?.failures ?? [])];
   }
 
   report(outcome: SourceOutcome): Promise<void> | undefined {
@@ -76,7 +81,7 @@ export class ReleaseFeed implements LiveFeed {
 
   async close(): Promise<void> {
     this.#closing.abort();
-    await Promise.all([this.#watch.close(), this.#received?.failure?.close()]);
+    await Promise.all(this.#watches.map((watch) => watch.close()));
     await this.#watch.done;
     await this.#delivery;
     await this.#options.reporter?.close();
@@ -93,23 +98,29 @@ export class ReleaseFeed implements LiveFeed {
     const current = mayJoin ? await reporter.join(value, modRevision, this.#closing.signal) : value;
     if (this.#closing.signal.aborted) return;
 
-    const replaced = this.#received?.failure;
-    const failure = current && this.#watchFailure(current);
-    this.#received = { current, modRevision, revision, failure };
-    await replaced?.close();
+    const replaced = this.#received?.failures ?? [];
+    const failures = current === undefined ? [] : this.#watchFailures(current, modRevision);
+    this.#received = { current, modRevision, revision, failures };
+    await Promise.all(replaced.map((watch) => watch.close()));
     // A new release is applied at once. One that the instance finds at startup may have failed long ago.
-    if (isFullState) await failure?.first;
+    if (isFullState) await Promise.all(failures.map(({ first }) => first));
     await this.#deliver(this.#received);
   }
 
-  #watchFailure(current: Current): FailureWatch | undefined {
+  #watchFailures(current: Current, modRevision: bigint): FailureWatch[] {
     const { client, keys, releaseOf } = this.#options;
     const version = revocableVersion(current);
-    if (version === undefined || version !== releaseOf(current)?.version) return undefined;
-    const watch: FailureWatch = new FailureWatch(client, keys.failure(version), async () => {
-      if (this.#received?.failure === watch) await this.#deliver(this.#received);
+    if (version === undefined || version !== releaseOf(current)?.version) return [];
+    const isReplaced = async (): Promise<boolean> => {
+      const [found] = await client.kv.keys(keys.current, { signal: this.#closing.signal });
+      return found?.modRevision !== modRevision;
+    };
+    const watch: FailureWatch = new FailureWatch(client, keys.failure(version), isReplaced, async () => {
+      // The release before this one may have failed too.
+      await Promise.all(this.#received?.failures.map(({ first }) => first) ?? []);
+      if (this.#received?.failures.includes(watch)) await this.#deliver(this.#received);
     });
-    return watch;
+    return [watch, ...this.#watchFailures(withoutFailed(current), modRevision)];
   }
 
   #deliver(received: Received): Promise<void> {
@@ -121,7 +132,7 @@ export class ReleaseFeed implements LiveFeed {
     return delivery;
   }
 
-  async #stateOf({ current: stored, modRevision, revision, failure }: Received): Promise<ConfigSourceState> {
+  async #stateOf({ current: stored, modRevision, revision, failures }: Received): Promise<ConfigSourceState> {
     const { keys, reporter, stateOf } = this.#options;
     if (stored === undefined) {
       return {
@@ -130,13 +141,19 @@ export class ReleaseFeed implements LiveFeed {
         revision,
       };
     }
-    const { reason, error } = failure ?? {};
-    const current = reason === undefined ? stored : withoutFailed(stored);
+    const { reason, error } = failures[0] ?? {};
+    let current = stored;
+    for (const failure of failures) {
+      if (failure.reason === undefined) break;
+      current = withoutFailed(current);
+    }
     const state = await stateOf(current, revision);
     reporter?.receive(current, modRevision);
     if (modRevision === 0n) return { ...state, absence: "deleted" };
     if (reason !== undefined) {
-      const text = `version ${revocableVersion(stored)} of ${keys.name} was rolled back: ${reason}`;
+      const effect =
+        current.stable === undefined ? "no release is left" : `version ${current.stable.version} is stable`;
+      const text = `version ${revocableVersion(stored)} of ${keys.name} was rolled back: ${reason}; ${effect}`;
       return {
         ...state,
         warning: withRestoredSecrets(text, replacedSecrets(current.stable?.values, stored.stable?.values)),

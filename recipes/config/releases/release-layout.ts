@@ -54,6 +54,14 @@ export class ReleaseKeys {
   }
 
   /**
+   * Like {@link failure}, for an instance that has passed the release or started after it. Only a publisher that follows
+   * the rollout acts on it.
+   */
+  lateFailure(version: number): string {
+    return `${this.failure(version)}/late`;
+  }
+
+  /**
    * Prefix of the IDs of canaries that shut down gracefully. Any other canary that disappears has failed. In a rollout
    * to all instances they share the ID {@link anyInstance}, so that an abandoned rollout does not accumulate keys.
    */
@@ -111,6 +119,8 @@ export interface KnownSecret {
   readonly path: Path;
   /** The last release that had it. */
   readonly version: number;
+  /** The first release that had it. Default: `version`. */
+  readonly since?: number | undefined;
   /** Encrypted. Omitted if the record would be too large. */
   readonly value?: unknown;
 }
@@ -134,6 +144,8 @@ export interface Undo {
   readonly bakeTimeMs: number;
   /** The release to return to, if there is one. {@link Current.earlier} has its values. */
   readonly previous?: Omit<StoredRelease, "values"> | undefined;
+  /** Set if `previous` was replaced before the instances had passed it, so that it can still fail too. */
+  readonly next?: Undo | undefined;
 }
 
 /** Holds whole releases, so that one watch event carries everything an instance needs and it cannot see a mix. */
@@ -282,6 +294,13 @@ export function undoFor(
   return earlier.some(({ version }) => version === previous.version) ? { ...rollout, previous } : undefined;
 }
 
+/** Returns the part of `undo` whose releases are among `earlier`. */
+export function retainedUndo(undo: Undo | undefined, earlier: readonly EarlierRelease[]): Undo | undefined {
+  if (undo?.previous === undefined) return undo;
+  const isRetained = earlier.some(({ version }) => version === undo.previous?.version);
+  return isRetained ? { ...undo, next: retainedUndo(undo.next, earlier) } : undefined;
+}
+
 /** Returns the version that counts as rolled back once its {@link ReleaseKeys.failure} key exists. */
 export const revocableVersion = ({ stable, canary, undo }: Current): number | undefined =>
   canary?.release.version ?? (undo?.version === stable?.version ? undo?.version : undefined);
@@ -294,7 +313,8 @@ export function withoutFailed(current: Current): Current {
   const values = held.find(({ version }) => version === previous?.version)?.values;
   if (previous === undefined || values === undefined) return { ...settled, stable: undefined, earlier: undefined };
   const releases = held.filter(({ version }) => version <= previous.previous);
-  return { ...settled, stable: { ...previous, values }, earlier: { of: previous.version, releases } };
+  const earlier = { of: previous.version, releases };
+  return { ...settled, stable: { ...previous, values }, earlier, undo: current.undo?.next };
 }
 
 export function historyEntryOf(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): HistoryEntry {

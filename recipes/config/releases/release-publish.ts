@@ -4,10 +4,26 @@
 import { toMs } from "../../../sdk/internal.ts";
 import { withOutcome } from "../../errors.ts";
 import type { ConfigIssue } from "../config-error.ts";
-import { type Base, CallTimeout, canaryResult, type Publisher, releasedResult, unchangedResult } from "./publisher.ts";
+import {
+  type Base,
+  CallTimeout,
+  canaryResult,
+  type Publisher,
+  releasedResult,
+  unchangedResult,
+  unprotectedWarning,
+} from "./publisher.ts";
 import { audienceOf } from "./release-audience.ts";
 import { type Draft, type Drafter, isUnchanged, selectEarlier } from "./release-draft.ts";
-import { type Canary, type Current, type StoredRelease, undoFor } from "./release-layout.ts";
+import {
+  type Canary,
+  type Current,
+  type Report,
+  retainedUndo,
+  type StoredRelease,
+  type Undo,
+  undoFor,
+} from "./release-layout.ts";
 import { followRollout, goalOf } from "./release-rollout.ts";
 import { type DraftSnapshot, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import type { ReleaseStore } from "./release-store.ts";
@@ -15,13 +31,6 @@ import type { CanarySelector, PublishOptions, PublishResult } from "./release-ty
 import { waitForReports } from "./release-watch.ts";
 
 const defaultCanaryBakeTime = "15s";
-
-const unprotectedWarning: ConfigIssue = {
-  path: "",
-  message:
-    "this release is not rolled back if an instance rejects it, because the instances cannot be given the previous " +
-    "values, which are too large or have a secret in plain text; check the status",
-};
 
 /** What to publish, with the defaults applied. */
 interface PublishRequest {
@@ -146,14 +155,15 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
   const rollout = { version, bakeTimeMs };
   const earlier = selectEarlier(snapshot, draft, release.previous);
   if (selector === undefined) {
+    // Without instances, none can fail the release, and those that start later need not watch for that.
+    const undo = snapshot.instanceCount === 0 ? undefined : undoFor(rollout, snapshot.current.stable, earlier);
     return {
       ...snapshot.current,
       stable: release,
       earlier: { of: version, releases: earlier },
       // A rollout that no publisher waits for would stay unfinished, and block later edits.
       rollout: isAwaited ? rollout : undefined,
-      // Without instances, none can fail the release, and those that start later need not watch for that.
-      undo: snapshot.instanceCount === 0 ? undefined : undoFor(rollout, snapshot.current.stable, earlier),
+      undo: undo && { ...undo, next: isAwaited ? undefined : retainedUndo(pendingUndo(snapshot), earlier) },
     };
   }
   const canary: Canary = {
@@ -163,4 +173,15 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
     earlierVersions: earlier.map((other) => other.version),
   };
   return { ...snapshot.current, canary, rollout, undo: undefined };
+}
+
+/**
+ * Returns the undo of the stable release if an instance has yet to pass it. A sample of the reports is enough, because
+ * instances report a failure at once and a success with a delay.
+ */
+function pendingUndo({ current: { stable, undo }, reports }: Snapshot): Undo | undefined {
+  if (undo === undefined || undo.version !== stable?.version) return undefined;
+  const hasDecided = ({ version, isBaked, rejected }: Report): boolean =>
+    version === undo.version ? isBaked : rejected?.version === undo.version;
+  return reports.every(hasDecided) ? undefined : undo;
 }

@@ -88,7 +88,7 @@ export class Reporter {
   #wasHealthy = false;
   #bake: Bake | undefined;
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
-  #failure: { readonly version: number; readonly reason: string } | undefined;
+  #failure: { readonly key: string; readonly reason: string } | undefined;
   #written: Written | undefined;
   /** Whether the instance was registered when `#received` was written. */
   #wasRegistered = false;
@@ -309,17 +309,21 @@ export class Reporter {
   }
 
   #fail(version: number, reason: string): void {
-    if (!this.#mayFail(version)) return;
-    this.#failure = { version, reason: `${this.#identity.id} ${reason}` };
+    const isFinal = this.#mayRollBack(version);
+    if (!isFinal && this.#current.rollout?.version !== version) return;
+    const key = isFinal ? this.#keys.failure(version) : this.#keys.lateFailure(version);
+    // A late failure must not replace one that is still to be written.
+    if (this.#failure?.key === this.#keys.failure(version)) return;
+    this.#failure = { key, reason: `${this.#identity.id} ${reason}` };
   }
 
   /**
-   * No publisher ends a rollout that none waits for, so each instance limits its own part in it. Otherwise, new code or
-   * an outage would roll back a release weeks later.
+   * A rollout never ends if its publisher does not wait or has given up, so each instance limits its own part in it.
+   * Otherwise, new code or an outage would roll back a release weeks later.
    */
-  #mayFail(version: number): boolean {
-    const { rollout, undo } = this.#current;
-    if (rollout?.version === version) return true;
+  #mayRollBack(version: number): boolean {
+    const { canary, undo } = this.#current;
+    if (canary?.release.version === version) return true;
     const hasPassed = this.#bake?.version === version && this.#bake.phase === "done";
     return undo?.version === version && this.#wasRegistered && !hasPassed;
   }
@@ -467,7 +471,7 @@ export class Reporter {
 
   #failureOps(): Op<unknown>[] {
     if (this.#failure === undefined) return [];
-    const key = this.#keys.failure(this.#failure.version);
+    const { key } = this.#failure;
     return [this.#client.txn().if(compare(key).missing()).then(op.put(key, this.#failure.reason)).asOp()];
   }
 

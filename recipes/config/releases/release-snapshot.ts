@@ -32,6 +32,8 @@ export interface Snapshot {
   readonly instanceCount: number;
   /** The first failure of the rollout. */
   readonly failure: string | undefined;
+  /** Its first failure that only a publisher acts on. */
+  readonly lateFailure: string | undefined;
   /** IDs of the canaries that have shut down. */
   readonly departed: readonly string[];
   /** Mod revision of the last join of the canary; 0 if there is none. */
@@ -47,7 +49,12 @@ interface Undone {
   readonly reason: string;
   /** The snapshot that still has the release. */
   readonly stored: Snapshot;
+  /** Set if the release before it has failed too. */
+  readonly next: Undone | undefined;
 }
+
+/** Returns the rollbacks that no publisher has recorded, newest first. */
+export const allUndone = (undone: Undone | undefined): Undone[] => (undone ? [undone, ...allUndone(undone.next)] : []);
 
 /** Returns the snapshot with the release that has failed, for the steps of its rollout. */
 export const asStored = <S extends Snapshot>(snapshot: S): S => ({
@@ -57,8 +64,10 @@ export const asStored = <S extends Snapshot>(snapshot: S): S => ({
 });
 
 /** Corrects a history entry for a rollback that is not recorded yet. */
-export const infoIn = ({ undone }: Snapshot, info: ReleaseInfo): ReleaseInfo =>
-  info.version === undone?.release.version ? { ...info, state: "rolledBack", reason: undone.reason } : info;
+export function infoIn(snapshot: Snapshot, info: ReleaseInfo): ReleaseInfo {
+  const undone = allUndone(snapshot.undone).find(({ release }) => release.version === info.version);
+  return undone === undefined ? info : { ...info, state: "rolledBack", reason: undone.reason };
+}
 
 /** A snapshot with what it takes to draft, validate and mask values. */
 export interface DraftSnapshot extends Snapshot {
@@ -98,10 +107,10 @@ export function snapshotOf(keys: ReleaseKeys, state: StoredState): Snapshot {
   const { failure } = stored;
   if (failure === undefined || revocableVersion(stored.current) === undefined) return stored;
   const { stable, canary } = stored.current;
-  const current = withoutFailed(stored.current);
-  const reason = withRestoredSecrets(failure, replacedSecrets(current.stable?.values, stable?.values));
-  const undone = { release: canary?.release ?? stable!, reason, stored };
-  return { ...stored, current, failure: undefined, departed: [], joinRevision: 0n, placeholders: [], undone };
+  const rest = snapshotOf(keys, { ...state, current: { ...state.current!, value: withoutFailed(stored.current) } });
+  const reason = withRestoredSecrets(failure, replacedSecrets(rest.current.stable?.values, stable?.values));
+  const undone = { release: canary?.release ?? stable!, reason, stored, next: rest.undone };
+  return { ...rest, latest: stored.latest, undone };
 }
 
 function storedSnapshotOf(keys: ReleaseKeys, stored: StoredState): Snapshot {
@@ -120,6 +129,7 @@ function storedSnapshotOf(keys: ReleaseKeys, stored: StoredState): Snapshot {
     reports,
     instanceCount: stored.instanceCount,
     failure: verdicts.find(({ key }) => key === keys.failure(version))?.value,
+    lateFailure: verdicts.find(({ key }) => key === keys.lateFailure(version))?.value,
     departed: entriesUnder(keys.departures(version), verdicts).map(({ id }) => id),
     joinRevision: joins.reduce((last, { modRevision }) => (modRevision > last ? modRevision : last), 0n),
     placeholders: current.canary === undefined ? [] : placeholdersOf(keys, version, stored),

@@ -62,12 +62,13 @@ function rolloutOf(snapshot: Snapshot, instances: readonly ReleaseInstance[]): R
 
 /** `required` lists the instances that must not disappear. */
 function verdictOf(
-  { current, failure, departed }: Snapshot,
+  { current, failure, lateFailure, departed }: Snapshot,
   instances: readonly ReleaseInstance[],
   required: readonly string[],
 ): Pick<Rollout, "verdict" | "reason"> {
   const failed = (reason: string) => ({ verdict: "failed", reason }) as const;
   if (failure !== undefined) return failed(failure);
+  if (lateFailure !== undefined) return failed(lateFailure);
   const present = new Set([...instances.map(({ id }) => id), ...departed]);
   const lost = required.filter((id) => !present.has(id));
   if (lost.length > 0) return failed(`${listIds(lost)} disappeared without shutting down`);

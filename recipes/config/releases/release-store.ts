@@ -21,6 +21,7 @@ import {
   versionRange,
 } from "./release-layout.ts";
 import {
+  allUndone,
   type DraftSnapshot,
   infoIn,
   malformedKeyError,
@@ -226,8 +227,9 @@ export class ReleaseStore {
 
   /** Ends the rollout of the stable release, unless an instance has reported a failure in the meantime. */
   complete(snapshot: Snapshot): Promise<boolean> {
-    const guard = this.#hasNotFailed(snapshot.current.rollout!.version);
-    return this.#commit(snapshot, { ...snapshot.current, rollout: undefined, undo: undefined }, [guard], []);
+    const { version } = snapshot.current.rollout!;
+    const guards = [this.#hasNotFailed(version), compare(this.#keys.lateFailure(version)).missing()];
+    return this.#commit(snapshot, { ...snapshot.current, rollout: undefined, undo: undefined }, guards, []);
   }
 
   /** Records the rollback in `snapshot.undone`, as every other write does too. */
@@ -309,8 +311,9 @@ export class ReleaseStore {
     ops: readonly Op<unknown>[],
   ): Promise<boolean> {
     const value = JSON.stringify({ ...next, instanceCount: snapshot.instanceCount } satisfies Current);
-    const { undone } = snapshot;
-    const records = undone === undefined ? [] : [this.#record(undone.release, "rolledBack", undone.reason)];
+    const records = allUndone(snapshot.undone).map(({ release, reason }) =>
+      this.#record(release, "rolledBack", reason),
+    );
     const txn = this.#client
       .txn()
       .if(compare(this.#keys.current).modRevision("==", snapshot.revision), ...guards)

@@ -89,7 +89,11 @@ async function subscribe(
     lazy: isLongRunning || cacheFile !== "",
     followMembership: true,
   });
-  const warn = (_: object, message: string): void => context.warn(escapeControls(message));
+  let lastLogged: string | undefined;
+  const warn = (_: object, message: string): void => {
+    lastLogged = message;
+    context.warn(escapeControls(message));
+  };
   const logger: Logger = { debug() {}, info() {}, warn, error: warn };
   let failure: unknown;
   const config = await loadConfig({
@@ -108,7 +112,10 @@ async function subscribe(
     // If `apply` failed for another reason than invalid values, report that error and its exit status.
     throw failure instanceof CommandError ? failure : error;
   });
-  config.on("warning", (error) => warn({}, error instanceof Error ? error.message : String(error)));
+  config.on("warning", ({ message }) => {
+    // Some warnings have just been logged.
+    if (message !== lastLogged) context.warn(escapeControls(message));
+  });
   config.on("recovered", () => context.warn("the configuration is valid again"));
   return { config, client };
 }

@@ -580,6 +580,22 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["releases-unattended", "without a publisher, only a failure during"],
   },
   {
+    name: "recipes/abandoned-rollout-rolls-back",
+    description: "An outage rolls back a release whose publisher gave up long ago.",
+    file: "recipes/config/releases/release-reporter.ts",
+    line: "const key = isFinal ?",
+    broken: "const key = true ?",
+    killedBy: ["releases-unattended", "a rollout whose publisher gave up"],
+  },
+  {
+    name: "recipes/stale-secret-after-rollback",
+    description: "After a rollback, a stale file makes an old password live again.",
+    file: "recipes/config/releases/old-secrets.ts",
+    line: " && firstUseOf(uses) > presentSince",
+    broken: "",
+    killedBy: ["releases-secrets", "a rollback does not let a stale file"],
+  },
+  {
     name: "recipes/rollback-revives-secret",
     description: "A rollback makes an old password live again without a decision.",
     file: "recipes/config/releases/old-secrets.ts",
