@@ -38,6 +38,16 @@ const downMs = 3_000;
  */
 const silenceLimit = { initialMs: 3_000, maxMs: 48_000 };
 
+/**
+ * Progress requests within this time share one upstream request. Every SDK client sends one each second, and a member
+ * visits all watchers of the stream for each.
+ */
+const minProgressIntervalMs = 50;
+/** The callbacks of older upstream requests are dropped, because a member ignores requests while a watch is behind. */
+const maxPendingProgress = 100;
+
+type ProgressCallback = (revision: number) => void;
+
 export class UpstreamStream {
   readonly #options: UpstreamStreamOptions;
   readonly #watchers = new Map<bigint, UpstreamWatcher>();
@@ -53,8 +63,11 @@ export class UpstreamStream {
   #maxSilenceMs = silenceLimit.initialMs;
   #brokenMs: number | undefined;
   #nextId = 1n;
-  /** Callbacks of pending progress requests. */
-  #progressWaiters: ((revision: number) => void)[] = [];
+  /** The callbacks of each upstream progress request without a response, oldest first. */
+  #pendingProgress: ProgressCallback[][] = [];
+  /** The callbacks that wait for `#progressTimer` to send the next request. */
+  #unsentProgress: ProgressCallback[] = [];
+  #progressTimer: Timer | undefined;
 
   constructor(options: UpstreamStreamOptions) {
     this.#options = options;
@@ -77,15 +90,16 @@ export class UpstreamStream {
   }
 
   /** Calls back with a revision up to which all watches are synced. The member may never respond. */
-  requestProgress(onProgress: (revision: number) => void): void {
-    this.#progressWaiters.push(onProgress);
-    this.#send({ $case: "progressRequest", value: {} });
+  requestProgress(onProgress: ProgressCallback): void {
+    this.#unsentProgress.push(onProgress);
+    if (this.#progressTimer === undefined) this.#sendProgressRequest();
   }
 
   close(): void {
     this.#closing.abort();
     this.#timer?.cancel();
     this.#silenceTimer?.cancel();
+    this.#progressTimer?.cancel();
     this.#call?.cancel();
     this.#call = undefined;
     this.#watchers.clear();
@@ -100,6 +114,17 @@ export class UpstreamStream {
 
   #send(requestUnion: NonNullable<WatchRequest["requestUnion"]>): void {
     this.#call?.write(WatchRequest.encode({ requestUnion }).finish());
+  }
+
+  #sendProgressRequest(): void {
+    this.#pendingProgress.push(this.#unsentProgress);
+    if (this.#pendingProgress.length > maxPendingProgress) this.#pendingProgress.shift();
+    this.#unsentProgress = [];
+    this.#send({ $case: "progressRequest", value: {} });
+    this.#progressTimer = this.#options.clock.setTimer(minProgressIntervalMs, () => {
+      this.#progressTimer = undefined;
+      if (this.#unsentProgress.length > 0) this.#sendProgressRequest();
+    });
   }
 
   #create(watchId: bigint, watcher: UpstreamWatcher): void {
@@ -156,7 +181,7 @@ export class UpstreamStream {
 
   #onEnd(reason: string): void {
     this.#call = undefined;
-    this.#progressWaiters = [];
+    this.#pendingProgress = [];
     this.#stopExpecting();
     if (this.#closing.signal.aborted) return;
     const { clock, logger, onDown } = this.#options;
@@ -175,8 +200,7 @@ export class UpstreamStream {
     this.#failures = 0;
     this.#brokenMs = undefined;
     if (about.watchId === everyWatch && !about.created && !about.canceled) {
-      const waiters = this.#progressWaiters;
-      this.#progressWaiters = [];
+      const waiters = this.#pendingProgress.splice(0).flat();
       // Newest first, so that a client's latest request supersedes its earlier ones.
       for (const waiter of waiters.reverse()) waiter(revision);
       return;
