@@ -67,13 +67,25 @@ export class CatchUp {
     for (const position of this.#positions) if (position.revision < revision) this.#moveTo(position, revision);
   }
 
-  /** @param memberRevision Lower than the checkpoint's if the client has seen a later revision on another member. */
+  /** Handles the response to a probe which reports that all watches except those `behind` have reached `memberRevision`. */
+  onReport(checkpoint: Checkpoint, memberRevision: bigint, behind: ReadonlySet<Position | undefined>): void {
+    this.#addCheckpoint(checkpoint);
+    for (const position of this.#positions) {
+      const hasAdvanced = !behind.has(position) && position.revision < memberRevision;
+      this.#moveTo(position, hasAdvanced ? memberRevision : position.revision);
+    }
+  }
+
+  /**
+   * Handles the response to a probe without such a report.
+   *
+   * @param memberRevision Lower than the checkpoint's if the client has seen a later revision on another member.
+   */
   onProbe(checkpoint: Checkpoint, memberRevision: bigint): void {
     const mayAssume = !this.#hasLateEvents && this.#isProgressUnavailable(memberRevision);
     if (!this.#hasLateEvents) for (const position of this.#positions) position.probesUntilAssumed -= 1;
     this.#hasLateEvents = false;
-    this.#checkpoints.unshift(checkpoint);
-    this.#checkpoints.splice(maxCheckpoints);
+    this.#addCheckpoint(checkpoint);
     this.requestProgressIfBehind();
     for (const position of this.#positions) {
       const isAssumed = mayAssume && position.probesUntilAssumed <= 0 && position.revision < memberRevision;
@@ -96,6 +108,11 @@ export class CatchUp {
   #isProgressUnavailable(memberRevision: bigint): boolean {
     if (!this.#supportsProgress || this.#isProgressPending) return true;
     return this.#some(({ startRevision }) => startRevision > memberRevision);
+  }
+
+  #addCheckpoint(checkpoint: Checkpoint): void {
+    this.#checkpoints.unshift(checkpoint);
+    this.#checkpoints.splice(maxCheckpoints);
   }
 
   #some(isMatch: (position: Position) => boolean): boolean {

@@ -10,6 +10,8 @@ export const probeRequest: WatchCreateRequest = WatchCreateRequest.fromPartial({
   key: Uint8Array.of(1),
   rangeEnd: Uint8Array.of(1),
   startRevision: -1n,
+  // Asks Quorate which watches are behind.
+  progressNotify: true,
 });
 
 /**
@@ -17,7 +19,14 @@ export const probeRequest: WatchCreateRequest = WatchCreateRequest.fromPartial({
  * that. Other members are trusted until they end the stream for lack of a leader.
  */
 export function lagMsOf({ cancelReason }: WatchResponse): number {
-  return Number(/^quorate: member lag is at most (\d+) ms$/.exec(cancelReason)?.[1] ?? 0);
+  return Number(/^quorate: member lag is at most (\d+) ms/.exec(cancelReason)?.[1] ?? 0);
+}
+
+/** Returns the IDs of the watches that lack events up to the response's revision, if the member reports them. */
+export function watchesBehindOf({ cancelReason }: WatchResponse): readonly bigint[] | "all" | undefined {
+  const list = /^quorate: .*; watches behind: (none|all|\d+(?:,\d+)*)/.exec(cancelReason)?.[1];
+  if (list === undefined || list === "all") return list;
+  return list === "none" ? [] : list.split(",").map(BigInt);
 }
 
 /** Less than an election timeout, and more than the time for which probes share a read barrier. */

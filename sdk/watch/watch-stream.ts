@@ -7,7 +7,7 @@ import type { Clock } from "../internal/clock.ts";
 import { ageMsOf, type Instant, instantOf } from "../internal/instant.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { CatchUp, type Position } from "./catch-up.ts";
-import { confirmsLeader, lagMsOf, probeRequest } from "./stream-liveness.ts";
+import { confirmsLeader, lagMsOf, probeRequest, watchesBehindOf } from "./stream-liveness.ts";
 
 /** The callbacks through which the multiplexer drives a watch. */
 export interface MuxWatcher {
@@ -215,12 +215,18 @@ export class WatchStream {
     const lagMs = lagMsOf(response);
     const at = { monotonicMs: sentAt.monotonicMs - lagMs, wallMs: sentAt.wallMs - lagMs };
     const revision = memberRevision > revisionSeen ? memberRevision : revisionSeen;
-    this.#catchUp.onProbe({ at, revision }, memberRevision);
+    const behind = watchesBehindOf(response);
+    if (behind === undefined) this.#catchUp.onProbe({ at, revision }, memberRevision);
+    else this.#catchUp.onReport({ at, revision }, memberRevision, this.#positionsOf(behind));
     const last = this.#lastResult;
     const hasStoppedApplying = memberRevision === last.memberRevision && memberRevision < last.revisionSeen;
     this.#lastResult = { memberRevision, revisionSeen };
     this.#options.onProbeAnswered(hasStoppedApplying || lagMs > this.#options.maxLagMs);
     if (!confirmsLeader(response)) this.#options.onLeaderUnconfirmed();
+  }
+
+  #positionsOf(ids: readonly bigint[] | "all"): ReadonlySet<Position | undefined> {
+    return new Set((ids === "all" ? [...this.#byId.keys()] : ids).map((id) => this.#byId.get(id)?.confirmed?.position));
   }
 
   #onWatchResponse(watch: StreamWatch, response: WatchResponse): void {

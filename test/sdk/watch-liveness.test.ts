@@ -1,10 +1,12 @@
 // Liveness of the watch stream, and the staleness that watches report.
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 import { z } from "zod";
 import { WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { clusterSource, loadConfig } from "../../recipes/index.ts";
 import type { Client, Collection } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
+import { WatchHub } from "../../server/core/watch/watch-hub.ts";
 import type { Route } from "../robustness/sim/recipes/client-network.ts";
 import { leaderOf, type World } from "../robustness/sim/world.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
@@ -255,5 +257,25 @@ simulate("a requested progress notification is not mistaken for the response to 
     watch.requestProgress();
     await sleep(230);
     assert.equal(watch.inspect().received, String(revision));
+  }
+});
+
+simulate("a watch is stale while its member replays history without events, and no other is", async ({ connect }) => {
+  const client = await connect();
+  const view = client.watchCollection({ prefix: "app/" });
+  await waitFor("the view is current", () => view.staleForMs() === 0);
+  const { revision } = await client.kv.put("key", "old");
+  const catchUp = mock.method(WatchHub.prototype, "catchUp", () => false);
+  try {
+    const replaying = client.watch("key", { startRevision: revision, resync: "error" });
+    await replaying.ready;
+    for (let step = 1; step <= 12; step++) {
+      await client.kv.put("other", "");
+      await sleep(500);
+      assert(replaying.staleForMs() >= step * 500, `reported ${replaying.staleForMs()} ms in step ${step}`);
+      assert.equal(view.staleForMs(), 0);
+    }
+  } finally {
+    catchUp.mock.restore();
   }
 });

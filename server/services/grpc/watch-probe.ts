@@ -1,8 +1,10 @@
 // Responds to the SDK's probes of a watch stream. A probe is a create request that any etcd server rejects. Our rejection
-// also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current.
+// also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current, and
+// which of the stream's watchers are behind the member.
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { isEmptyRange } from "../../core/state/key-range.ts";
 import type { WatchCreate } from "../../core/watch/watch-hub.ts";
+import type { WatchStream } from "../../core/watch/watch-stream.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { raceTimeout } from "../../lib/sleep.ts";
 
@@ -14,6 +16,21 @@ const maxWaitMs = 100;
 const unknownLagMs = 24 * 60 * 60 * 1000;
 
 export const isProbe = ({ startRevision, range }: WatchCreate): boolean => startRevision < 0 && isEmptyRange(range);
+
+/** Limits the size of a response. */
+const maxListedWatchers = 64;
+
+/**
+ * Returns the end of the cancel reason for a probe that sets `progress_notify`. The response must be queued in the same
+ * turn: every watcher that it does not list then has all events up to the response's revision queued before it.
+ */
+export function describeWatchersBehind(stream: WatchStream): string {
+  const ids: bigint[] = [];
+  for (const { id, state } of stream.watchers.values()) {
+    if (state !== "synced" && ids.push(id) > maxListedWatchers) return "; watches behind: all";
+  }
+  return `; watches behind: ${ids.length === 0 ? "none" : ids.join(",")}`;
+}
 
 export class WatchProbes {
   readonly #readBarrier: () => Promise<void> | undefined;

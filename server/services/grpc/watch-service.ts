@@ -23,7 +23,7 @@ import type { Interceptor } from "./interceptor.ts";
 import { RequestStream } from "./request-stream.ts";
 import { ResponseStream } from "./response-stream.ts";
 import { WatchAuthorizer } from "./watch-authorizer.ts";
-import { isProbe, WatchProbes } from "./watch-probe.ts";
+import { describeWatchersBehind, isProbe, WatchProbes } from "./watch-probe.ts";
 import { WatchSendMetrics } from "./watch-send-metrics.ts";
 import { WatchSender, type WatchSenderOptions } from "./watch-sender.ts";
 
@@ -73,7 +73,7 @@ function serveStream(
   const createWatcher = (create: WatchCreate, denial: string | undefined): void => {
     if (stream.isClosed) return;
     if (denial !== undefined) {
-      hub.reject(stream, denial);
+      hub.reject(stream, isProbe(create) && create.wantsProgress ? denial + describeWatchersBehind(stream) : denial);
       return;
     }
     hub.create(stream, create);

@@ -212,6 +212,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/watch-liveness", "a member that is partitioned from its peers"],
   },
   {
+    name: "recipes/replaying-watch-current",
+    description: "A watch counts as current although its member reports that it is behind.",
+    file: "sdk/watch/catch-up.ts",
+    line: "!behind.has(position) && ",
+    broken: "",
+    killedBy: ["../sdk/watch-liveness", "a watch is stale while its member replays history"],
+  },
+  {
     name: "recipes/unread-changes-current",
     description: "A watch counts as current although its reader has not read its changes.",
     file: "sdk/watch/watch.ts",

@@ -175,7 +175,8 @@ const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
 
 /**
  * Forwards a create request with a negative start revision, and relays the rejection. The SDK probes its stream with such
- * a request, so the response must come from the stream that carries its events.
+ * a request, so the response must come from the stream that carries its events. Without `progressNotify`, the member
+ * does not list the watches that are behind, whose IDs are not the client's.
  */
 function forwardInvalid(receiver: Receiver, stream: UpstreamStream): void {
   const watcher: UpstreamWatcher = {
