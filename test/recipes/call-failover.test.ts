@@ -20,14 +20,15 @@ async function startCaller(simulation: Simulation, hosts: readonly string[], opt
     registry.createResolver(name, given),
   );
   const visited: string[] = [];
-  const call = async (respond: (host: string) => Attempt | Promise<Attempt>, isRepeatable = true): Promise<string> => {
+  type Respond = (host: string) => Attempt | Promise<Attempt>;
+  const call = async (respond: Respond, isRepeatable = true, route = "/"): Promise<string> => {
     const attempt = async ({ host }: { readonly host: string }): Promise<Attempt> => {
       visited.push(host);
       return respond(host);
     };
-    return (await caller.run({ isRepeatable, signal: undefined, attempt })).end;
+    return (await caller.run({ isRepeatable, route, signal: undefined, attempt })).end;
   };
-  return { call, visited };
+  return { call, visited, registry };
 }
 
 for (const end of ["unreachable", "connectTimeout"] as const) {
@@ -87,6 +88,39 @@ simulate("if all instances are paused, a call waits for up to a second or fails 
   assert.equal(visited.length, 2);
   await sleep(29_500);
   assert.equal(await call(() => ({ end: "success" })), "success");
+});
+
+simulate("one route that pauses every instance does not stop the other routes", async (simulation) => {
+  const { call, visited } = await startCaller(simulation, ["a", "b", "c"]);
+  const succeed = (route: string) => call(() => ({ end: "success" }), true, route);
+  await call(() => pausing(60_000), true, "/reports/0");
+  assert.equal(visited.length, 3);
+  assert.equal(await succeed("/invoices"), "success");
+  assert.match((await rejection(succeed("/reports/0"))).message, /asked for a pause/);
+  for (let id = 1; id <= 10; id++) await call(() => pausing(60_000), true, `/reports/${id}`);
+  assert.equal(visited.length, 14, "a call that is told to pause is not retried on a paused instance");
+  assert.equal(await succeed("/invoices"), "success");
+});
+
+simulate("a service that asks five routes for a pause and serves none gets no more calls", async (simulation) => {
+  const { call, visited } = await startCaller(simulation, ["a"]);
+  for (const route of numbered("/", 5)) await call(() => pausing(30_000), true, route);
+  assert.match((await rejection(call(() => ({ end: "success" }), true, "/5"))).message, /asked for a pause/);
+  assert.equal(visited.length, 5);
+});
+
+simulate("calls fail 30 s after the client is closed, instead of using its last list", async (simulation) => {
+  await new Registry(await simulation.connect()).register({ service, address: "a:1" });
+  const { call, visited, registry } = await startCaller(simulation, []);
+  const resolver = await registry.resolve(service);
+  await call(() => ({ end: "success" }));
+  await registry.client.close();
+  await sleep(25_000);
+  assert.equal(await call(() => ({ end: "success" })), "success");
+  await sleep(5001);
+  assert.match((await rejection(call(() => ({ end: "success" })))).message, /the client is closed/);
+  assert.match((await rejection(resolver.run(async () => undefined))).message, /the client is closed/);
+  assert.equal(visited.length, 2);
 });
 
 simulate("run honors the Retry-After of an error, and a rate limit cannot stop the service", async (simulation) => {

@@ -360,6 +360,7 @@ eachTarget((world) => {
     assert.equal(await bodyOf(alone.fetch("http://billing/", post)), "busy");
     assert.equal(await failureOf(alone.fetch("http://billing/", post)), "NO_INSTANCES notApplied");
     assert.equal(requests, 2);
+    assert.equal(await bodyOf(alone.fetch("http://billing/other")), "busy", "another path is still sent");
   });
 
   test("a failing instance is ejected, and returns when a probe succeeds", async () => {

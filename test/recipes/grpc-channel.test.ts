@@ -117,8 +117,11 @@ eachTarget((world) => {
     assert.deepEqual(await tally(3, () => callUnary(context.client, "get", "60000")), { healthy: 3 });
     using alone = await setUp([busy.address]);
     await rejection(Readable.from(alone.nice.list(["60000"])).toArray());
-    assert.match((await rejection(callUnary(alone.client, "get"))).message, /UNAVAILABLE.*asked for a pause/);
+    const refused = await rejection(Readable.from(alone.nice.list(["60000"])).toArray());
+    assert.match(refused.message, /UNAVAILABLE.*asked for a pause/);
     assert.equal(requests, 3);
+    await rejection(callUnary(alone.client, "get", "60000"));
+    assert.equal(requests, 4, "another method is still sent");
   });
 
   test("a call that may have been sent is retried only if its method is idempotent", async () => {

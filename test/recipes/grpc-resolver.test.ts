@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { Registry, registerGrpcResolver } from "../../recipes/index.ts";
+import { maxStaleAfterCloseMs } from "../../recipes/registry/resolver/resolver.ts";
+import { type Clock, systemClock } from "../../sdk/internal/clock.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
@@ -107,6 +109,32 @@ eachTarget((world) => {
     const third = await registry.register({ service, address: "127.0.0.1", port: three.port });
     await waitFor("the new one is called", async () => (await caller.callers(4)).has(three.address));
     await Promise.all([second.close(), third.close()]);
+  });
+
+  test("a channel fails its calls some time after the registry's client is closed", async () => {
+    const service = `${world.prefix()}svc`;
+    const { port, address } = await startServer();
+    await using _registration = await new Registry(await world.connect()).register({
+      service,
+      address: "127.0.0.1",
+      port,
+    });
+    let isClosing = false;
+    const setTimer: Clock["setTimer"] = (delayMs, ...rest) =>
+      systemClock.setTimer(isClosing && delayMs === maxStaleAfterCloseMs ? 0 : delayMs, ...rest);
+    const client = await world.connect({ clock: { ...systemClock, setTimer } });
+    const scheme = ownScheme();
+    registerGrpcResolver(grpc, new Registry(client), { scheme });
+    using caller = new Caller(`${scheme}:///${service}`);
+    assert.equal(await caller.call(), address);
+    isClosing = true;
+    await client.close();
+    await waitFor("calls fail", () =>
+      caller.call().then(
+        () => false,
+        ({ message }) => /the client is closed/.test(message),
+      ),
+    );
   });
 
   test("a channel calls instances in proportion to their weights, and follows when those change", async () => {

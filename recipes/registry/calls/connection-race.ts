@@ -66,6 +66,8 @@ export interface Call<A extends Attempt> {
   /** Whether the call may be executed twice, and its request can be sent again. */
   readonly isRepeatable: boolean;
   readonly affinity?: string | undefined;
+  /** The path of the URL or of the gRPC method. */
+  readonly route?: string | undefined;
   readonly signal: AbortSignal | undefined;
   /** For a call that keeps waiting: after how long without a response its instance is suspected of being frozen. */
   readonly suspectAfterMs?: number | undefined;

@@ -162,14 +162,14 @@ export class ServiceCaller {
    * @throws If no attempt was made: the list did not load, it is empty, stale or paused, or the signal aborted.
    */
   async run<A extends Attempt>(call: Call<A>): Promise<A> {
-    const { affinity, signal } = call;
+    const { affinity, route, signal } = call;
     const resolver = this.resolver ?? (await raceAbort(this.load(), signal));
     const { clock, random } = resolver.client;
-    const pauseMs = shortPauseMs(resolver);
+    const pauseMs = shortPauseMs(resolver, route);
     if (pauseMs > 0) await sleep(clock, pauseMs, signal);
     const tried = new Set<string>();
     const pickUntried = (): ActivePick | undefined => {
-      const next = tryPick(resolver, affinity, tried);
+      const next = tryPick(resolver, call, tried);
       if (next === undefined || tried.has(next.endpoint.key)) return void next?.end();
       tried.add(next.endpoint.key);
       return next;
@@ -177,7 +177,7 @@ export class ServiceCaller {
     const onConnected = (connectMs: number): void => {
       this.#connectMs = Math.max(connectMs, this.#connectMs / 2);
     };
-    let pick: ActivePick | undefined = resolver.pick(affinity, tried);
+    let pick: ActivePick | undefined = resolver.pick(affinity, tried, route);
     let result: A | undefined;
     let usedAttempts = 0;
     let failedConnectMs = 0;
@@ -205,9 +205,9 @@ export class ServiceCaller {
       pick = pickUntried();
       // There is no other instance. A new connection may succeed, but a slow or overloaded instance gets no more load.
       if (pick === undefined && (result.end === "unreachable" || result.end === "reset")) {
-        const delayMs = Math.max(backoffMs(this.#policy.backoff, usedAttempts, random), shortPauseMs(resolver));
+        const delayMs = Math.max(backoffMs(this.#policy.backoff, usedAttempts, random), shortPauseMs(resolver, route));
         await sleep(clock, delayMs, signal);
-        pick = tryPick(resolver, affinity, tried);
+        pick = tryPick(resolver, call, tried);
       }
       if (pick === undefined) return result;
     }
@@ -261,16 +261,20 @@ export class ServiceCaller {
 }
 
 /** Returns how long to wait until an instance ends its pause, or 0 if that is unnecessary or would take too long. */
-function shortPauseMs(resolver: Resolver): number {
-  const pausedMs = resolver.pausedForMs();
+function shortPauseMs(resolver: Resolver, route: string | undefined): number {
+  const pausedMs = resolver.pausedForMs(route);
   // A timer can fire up to a millisecond early.
   return pausedMs > 0 && pausedMs <= maxPauseWaitMs ? Math.ceil(pausedMs) + 1 : 0;
 }
 
 /** Picks the endpoint of a retry. If the list has become empty, stale or paused, the caller gets the last result. */
-function tryPick(resolver: Resolver, affinity: string | undefined, tried: ReadonlySet<string>): ActivePick | undefined {
+function tryPick(
+  resolver: Resolver,
+  { affinity, route }: Call<Attempt>,
+  tried: ReadonlySet<string>,
+): ActivePick | undefined {
   try {
-    return resolver.pick(affinity, tried);
+    return resolver.pick(affinity, tried, route);
   } catch {
     return undefined;
   }

@@ -239,6 +239,7 @@ class FetchClient {
       const last = await this.#callerOf(service).run<HttpAttempt>({
         isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
         affinity: init?.affinity,
+        route: url.pathname,
         signal,
         suspectAfterMs: isCallerLimited && !(body instanceof StreamedBody) ? attemptTimeoutMs : undefined,
         attempt: async (endpoint, gate) => {

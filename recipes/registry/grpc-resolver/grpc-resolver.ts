@@ -17,7 +17,7 @@ import type { Registry } from "../registry.ts";
 import { groupByZone, weighByShare, type ZoneGroup } from "../resolver/locality.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
 import { type LoadBalancingOptions, readListOptions } from "../resolver/resolve-options.ts";
-import { type Resolver, savedAfterMs } from "../resolver/resolver.ts";
+import { maxStaleAfterCloseMs, type Resolver, savedAfterMs } from "../resolver/resolver.ts";
 import { isPickFirst, toServiceConfig } from "./grpc-service-config.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
 import { type GrpcAddress, Reachability } from "./reachability.ts";
@@ -238,6 +238,9 @@ class ChannelResolver {
           this.#reachability = new Reachability(registry.client.clock, addresses, show);
         show();
         resolver.on("change", show);
+        resolver.once("close", () => {
+          if (this.#resolver === resolver) this.#onClientClosed(resolver, serviceConfig);
+        });
       },
       (error) => {
         if (this.#resolver === resolver) this.#fail(`${this.#service}: ${error.message}`, serviceConfig);
@@ -261,6 +264,14 @@ class ChannelResolver {
     this.#resolver = undefined;
     this.#lastSent = undefined;
     void resolver?.close();
+  }
+
+  #onClientClosed({ client }: Resolver, serviceConfig: object): void {
+    this.#reachability?.close();
+    this.#timer = client.clock.setTimer(maxStaleAfterCloseMs, () => {
+      this.#send([], serviceConfig);
+      this.#fail(`failed to resolve ${this.#service}: the client is closed`, serviceConfig);
+    });
   }
 
   #show(resolver: Resolver, serviceConfig: object, { preferredZones = [], portName }: GrpcResolverOptions): void {

@@ -3,6 +3,7 @@
 import type { Timing } from "../../internal/waiting.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { type EjectionOptions, OutlierDetector, type Verdict } from "./outlier-detection.ts";
+import { PausedRoutes } from "./paused-routes.ts";
 import type { LoadBalancingStrategy, PickCandidate } from "./pick.ts";
 import type { Pushback } from "./pushback.ts";
 import { ZonePicker } from "./zone-picker.ts";
@@ -60,6 +61,7 @@ export class Balancer<M> {
   readonly #picker: ZonePicker;
   readonly #outliers: OutlierDetector;
   readonly #onEvent: (event: "failure" | "ejection") => void;
+  readonly #pausedRoutes = new PausedRoutes();
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
   #candidates: readonly Tracked<M>[] = [];
 
@@ -84,34 +86,47 @@ export class Balancer<M> {
     if (tracked !== undefined) tracked.calls.isExpired = true;
   }
 
-  /** Returns how long every endpoint is still paused, or 0 if one is not or there is none. */
-  pausedForMs(): number {
-    if (this.#candidates.length === 0) return 0;
+  /** Returns how long every endpoint is still paused for a call of `route`, or 0 if one is not or there is none. */
+  pausedForMs(route: string | undefined): number {
+    if (this.#candidates.length === 0 || this.#pausedRoutes.isExempt(route, this.#timing.clock.nowMs())) return 0;
     const untilMs = this.#candidates.reduce((min, { calls }) => Math.min(min, calls.pausedUntilMs), Infinity);
     return Math.max(0, untilMs - this.#timing.clock.nowMs());
   }
 
   /** Starts a call, unless all endpoints are paused. The endpoint keys in `tried` are used only if there is no other. */
-  pick(affinity: string | undefined, tried: ReadonlySet<string> | undefined): ActivePick<M> | undefined {
+  pick(
+    affinity: string | undefined,
+    tried: ReadonlySet<string> | undefined,
+    route: string | undefined,
+  ): ActivePick<M> | undefined {
     const startMs = this.#timing.clock.nowMs();
-    const available = this.#candidates.filter(({ calls }) => calls.pausedUntilMs <= startMs);
+    const unpaused = this.#candidates.filter(({ calls }) => calls.pausedUntilMs <= startMs);
+    const available =
+      unpaused.length === 0 && this.#pausedRoutes.isExempt(route, startMs) ? this.#candidates : unpaused;
     if (available.length === 0) return undefined;
     const isHealthy = (each: Tracked<M>): boolean => !this.#outliers.isEjected(each, startMs);
     const untried = tried?.size ? available.filter(({ key }) => !tried.has(key)) : [];
     const usable = untried.length > 0 ? preferring(untried, isHealthy) : this.#outliers.usable(available, startMs);
     const { endpoint, incarnation, calls } = this.#picker.pick(usable, isHealthy, affinity);
+    const { pausedUntilMs } = calls;
     calls.pending += 1;
     this.#outliers.begin(incarnation, startMs);
     const report = (given: Verdict | undefined, pushback?: Pushback): void => {
       const nowMs = this.#timing.clock.nowMs();
       const verdict = pushback === undefined ? given : "failure";
-      if (verdict === "success") calls.lastSuccessMs = nowMs;
+      if (verdict === "success") {
+        calls.lastSuccessMs = nowMs;
+        this.#pausedRoutes.onSuccess(pausedUntilMs);
+      }
       const isEjection = this.#outliers.end(incarnation, verdict, startMs, nowMs);
       if (pushback !== undefined) {
         const untilMs = nowMs + Math.min(pushback.delayMs, maxPushbackMs);
         // The cap on ejections can keep an ejected instance in use, but not a paused one.
         if (pushback.reason === "rateLimited") this.#outliers.extend(incarnation, untilMs);
-        else calls.pausedUntilMs = Math.max(calls.pausedUntilMs, untilMs);
+        else {
+          calls.pausedUntilMs = Math.max(calls.pausedUntilMs, untilMs);
+          this.#pausedRoutes.onPause(route, untilMs, nowMs);
+        }
       }
       if (verdict !== undefined && verdict !== "success") this.#onEvent("failure");
       if (isEjection) this.#onEvent("ejection");

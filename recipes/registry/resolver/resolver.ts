@@ -55,6 +55,8 @@ const isSame = (a: ServiceEndpoint, b: ServiceEndpoint): boolean =>
 
 /** How long to wait for the cluster before falling back to the endpoint cache. */
 export const savedAfterMs = 5000;
+/** The list of a closed client is never updated again. It stays in use for this long, so that a shutdown can make calls. */
+export const maxStaleAfterCloseMs = 30_000;
 
 /**
  * A live list of a service's instances with client-side load balancing, returned by {@link Registry.resolve}.
@@ -201,19 +203,22 @@ export class Resolver<M = unknown>
   }
 
   /** @internal Returns how long every endpoint is still paused by its `Retry-After`, or 0 if one is not. */
-  pausedForMs(): number {
-    return this.#balancer.pausedForMs();
+  pausedForMs(route?: string): number {
+    return this.#balancer.pausedForMs(route);
   }
 
   /** @internal Starts a call. The endpoint keys in `tried` are used only if there is no other. */
-  pick(affinity?: string, tried?: ReadonlySet<string>): ActivePick<M> {
+  pick(affinity?: string, tried?: ReadonlySet<string>, route?: string): ActivePick<M> {
+    if (this.client.isClosing && this.staleForMs() > maxStaleAfterCloseMs) {
+      throw new ClosedError(`failed to pick an endpoint of ${this.service}: the client is closed`);
+    }
     const staleMs = Number.isFinite(this.#maxStaleMs) ? this.staleForMs() : 0;
     if (staleMs > this.#maxStaleMs) {
       const cause = connectionError(this.client);
       const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
       throw new QuorateError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
     }
-    const pick = this.#balancer.pick(affinity, tried);
+    const pick = this.#balancer.pick(affinity, tried, route);
     if (pick === undefined) throw this.#noEndpointsError();
     const kept = this.#kept;
     if (kept === undefined) return pick;
@@ -233,6 +238,7 @@ export class Resolver<M = unknown>
    * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
    * @throws {QuorateError} `NO_INSTANCES` if there is no endpoint, or all have asked for a pause with `Retry-After`;
    *   `STALE` if the list is older than `maxStale`.
+   * @throws {ClosedError} The client is closed, and the list is more than 30 s old.
    * @throws {TimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
    */
   async run<T>(
