@@ -2,7 +2,6 @@
 // also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current, and
 // which of the stream's watchers are behind the member.
 import { ReplicaError } from "../../core/replica/errors.ts";
-import { isEmptyRange } from "../../core/state/key-range.ts";
 import type { WatchCreate } from "../../core/watch/watch-hub.ts";
 import type { WatchStream } from "../../core/watch/watch-stream.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -15,7 +14,9 @@ const maxWaitMs = 100;
 /** The lag of a member that has passed no barrier yet. */
 const unknownLagMs = 24 * 60 * 60 * 1000;
 
-export const isProbe = ({ startRevision, range }: WatchCreate): boolean => startRevision < 0 && isEmptyRange(range);
+/** Matches only the SDK's `probeRequest`, so that any other invalid request gets etcd's cancel reason. */
+export const isProbe = ({ startRevision, range }: WatchCreate): boolean =>
+  startRevision === -1 && range.kind === "interval" && range.from === "\x01" && range.to === "\x01";
 
 /** Limits the size of a response. */
 const maxListedWatchers = 64;
