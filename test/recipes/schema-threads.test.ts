@@ -27,7 +27,7 @@ test("all schemas share one time limit, and a job that exceeds it does not affec
   assert.match(failure ?? "", /more than 20 ms together/);
   assert(verdicts.length < 100_000);
   const next = await checkSchemas("a", jobOf(1), signal, 60_000);
-  assert.deepEqual(next, { verdicts: [{ problems: [], unknownKeys: [] }] });
+  assert.deepEqual(next, { verdicts: [{ problems: [], unknownKeys: [], namedKeys: [] }] });
 });
 
 test("a long job delays only its own configuration, and can be canceled", async () => {
