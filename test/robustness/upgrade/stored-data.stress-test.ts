@@ -68,7 +68,7 @@ async function checkQueue(client: Client, keyLayout: (typeof keyLayouts)[number]
   assert.equal((await queue.add("again", { id: "waiting" })).isDuplicate, true);
   assert.equal(await queue.cancel("delayed"), "canceled");
   assert.equal(await queue.deadLetters.retry(letter!.id), true);
-  for (const expected of ["dead", "due", "waiting", "waiting with an ID"]) {
+  for (const expected of ["dead", "waiting", "waiting with an ID", "due"]) {
     const item = await queue.take({ timeout: "30s" });
     assert.equal(item.value, expected);
     await item.done();
