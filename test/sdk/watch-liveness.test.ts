@@ -166,7 +166,7 @@ simulate("a paused process reports stale data at once, and until it has caught u
   }
 });
 
-simulate("a suspended machine, whose monotonic clock stands still, reports stale data", async ({ start }) => {
+simulate("a suspended machine, whose monotonic clock stops, reports stale data", async ({ start }) => {
   const { client, process } = await start();
   const view = client.watchCollection({ prefix: "app/" });
   await waitFor("the view is current", () => view.staleForMs() === 0);

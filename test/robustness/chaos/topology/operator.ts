@@ -10,7 +10,7 @@ const rootUser = { username: "root", password: "root-password" } as const;
 
 const publishIntervalMs = 250;
 const publishTimeoutMs = 2000;
-const patient = { timeout: "60s" } as const;
+const longTimeout = { timeout: "60s" } as const;
 /** Holds the version with leading zeros, because transactions compare values as strings. */
 const orderKey = "shop/operator/version";
 const lastDecoyKey = "shop/operator/end";
@@ -47,14 +47,16 @@ async function retryUnapplied<T>(write: () => Promise<T>): Promise<T> {
 
 async function enableAuth({ auth }: Client, namespace: string): Promise<void> {
   for (const { username, password } of [rootUser, applicationUser]) {
-    await retryUnapplied(() => auth.roles.add(username, patient));
-    await retryUnapplied(() => auth.users.add(username, password, patient));
-    await retryUnapplied(() => auth.users.grantRole(username, username, patient));
+    await retryUnapplied(() => auth.roles.add(username, longTimeout));
+    await retryUnapplied(() => auth.users.add(username, password, longTimeout));
+    await retryUnapplied(() => auth.users.grantRole(username, username, longTimeout));
   }
   // The role includes the decoys. Otherwise auth would hide that a client has left its namespace.
   for (const prefix of new Set(applicationPrefixes.flatMap((prefix) => [prefix, namespace + prefix])))
-    await retryUnapplied(() => auth.roles.grantPermission(applicationUser.username, "readwrite", { prefix }, patient));
-  await retryUnapplied(() => auth.enable(patient));
+    await retryUnapplied(() =>
+      auth.roles.grantPermission(applicationUser.username, "readwrite", { prefix }, longTimeout),
+    );
+  await retryUnapplied(() => auth.enable(longTimeout));
 }
 
 export class Operator implements AsyncDisposable {
@@ -98,7 +100,7 @@ export class Operator implements AsyncDisposable {
   async #writeEnvironment(prefix: string, environment: string, version: number): Promise<bigint> {
     const puts = [op.put(prefix + layout.environmentKey, environment), ...putVersion(prefix, version)];
     const txn = this.#client.txn().then(...puts);
-    return (await retryUnapplied(() => txn.commit(patient))).revision;
+    return (await retryUnapplied(() => txn.commit(longTimeout))).revision;
   }
 
   /** Records every change outside the namespace, until {@link audit} writes the last decoy. */
@@ -146,7 +148,7 @@ export class Operator implements AsyncDisposable {
   async #idsUnder(relativePrefix: string): Promise<string[]> {
     const prefix = this.#namespace + relativePrefix;
     const ids: string[] = [];
-    for await (const { key } of this.#client.kv.scan({ prefix }, patient)) ids.push(key.slice(prefix.length));
+    for await (const { key } of this.#client.kv.scan({ prefix }, longTimeout)) ids.push(key.slice(prefix.length));
     return ids;
   }
 
@@ -162,7 +164,7 @@ export class Operator implements AsyncDisposable {
     await waitFor("the queue is drained", hasEnded, Number.POSITIVE_INFINITY, 250);
     this.#recorder.record({ kind: "stored", writes: await this.#idsUnder(layout.writes), jobs: [...jobs] });
     if (this.#namespace === "") return;
-    await retryUnapplied(() => this.#client.kv.put(lastDecoyKey, "", patient));
+    await retryUnapplied(() => this.#client.kv.put(lastDecoyKey, "", longTimeout));
     await this.#decoyGuard;
   }
 
