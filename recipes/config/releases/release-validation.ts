@@ -75,7 +75,8 @@ export async function validateValues(
   const misspelled = unconfirmedAdditions(additions, verdicts, snapshot.current.stable?.values ?? {});
   for (const path of misspelled.filter((path) => !hidden.has(path.slice(0, -1))).slice(0, maxWarnings)) {
     const cause = "the override replaces no value of the source, and no registered schema names it";
-    objections.push({ path: pathText(path), message: `${cause}; check its spelling, or use force to add it` });
+    const remedy = "check its spelling, or add it with `force` (--force)";
+    objections.push({ path: pathText(path), message: `${cause}; ${remedy}` });
   }
   const message = "no registered schema has this key; check its spelling";
   return { objections, warnings: unknown.slice(0, maxWarnings).map((path) => ({ path: pathText(path), message })) };
