@@ -26,7 +26,8 @@ async function run(context: CommandContext): Promise<void> {
   const queue = new Queue(await context.client(), name);
   const counts = await queue.inspect(context.callOptions);
   if (Object.values(counts).every((count) => count === 0)) {
-    throw new CommandError(`failed to retry the dead letters of queue ${name}: it has no items; check the name`);
+    const cause = "it has no items; check the name, unless all of its items have been processed";
+    throw new CommandError(`failed to retry the dead letters of queue ${name}: ${cause}`);
   }
   using stop = onStop();
   const bar = context.progressBar("retry");

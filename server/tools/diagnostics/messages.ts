@@ -205,9 +205,9 @@ export const texts = {
   "store.diverged":
     "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Compare their hashes, and restore the cluster from a backup.",
   "schedule.blocked":
-    "A run of schedule {name} has been in progress on {who} for {runningSeconds} and blocks the next slot. If it hangs, restart that process, and set runTimeout.",
+    "A run of schedule {name} has been in progress on {who} for {runningSeconds} and blocks the next slot. If it hangs, restart that process, set runTimeout, and make the run stop when its signal aborts.",
   "schedule.slow":
-    "A run of schedule {name} has been in progress on {who} for {runningSeconds}. If it hangs, restart that process, and set runTimeout.",
+    "A run of schedule {name} has been in progress on {who} for {runningSeconds}. If it hangs, restart that process, set runTimeout, and make the run stop when its signal aborts.",
   "schedule.late":
     "The next slot of schedule {name} was due {lateSeconds} ago and has not started. Check the log and the clock of its leader.",
   "schedule.timedOut": "The last finished run of schedule {name} exceeded its runTimeout.",
