@@ -68,6 +68,8 @@ export class SimTransport implements Transport {
   readonly #strangers = new Set<bigint>();
   /** Peers with a handshake in progress. */
   readonly #greeting = new Set<bigint>();
+  /** Peers with a reconnect in progress. As in PeerLink, there is at most one for each peer. */
+  readonly #reconnecting = new Set<bigint>();
   #isClosed = false;
 
   constructor(options: SimTransportOptions) {
@@ -147,8 +149,7 @@ export class SimTransport implements Transport {
       return;
     }
     // Delivery resumes over either a new connection or the old, slow one.
-    if (arrivals.length > 0 && this.#silent.delete(to) && random.below(4) === 0)
-      this.#options.process.input(reconnectMs, () => handler().onConnected(to));
+    if (arrivals.length > 0 && this.#silent.delete(to) && random.below(4) === 0) this.#reconnect(to);
     const connection = network.connectionOf(from, to);
     const queuedMs = network.transmitMs(from, to, () => ({
       isBulk: isBulk(message),
@@ -160,6 +161,15 @@ export class SimTransport implements Transport {
         if (network.connectionOf(from, to) === connection) this.#deliver(receiver, copy);
       });
     }
+  }
+
+  #reconnect(id: bigint): void {
+    if (this.#reconnecting.has(id)) return;
+    this.#reconnecting.add(id);
+    this.#options.process.input(reconnectMs, () => {
+      this.#reconnecting.delete(id);
+      this.#options.handler().onConnected(id);
+    });
   }
 
   #deliver(receiver: Endpoint, message: Message): void {
