@@ -135,14 +135,15 @@ export interface ClientOptions {
    * 1.25 s), the client sends a health check. After `deadAfter` (default 2.5 s) without data it closes the connection
    * and fails over. A write on a connection that was idle for `probeAfter` first waits for a health check, so that it
    * is not lost. The watch stream is probed and replaced within the same times, and `deadAfter` is the age up to which
-   * `staleForMs()` reports 0.
+   * `staleForMs()` reports 0. Behind an HTTP/2 proxy, a call also ends if Quorate has not acknowledged it within
+   * `deadAfter`.
    */
   readonly liveness?:
     | { readonly probeAfter?: Duration | undefined; readonly deadAfter?: Duration | undefined }
     | undefined;
   /**
    * Retries of reads and of unprocessed writes. Defaults: 4 attempts, a `backoff` of 50 ms that grows to at most 1 s, and
-   * a `budget` of 0.1.
+   * a `budget` of 0.1. An attempt does not count if its connection closes before the request is sent.
    */
   readonly retry?: RetryOptions | undefined;
   /** The cluster's `--election-timeout`. The TTL of a session must be at least four times this value. Default 1 s. */

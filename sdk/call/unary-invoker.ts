@@ -7,7 +7,7 @@ import { laneOf } from "../connection/call-queue.ts";
 import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import type { EndpointPool, Ready } from "../connection/endpoint-pool.ts";
-import { CallFailure, grpcStatus, isNoLeader } from "../connection/grpc-status.ts";
+import { CallFailure, grpcStatus, isNoLeader, UnacknowledgedFailure } from "../connection/grpc-status.ts";
 import { callChannel } from "../diagnostics.ts";
 import { toMs } from "../duration.ts";
 import { InvalidArgumentError, type Outcome, QuorateError, StoreMismatchError, TimeoutError } from "../errors.ts";
@@ -372,9 +372,12 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       // The member is connected but cannot serve requests, so prefer the others for a while.
       pool.fail(endpoint, failure);
     }
+    // A call in a long queue may outlast many connections: by default, nginx closes each after 1,000 requests.
+    const isRequeued = failure.progress === "unsent" && !isConnected;
+    if (isRequeued) this.#attempts -= 1;
     const isAllowed = (mayFailOver || mayRetryRead) && this.#attempts < maxAttempts && !this.#isOver();
-    // A request that was never sent caused no load, so resending it on a new connection does not use the retry budget.
-    const isFree = failure.progress === "unsent" && !isConnected;
+    // The retry budget limits the load on working members, and these requests have reached none.
+    const isFree = isRequeued || failure instanceof UnacknowledgedFailure;
     if (!isAllowed || !(isFree || budget.spend())) throw this.#errorOf(failure);
     if (!mayFailOver)
       await sleep(this.#invoker.clock, backoffMs(backoff, this.#attempts, this.#invoker.random), this.#options.signal, {

@@ -6,7 +6,15 @@ import type { Connect, PendingCall, Transport } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
 import { CallQueue, type Lane } from "./call-queue.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
-import { CallFailure, grpcStatus, isNoLeader, LivenessFailure, LocalFailure, type Progress } from "./grpc-status.ts";
+import {
+  CallFailure,
+  grpcStatus,
+  isNoLeader,
+  LivenessFailure,
+  LocalFailure,
+  type Progress,
+  UnacknowledgedFailure,
+} from "./grpc-status.ts";
 import { CallbackStream, firstResponse, type StreamCall, type StreamHandlers } from "./stream-call.ts";
 
 /** gRPC request metadata. Names are lowercase and values are printable ASCII. */
@@ -29,6 +37,8 @@ interface OpenCall {
   readonly isWaiting?: boolean;
   /** When a call that has a lane was sent. */
   readonly sentMs?: number;
+  /** A unary call that has been sent. */
+  readonly pending?: PendingCall | undefined;
   end(failure: CallFailure): void;
 }
 
@@ -157,6 +167,11 @@ export class Connection {
     return this.#closeCause === undefined;
   }
 
+  /** See {@link Transport.isDirect}. */
+  get isDirect(): boolean {
+    return this.#transport.isDirect;
+  }
+
   /** Increases whenever data arrives. */
   get bytesRead(): number {
     return this.#transport.bytesRead;
@@ -201,7 +216,10 @@ export class Connection {
       return this.#leaderCheck.hasLeader;
     const hasLeader: Promise<boolean> = this.sendHealthCheck(this.#options.deadAfterMs)
       .then(
-        () => !this.#isLeaderless,
+        () => {
+          this.#endUnacknowledgedCalls(sentMs);
+          return !this.#isLeaderless;
+        },
         // The watchdog deals with a member that does not respond.
         () => false,
       )
@@ -212,6 +230,23 @@ export class Connection {
     return hasLeader;
   }
 
+  /**
+   * Ends the calls that an HTTP/2 proxy has given to a hung member, while other members keep the connection alive.
+   *
+   * @param checkSentMs When a health check was sent that has now been answered. It has passed the same queues as the
+   *   earlier calls, so neither a slow link nor an event loop stall explains a missing acknowledgement.
+   */
+  #endUnacknowledgedCalls(checkSentMs: number): void {
+    if (this.isDirect) return;
+    for (const call of [...this.#calls]) {
+      const waitedMs = checkSentMs - (call.pending?.unacknowledgedSinceMs?.() ?? Infinity);
+      if (waitedMs < this.#options.deadAfterMs) continue;
+      const cause = `the member that the proxy chose did not respond within ${Math.round(waitedMs)} ms`;
+      const remedy = "let the proxy check /readyz, so that it avoids that member";
+      call.end(new UnacknowledgedFailure(`call to ${this.address.url} failed: ${cause}; ${remedy}`));
+    }
+  }
+
   /** Makes a unary call. Rejects with a {@link CallFailure}. */
   unary(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     if (!this.isUsable) return Promise.reject(this.#notSent());
@@ -219,7 +254,6 @@ export class Connection {
       const startMs = this.clock.nowMs();
       const { metadata = noMetadata, timeoutMs, signal, lane, isStreaming } = options;
       const queue = lane && this.#queues[lane];
-      let pending: PendingCall | undefined;
       let isEnded = false;
       let stopListening: (() => void) | undefined;
       const release = (): void => {
@@ -228,7 +262,7 @@ export class Connection {
         timer.cancel();
         stopListening?.();
         this.#remove(call);
-        if (pending !== undefined) queue?.finish(call);
+        if (call.pending !== undefined) queue?.finish(call);
       };
       const start = (): boolean => {
         if (isEnded || !this.isUsable) return false;
@@ -236,8 +270,8 @@ export class Connection {
         const leftMs = timeoutMs - (sentMs - startMs);
         if (leftMs < Math.min(timeoutMs * minTimeLeft.share, minTimeLeft.maxMs)) return false;
         const request = { path, message, metadata, timeoutMs: leftMs };
-        const sent = isStreaming ? firstResponse(this.#transport, request) : this.#transport.unary(request);
-        pending = sent;
+        const sent = isStreaming ? firstResponse(this.#transport, request, sentMs) : this.#transport.unary(request);
+        call.pending = sent;
         call.isWaiting = false;
         if (queue !== undefined) call.sentMs = sentMs;
         sent.response.then(
@@ -258,10 +292,17 @@ export class Connection {
       };
       const end = (failure: CallFailure): void => {
         release();
-        const isUnsent = pending === undefined || pending.cancel() === "unsent";
+        const isUnsent = call.pending === undefined || call.pending.cancel() === "unsent";
         reject(isUnsent ? new CallFailure(failure.status, failure.message, "unsent", failure) : failure);
       };
-      const call = { isWaiting: true, sentMs: Number.POSITIVE_INFINITY, sizeBytes: message.length, start, end };
+      const call = {
+        isWaiting: true,
+        sentMs: Number.POSITIVE_INFINITY,
+        pending: undefined as PendingCall | undefined,
+        sizeBytes: message.length,
+        start,
+        end,
+      };
       const timer = this.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, call.isWaiting)));
       this.#add(call);
       if (signal !== undefined) stopListening = onAbort(signal, () => end(aborted("sent")));

@@ -245,6 +245,14 @@ export class Endpoint {
         if (connection !== undefined && this.#connection === connection) this.#lost(cause);
       };
       connection = await Connection.open(this.address, options, onClose, attemptSignal);
+      if (connection.isDirect) return connection;
+      // An HTTP/2 proxy accepts connections by itself, and may keep all calls of this one on a hung member.
+      try {
+        await connection.sendHealthCheck(options.connectTimeoutMs, attemptSignal);
+      } catch (error) {
+        connection.close();
+        throw error;
+      }
       return connection;
     };
     const hasHungOnce = this.#livenessFactor === 2;

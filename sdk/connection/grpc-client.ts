@@ -40,6 +40,8 @@ interface CallRecord {
   isCanceled?: boolean;
   /** The latest attempt that was offered to the pipeline. */
   pipelined?: PendingCall<unknown>;
+  /** Called when an attempt gets a stream of its own, and with the response headers and trailers of that stream. */
+  readonly observer?: { onSent(): void; onMetadata(metadata: GrpcMetadata): void };
 }
 
 const recordOption = "quorateCallRecord";
@@ -65,6 +67,7 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
   let trailers: GrpcMetadata | undefined;
   const onTrailer = (received: GrpcMetadata): void => {
     trailers = received;
+    record.observer?.onMetadata(received);
     options.onTrailer?.(received);
   };
   record.attempts += 1;
@@ -82,8 +85,13 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
       return response as never;
     }
   }
+  const onHeader = (received: GrpcMetadata): void => {
+    record.observer?.onMetadata(received);
+    options.onHeader?.(received);
+  };
   try {
-    return yield* call.next(call.request, { ...options, onTrailer });
+    record.observer?.onSent();
+    return yield* call.next(call.request, { ...options, onHeader, onTrailer });
   } catch (thrown) {
     const error = toGrpcError(thrown, call.method.path);
     if (error instanceof GrpcError) {
@@ -144,19 +152,29 @@ const maxStubs = 128;
 /** grpc-js is limited by the CPU long before this. More streams would only make each event loop iteration longer. */
 const maxStreamsWithoutPipeline = 512;
 
+/**
+ * Asks a member to send the response headers early if the call is slow. A member that does so repeats the header in every
+ * response (`server/transport/grpc/grpc-request.ts`).
+ */
+const ackHeader = "quorate-ack-after";
+/** The delay of that acknowledgement, as a share of the liveness timeout. */
+const ackDelayShare = 0.2;
+
 class GrpcClient implements Transport {
+  readonly isDirect: boolean;
   readonly #channel: Channel;
   readonly #socket: Dialed["socket"];
   readonly #maxStreams: Dialed["maxStreams"];
   readonly #clock: Clock;
   readonly #watchData: Dialed["watchData"];
   readonly #url: string;
-  readonly #isDirect: boolean;
   readonly #factory: ClientFactory<RecordOption>;
   readonly #messageTypes: ConnectionOptions["messageTypes"];
   readonly #unaryStubs = new Map<string, Stub>();
   readonly #streamStubs = new Map<string, Stub>();
   readonly #pipeline: Pipeline | undefined;
+  readonly #ackMetadata: Headers;
+  #hasAcks = false;
 
   constructor({ channel, socket, isDirect, maxStreams, watchData }: Dialed, url: string, options: ConnectionOptions) {
     const { clock, middleware = [], messageTypes } = options;
@@ -170,7 +188,8 @@ class GrpcClient implements Transport {
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
     // Without middleware nothing reads the messages here, so they stay encoded.
     this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
-    this.#isDirect = isDirect;
+    this.isDirect = isDirect;
+    this.#ackMetadata = isDirect ? {} : { [ackHeader]: grpcTimeout(options.deadAfterMs * ackDelayShare) };
     // A proxy routes, limits and times out whole streams. It would also keep all calls on a member that hangs.
     this.#pipeline = isDirect ? this.#openPipeline(options) : undefined;
   }
@@ -226,14 +245,25 @@ class GrpcClient implements Transport {
   /** Makes a call through nice-grpc. */
   readonly #invoke = (request: UnaryRequest): PendingCall => {
     const controller = new AbortController();
-    const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
+    let sentMs: number | undefined;
+    const observer = {
+      onSent: (): void => {
+        sentMs = this.#clock.nowMs();
+      },
+      onMetadata: (metadata: GrpcMetadata): void => {
+        sentMs = undefined;
+        this.#hasAcks ||= metadata.has(ackHeader);
+      },
+    };
+    const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined, observer };
     const cancel = (): "sent" | "unsent" => {
       controller.abort();
       const progress = record.attempts === 1 ? (record.pipelined?.cancel() ?? "sent") : "sent";
       record.isCanceled = true;
       return progress;
     };
-    return { response: this.#unary(request, record, controller.signal), cancel };
+    const unacknowledgedSinceMs = (): number | undefined => (this.#hasAcks ? sentMs : undefined);
+    return { response: this.#unary(request, record, controller.signal), cancel, unacknowledgedSinceMs };
   };
 
   async #unary(request: UnaryRequest, record: CallRecord, signal: AbortSignal): Promise<Uint8Array> {
@@ -254,7 +284,8 @@ class GrpcClient implements Transport {
     }
     try {
       // nice-grpc has no deadline option, so the header is set directly.
-      const metadata = GrpcMetadata({ ...request.metadata, "grpc-timeout": grpcTimeout(request.timeoutMs) });
+      const timeout = grpcTimeout(request.timeoutMs);
+      const metadata = GrpcMetadata({ ...request.metadata, ...this.#ackMetadata, "grpc-timeout": timeout });
       const response = await invoke(types.request.decode(request.message), {
         metadata,
         signal,
@@ -268,7 +299,7 @@ class GrpcClient implements Transport {
 
   stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
     // The lease would be bound to the proxy's connection, whose loss says nothing about this process.
-    if (path === bindPath && !this.#isDirect) {
+    if (path === bindPath && !this.isDirect) {
       const failure = new CallFailure(grpcStatus.unimplemented, "the endpoint is etcd or an HTTP/2 proxy", "answered");
       return { next: () => Promise.reject(failure) };
     }

@@ -50,6 +50,13 @@ export class LivenessFailure extends CallFailure {
   }
 }
 
+/** A proxy gave the call to a member that did not acknowledge it. The connection remains usable. */
+export class UnacknowledgedFailure extends CallFailure {
+  constructor(message: string) {
+    super(grpcStatus.unavailable, message, "sent");
+  }
+}
+
 /** The call failed in this process, in middleware or on invalid metadata. Retrying on another member would not help. */
 export class LocalFailure extends CallFailure {
   constructor(cause: unknown, progress: Progress) {

@@ -107,8 +107,15 @@ export class CallbackStream implements StreamCall {
   }
 }
 
-/** Sends one request on a stream of its own, and cancels the stream after the first response. */
-export function firstResponse(transport: Transport, { path, message, metadata }: UnaryRequest): PendingCall {
+/**
+ * Sends one request on a stream of its own, and cancels the stream after the first response. Only that response
+ * acknowledges the call, so the request must be quick and safe to repeat.
+ */
+export function firstResponse(
+  transport: Transport,
+  { path, message, metadata }: UnaryRequest,
+  sentMs: number,
+): PendingCall {
   const { promise: response, resolve, reject } = createDeferred<Uint8Array>();
   const onMessage = (received: Uint8Array): void => {
     stream.cancel();
@@ -124,5 +131,5 @@ export function firstResponse(transport: Transport, { path, message, metadata }:
     stream.cancel();
     return "sent";
   };
-  return { response, cancel };
+  return { response, cancel, unacknowledgedSinceMs: () => sentMs };
 }

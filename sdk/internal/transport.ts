@@ -15,12 +15,19 @@ export interface UnaryRequest {
 /** A unary call. It takes no AbortSignal, because creating one costs more than a pipelined call. */
 export interface PendingCall<Response = Uint8Array> {
   readonly response: Promise<Response>;
+  /**
+   * Returns when the call was sent, while its member has not acknowledged it. Returns undefined if the members are not
+   * known to acknowledge slow calls, or are reached directly.
+   */
+  unacknowledgedSinceMs?(): number | undefined;
   /** Cancels the call unless it has ended, and returns whether the member may have started it. */
   cancel(): "sent" | "unsent";
 }
 
 /** Carries gRPC calls to one member, as encoded messages. Calls fail with a `CallFailure`. */
 export interface Transport {
+  /** Whether the HTTP/2 connection ends at a Quorate server. Otherwise it ends at a proxy or at etcd. */
+  readonly isDirect: boolean;
   /** Increases whenever data arrives. */
   readonly bytesRead: number;
   /** How many concurrent calls and streams it can carry. At most the server's limit of streams. */

@@ -156,6 +156,34 @@ test("a write above the last stream of a GOAWAY is sent again, one below is not"
     assert.equal(seen.length, 3);
   }));
 
+test("a write is not limited in how many connections may close before it is sent", () =>
+  scripted(async (server, client) => {
+    // As nginx does after 1,000 requests.
+    server.on(putPath, (call) => {
+      if (server.calls.filter((path) => path === putPath).length > 6) call.answer(putAnswer(server));
+      else server.goaway(0, call.stream.id! - 2);
+    });
+    await client.kv.put("a", "1");
+  }));
+
+test("only a call that is not acknowledged is given up behind a proxy", async () => {
+  await using server = await ScriptedServer.start();
+  server.on("/grpc.health.v1.Health/Check", (call) => {
+    call.sendHeaders({ "quorate-ack-after": "supported" });
+    call.answer(Buffer.of(8, 1));
+  });
+  const seen: ScriptedCall[] = [];
+  server.on(putPath, (call) => {
+    if (seen.push(call) === 1 && "quorate-ack-after" in call.metadata) call.sendHeaders();
+  });
+  await using client = await connect({ endpoints: server.endpoint, requestTimeout: "60s" });
+  const slow = client.kv.put("slow", "1");
+  await waitFor("the first write has arrived", () => seen.length === 1);
+  await assert.rejects(client.kv.put("hung", "1"), { outcome: "unknown", message: /the proxy chose/ });
+  seen[0]!.answer(putAnswer(server));
+  await slow;
+});
+
 test("after a server-side timeout a read is retried and a write is not", () =>
   scripted(async (server, client) => {
     server.on(putPath, (call) => call.end(14, "etcdserver: request timed out"));

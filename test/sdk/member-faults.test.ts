@@ -72,6 +72,43 @@ simulate("a new client connects through an HTTP/2 proxy with a hung member", asy
   assert((await elapsedMs(simulation, simulation.connect({ endpoints: balancer.endpoint }))) < 2500);
 });
 
+simulate("a lock outlives a hung member that a sticky HTTP/2 proxy chooses five more times", async (simulation) => {
+  const balancer = simulation.balancer("sticky-http2");
+  const hung = routeTo(balancer, followersOf(simulation)[0]!);
+  choose(balancer, hung, 6);
+  const client = await simulation.connect({ endpoints: balancer.endpoint, followMembership: false });
+  const lock = await new Mutex(client, "lock").acquire();
+  await sleep(3900);
+  hung.blackhole();
+  await sleep(30_000);
+  assert.equal(lock.signal.aborted, false);
+});
+
+simulate("calls that an HTTP/2 proxy gives to a hung member end within 4 s", async (simulation) => {
+  const balancer = simulation.balancer("http2");
+  const hung = routeTo(balancer, followersOf(simulation)[0]!);
+  const client = await simulation.connect({ endpoints: balancer.endpoint, followMembership: false });
+  hung.blackhole();
+  choose(balancer, hung, 1, "/etcdserverpb.KV/Put");
+  const lost = assert.rejects(client.kv.put("lost", "value"), { outcome: "unknown", message: /the proxy chose/ });
+  assert((await elapsedMs(simulation, lost)) < 4000);
+  // More reads than the retry budget allows, before the proxy's own health check fails.
+  hung.isRefusing = true;
+  choose(balancer, hung, 40, "/etcdserverpb.KV/Range");
+  const reads = Array.from({ length: 40 }, () => client.kv.get("lost"));
+  assert((await elapsedMs(simulation, Promise.race(reads))) < 4000);
+  assert.deepEqual(new Set(await Promise.all(reads)), new Set([undefined]));
+});
+
+simulate("an HTTP/2 proxy does not shorten the time that a working member has for a call", async (simulation) => {
+  const { endpoint } = simulation.balancer("http2");
+  const client = await simulation.connect({ endpoints: endpoint, followMembership: false });
+  await client.kv.put("key", "first");
+  const { network } = simulation.world;
+  network.shape({ roundTripMs: 20, bytesPerMs: 50 });
+  assert((await elapsedMs(simulation, client.kv.put("key", "x".repeat(90_000)))) > 3500);
+});
+
 /** Each topology returns the options of a client whose first connection reaches `member`. */
 const topologies: Record<string, (simulation: Simulation, member: SimMember) => Partial<ClientOptions>> = {
   "a list of members": ({ route, world }, member) => ({

@@ -37,13 +37,17 @@ export class ScriptedCall {
     });
   }
 
+  /** Sends the response headers, unless they have been sent. */
+  sendHeaders(metadata: { readonly [name: string]: string } = {}): void {
+    if (this.stream.destroyed || this.stream.headersSent) return;
+    this.stream.respond({ ":status": 200, "content-type": "application/grpc", ...metadata }, { waitForTrailers: true });
+    this.stream.on("wantTrailers", () => this.stream.sendTrailers(this.#trailers));
+  }
+
   /** Sends a message. */
   send(message: Uint8Array): void {
     if (this.stream.destroyed) return;
-    if (!this.stream.headersSent) {
-      this.stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
-      this.stream.on("wantTrailers", () => this.stream.sendTrailers(this.#trailers));
-    }
+    this.sendHeaders();
     const frame = Buffer.alloc(5 + message.length);
     frame.writeUInt32BE(message.length, 1);
     frame.set(message, 5);

@@ -2,6 +2,7 @@
 // request messages.
 
 import { Status } from "nice-grpc-common";
+import type { Timer } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { putBytes, putUint32 } from "../../lib/wire/wire-put.ts";
 import type { RequestMetadata } from "../call-context.ts";
@@ -11,7 +12,7 @@ import { errorCode } from "../http2-constants.ts";
 import type { OutputBuffer } from "../output-buffer.ts";
 import type { EncodedMessage } from "./encoded-message.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
-import { grpcRequestOf } from "./grpc-request.ts";
+import { ackHeader, grpcRequestOf } from "./grpc-request.ts";
 import { type CallAbortKind, encodeGrpcMessage, type GrpcStatus } from "./grpc-status.ts";
 import { messagePrefixBytes } from "./message-assembler.ts";
 import type { CompressionQueue } from "./message-compression.ts";
@@ -27,12 +28,15 @@ export interface StreamEnvironment extends CallEnvironment {
 }
 
 const contentType = ["content-type", "application/grpc"] as const;
+const ackFields = [contentType, [ackHeader, "supported"]] as const;
 
 export abstract class GrpcCall extends ServerCall<StreamEnvironment> implements StreamOwner {
   readonly stream: H2Stream;
   readonly #head: RequestHead;
   #metadata: RequestMetadata | undefined = undefined;
   #hasSentHeaders = false;
+  /** Set if the client has sent {@link ackHeader}. */
+  #ackTimer: Timer | undefined = undefined;
   #pump: ResponsePump | undefined = undefined;
 
   constructor(environment: StreamEnvironment, stream: H2Stream, method: GrpcMethod, head: RequestHead) {
@@ -73,15 +77,17 @@ export abstract class GrpcCall extends ServerCall<StreamEnvironment> implements 
 
   // ---- Running the handler
 
-  /** Starts the deadline timer. Returns false if the call was rejected. */
+  /** Starts the timers. Returns false if the call was rejected. */
   begin(): boolean {
-    const { timeoutMs, invalidTimeout, clientApiVersion } = grpcRequestOf(this.#head);
+    const { timeoutMs, invalidTimeout, clientApiVersion, ackAfterMs } = grpcRequestOf(this.#head);
     this.environment.observer?.onStart?.(this.method, clientApiVersion);
     if (invalidTimeout !== undefined) {
       this.reject({ code: Status.INTERNAL, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
       return false;
     }
     if (timeoutMs !== undefined) this.startDeadline(timeoutMs);
+    if (ackAfterMs !== undefined)
+      this.#ackTimer = this.environment.clock.setTimer(Math.ceil(ackAfterMs), () => this.#sendHeaders());
     return true;
   }
 
@@ -98,17 +104,25 @@ export abstract class GrpcCall extends ServerCall<StreamEnvironment> implements 
   }
 
   protected onFinished(kind: CallAbortKind | undefined): void {
+    this.#ackTimer?.cancel();
     this.releaseRequest(kind);
     if (kind !== undefined) this.#pump?.onCallFinished();
   }
 
   // ---- Sending
 
+  /** Sends the response headers, unless they have been sent. */
+  #sendHeaders(): void {
+    if (this.#hasSentHeaders) return;
+    this.#hasSentHeaders = true;
+    if (this.#ackTimer === undefined) this.stream.sendGrpcHeaders();
+    else this.stream.sendHeaders(200, ackFields, false);
+  }
+
   /** Sends a message, preceded by the response headers if it is the first. */
   protected write({ chunks, sizeBytes, isCharged }: EncodedMessage): boolean {
     const { stream } = this;
-    if (!this.#hasSentHeaders) stream.sendGrpcHeaders();
-    this.#hasSentHeaders = true;
+    this.#sendHeaders();
     const start = stream.beginData(messagePrefixBytes + sizeBytes);
     if (start === -1) {
       const prefix = Buffer.allocUnsafe(messagePrefixBytes);

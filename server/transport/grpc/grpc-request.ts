@@ -11,7 +11,15 @@ export interface GrpcRequest {
   readonly encoding: string;
   /** The `client-api-version` header that etcd's clients send. */
   readonly clientApiVersion: string | undefined;
+  /** The value of {@link ackHeader}, or undefined if it is missing or malformed. */
+  readonly ackAfterMs: number | undefined;
 }
+
+/**
+ * Asks for the response headers after at most this long, in the format of `grpc-timeout`. They then include this header
+ * too. Behind an HTTP/2 proxy, only that tells a client whether its call is slow or has reached a hung member.
+ */
+export const ackHeader = "quorate-ack-after";
 
 /** Matches `application/grpc`, optionally followed by `+format` or `;parameter`. */
 export function isGrpcContentType(contentType: string): boolean {
@@ -25,14 +33,16 @@ export function grpcRequestOf(head: RequestHead): GrpcRequest {
   let invalidTimeout: string | undefined;
   let encoding = "identity";
   let clientApiVersion: string | undefined;
+  let ackAfterMs: number | undefined;
   for (const { token, name, value } of head.fields) {
     if (token === headerToken.grpcTimeout) {
       timeoutMs = parseTimeoutMs(value);
       if (timeoutMs === undefined) invalidTimeout = value;
     } else if (token === headerToken.grpcEncoding) encoding = value;
     else if (token === headerToken.other && name === "client-api-version") clientApiVersion = value;
+    else if (token === headerToken.other && name === ackHeader) ackAfterMs = parseTimeoutMs(value);
   }
-  return { timeoutMs, invalidTimeout, encoding, clientApiVersion };
+  return { timeoutMs, invalidTimeout, encoding, clientApiVersion, ackAfterMs };
 }
 
 const unitMs: { readonly [unit: string]: number } = { H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };

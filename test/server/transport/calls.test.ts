@@ -189,6 +189,21 @@ onEach("a deadline ends the call and aborts the handler", async ({ client, journ
   assert.equal((await client.unary({ text: "in time" }, { metadata })).text, "in time");
 });
 
+test("a slow call is acknowledged on request, and still ends with its status", async () => {
+  await using served = await transports[0]!.serve(EchoDefinition, createEchoService(createJournal()));
+  const channel = createChannel(served.address);
+  using _closing = { [Symbol.dispose]: () => channel.close() };
+  const client = createClient(EchoDefinition, channel);
+  const acks: (string | undefined)[] = [];
+  const onHeader = (header: Metadata): number => acks.push(header.get("quorate-ack-after"));
+  await client.unary({ text: "plain" }, { onHeader });
+  await client.unary({ text: "quick" }, { onHeader, metadata: Metadata({ "quorate-ack-after": "1H" }) });
+  const metadata = Metadata({ "quorate-ack-after": "1m", "grpc-timeout": "100m" });
+  const [code] = await statusOf(client.unary({ waitForAbort: true }, { onHeader, metadata }));
+  assert.equal(code, Status.DEADLINE_EXCEEDED);
+  assert.deepEqual(acks, [undefined, "supported", "supported"]);
+});
+
 onEach("large messages are delivered in both directions, and oversized ones are rejected", async ({ client }) => {
   const text = "m".repeat(1_500_000);
   assert.equal((await client.unary({ text })).text?.length, text.length);

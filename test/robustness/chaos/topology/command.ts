@@ -15,7 +15,7 @@ const usage = `usage: npm run chaos -- matrix [OPTION...]
   --topologies NAMES   ${topologies.map(({ name }) => name).join(",")}
   --security NAMES     ${securities.join(",")}
   --faults NAMES       ${topologyFaults.map(({ name }) => name).join(",")}
-  --concurrency N      rows that run at the same time (default: 5)
+  --concurrency N      rows that run at the same time (default: 2)
   --slack FACTOR       multiplies the time limits, for a busy machine (default: 1)
   --histories DIR      writes the events of each row to a file in DIR
   --write              writes the table of the whole matrix into docs/operations/proxies.md
@@ -42,7 +42,7 @@ export async function runMatrixCommand(args: string[]): Promise<number> {
       topologies: { type: "string" },
       security: { type: "string" },
       faults: { type: "string" },
-      concurrency: { type: "string", default: "5" },
+      concurrency: { type: "string", default: "2" },
       slack: { type: "string", default: "1" },
       histories: { type: "string" },
       write: { type: "boolean", default: false },

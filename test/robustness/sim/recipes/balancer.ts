@@ -6,8 +6,11 @@ import type { SimMember } from "../sim-member.ts";
 import type { SimProcess } from "../sim-process.ts";
 import { type ClientNetwork, type Route, SimConnection } from "./client-network.ts";
 
-/** `tcp` chooses a member for each connection, and `http2` for each call or stream. */
-export type BalancerKind = "tcp" | "http2";
+/**
+ * `tcp` chooses a member for each connection, and `http2` for each call or stream. `sticky-http2` is an HTTP/2 proxy that
+ * gives all calls of a connection to one member.
+ */
+export type BalancerKind = "tcp" | "http2" | "sticky-http2";
 
 export class Balancer {
   readonly endpoint: string;
@@ -27,7 +30,9 @@ export class Balancer {
     this.#network = network;
     this.routes = members.map((member) => network.route(member));
     this.endpoint = `http://balancer:${new URL(this.routes[0]!.endpoint).port}`;
-    network.listen(this.endpoint, (process) => (kind === "tcp" ? this.#forward(process) : this.#terminate(process)));
+    network.listen(this.endpoint, (process) =>
+      kind === "tcp" ? this.#forward(process) : this.#terminate(process, kind),
+    );
   }
 
   /** Returns the next route that accepts connections, or any if none does. */
@@ -44,29 +49,35 @@ export class Balancer {
   }
 
   /** The proxy itself completes the handshake, whatever the state of the members. */
-  #terminate(process: SimProcess): Connect {
-    return () =>
-      new Promise((resolve) => process.input(1, () => resolve(new ProxyConnection(this.#network, this, process))));
+  #terminate(process: SimProcess, kind: BalancerKind): Connect {
+    return () => {
+      const route = kind === "sticky-http2" ? this.pick() : undefined;
+      const connection = new ProxyConnection(this.#network, (path) => route ?? this.pick(path), process);
+      return new Promise((resolve) => process.input(1, () => resolve(connection)));
+    };
   }
 }
 
 const bindPath = "/quoratepb.LeaseBinding/Bind";
+const healthCheck = { path: "/grpc.health.v1.Health/Check", message: new Uint8Array(0), metadata: {} };
+const ackDelayMs = 500;
 
 /**
  * A connection to an HTTP/2 proxy. The loss of a member fails that member's calls, and the connection stays open. Like the
  * real transport behind a proxy, it has no pipeline and no lease bindings.
  */
 class ProxyConnection implements Transport {
+  readonly isDirect = false;
   readonly maxStreams = 100;
   readonly #network: ClientNetwork;
-  readonly #balancer: Balancer;
+  readonly #pick: (path: string) => Route;
   readonly #process: SimProcess;
   readonly #upstreams = new Map<Route, SimConnection>();
   #bytesOfLostUpstreams = 0;
 
-  constructor(network: ClientNetwork, balancer: Balancer, process: SimProcess) {
+  constructor(network: ClientNetwork, pick: (path: string) => Route, process: SimProcess) {
     this.#network = network;
-    this.#balancer = balancer;
+    this.#pick = pick;
     this.#process = process;
   }
 
@@ -75,7 +86,17 @@ class ProxyConnection implements Transport {
   }
 
   unary(request: UnaryRequest): PendingCall {
-    return this.#upstreamFor(request.path).unary(request);
+    const upstream = this.#upstreamFor(request.path);
+    const call = upstream.unary(request);
+    const { clock } = this.#process;
+    let sentMs: number | undefined = clock.nowMs();
+    // The simulated network has no response headers, so a health check of the same member stands in for the acknowledgement.
+    const timer = clock.setTimer(ackDelayMs, () => {
+      const { response } = upstream.unary({ ...healthCheck, timeoutMs: request.timeoutMs });
+      void Promise.allSettled([response]).then(() => (sentMs = undefined));
+    });
+    void Promise.allSettled([call.response]).then(() => timer.cancel());
+    return { response: call.response, cancel: () => call.cancel(), unacknowledgedSinceMs: () => sentMs };
   }
 
   stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
@@ -96,7 +117,7 @@ class ProxyConnection implements Transport {
   }
 
   #upstreamFor(path: string): SimConnection {
-    const route = this.#balancer.pick(path);
+    const route = this.#pick(path);
     const existing = this.#upstreams.get(route);
     if (existing !== undefined) return existing;
     const upstream: SimConnection = new SimConnection(this.#network, route, this.#process, () => {

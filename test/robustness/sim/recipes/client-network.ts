@@ -186,6 +186,7 @@ class Inbox {
 
 /** A connection. As in TCP, each direction delivers in order, and what was sent may arrive after its sender has left. */
 export class SimConnection implements Transport {
+  readonly isDirect = true;
   bytesRead = 0;
   readonly maxStreams = 10_000;
   readonly #network: ClientNetwork;

@@ -70,7 +70,7 @@ class RecipesScenario {
   }
 
   #newTopology(): Pick<Host, "endpoints" | "routes"> {
-    const kind = pick(this.#random, ["direct", "direct", "direct", "tcp", "http2"] as const);
+    const kind = pick(this.#random, ["direct", "direct", "direct", "direct", "tcp", "http2", "sticky-http2"] as const);
     if (kind !== "direct") {
       const { endpoint, routes } = new Balancer(this.network, kind);
       return { endpoints: [endpoint], routes };
