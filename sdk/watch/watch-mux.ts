@@ -201,8 +201,10 @@ export class WatchMux {
     if (this.#stream !== stream) return;
     const response = WatchResponse.decode(message);
     const { endpoint } = stream.ready;
+    // When etcd's gRPC proxy confirms a watch itself, it reports the start revision, which the store may not have reached.
+    const isFromProxy = response.created && response.header?.clusterId === 0n;
     try {
-      this.#invoker.guard.check(response.header, endpoint.address.url, "notApplied");
+      if (!isFromProxy) this.#invoker.guard.check(response.header, endpoint.address.url, "notApplied");
     } catch (error) {
       if (!(error instanceof StoreMismatchError)) throw error;
       this.#rejectMember(stream, error);
