@@ -1,6 +1,10 @@
 // Decides when to probe a watch stream and when to abandon it. Behind an HTTP/2 proxy each stream may reach a different
 // member, so a live connection does not show that the stream's member is alive.
-import { WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import {
+  WatchCreateRequest,
+  WatchCreateRequest_FilterType,
+  type WatchResponse,
+} from "../../proto/gen/etcdserverpb/rpc.ts";
 
 /**
  * A create request that every server rejects on the same stream: for its revision, which etcd checks before permissions,
@@ -13,6 +17,22 @@ export const probeRequest: WatchCreateRequest = WatchCreateRequest.fromPartial({
   // Asks Quorate which watches are behind.
   progressNotify: true,
 });
+
+/**
+ * Returns a probe for etcd's gRPC proxy, which rejects `probeRequest` without asking a member. The proxy does forward a
+ * valid watch from the current revision, on the upstream stream that carries the events. The caller must cancel that watch.
+ *
+ * @param key The first key of a confirmed watch, which the client is therefore permitted to read.
+ */
+export function forwardedProbeRequest(key: Uint8Array): WatchCreateRequest {
+  const { NOPUT, NODELETE } = WatchCreateRequest_FilterType;
+  // As a range, the key differs from the application's watches, so the proxy does not coalesce them with the probe.
+  return WatchCreateRequest.fromPartial({
+    key,
+    rangeEnd: Buffer.concat([key, Uint8Array.of(0)]),
+    filters: [NOPUT, NODELETE],
+  });
+}
 
 /**
  * Returns how long before a probe its member was last known to have applied every committed write. Only Quorate reports

@@ -7,7 +7,7 @@ import type { Clock } from "../internal/clock.ts";
 import { ageMsOf, type Instant, instantOf } from "../internal/instant.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { CatchUp, type Position } from "./catch-up.ts";
-import { confirmsLeader, lagMsOf, probeRequest, watchesBehindOf } from "./stream-liveness.ts";
+import { confirmsLeader, forwardedProbeRequest, lagMsOf, probeRequest, watchesBehindOf } from "./stream-liveness.ts";
 
 /** The callbacks through which the multiplexer drives a watch. */
 export interface MuxWatcher {
@@ -135,7 +135,7 @@ export class WatchStream {
     else if (this.#acceptsIds || this.#unanswered.length === 0) {
       this.#lastProbe = { isProbe: true, sentAt: instantOf(clock), revisionSeen: revisionSeen() };
       this.#unanswered.push(this.#lastProbe);
-      this.#send({ $case: "createRequest", value: probeRequest });
+      this.#send({ $case: "createRequest", value: this.#probeRequest() });
     }
   }
 
@@ -149,6 +149,12 @@ export class WatchStream {
 
   #send(requestUnion: NonNullable<WatchRequest["requestUnion"]>): void {
     this.#options.call.write(WatchRequest.encode({ requestUnion }).finish());
+  }
+
+  #probeRequest(): WatchCreateRequest {
+    const [confirmed] = this.#byId.values();
+    if (this.#acceptsIds || confirmed === undefined) return probeRequest;
+    return forwardedProbeRequest(confirmed.watcher.createRequest().key);
   }
 
   #sendProgressRequest(): void {
@@ -210,8 +216,11 @@ export class WatchStream {
   }
 
   #onProbeResponse({ sentAt, revisionSeen }: Probe, response: WatchResponse): void {
-    // etcd's gRPC proxy reports no revision.
-    const memberRevision = response.header?.revision || revisionSeen;
+    if (!response.canceled) this.#cancel(response.watchId);
+    if (!confirmsLeader(response)) this.#options.onLeaderUnconfirmed();
+    const memberRevision = response.header?.revision ?? 0n;
+    // A response without a revision comes from etcd's gRPC proxy itself, and is no evidence about a member.
+    if (memberRevision === 0n) return;
     const lagMs = lagMsOf(response);
     const at = { monotonicMs: sentAt.monotonicMs - lagMs, wallMs: sentAt.wallMs - lagMs };
     const revision = memberRevision > revisionSeen ? memberRevision : revisionSeen;
@@ -222,7 +231,6 @@ export class WatchStream {
     const hasStoppedApplying = memberRevision === last.memberRevision && memberRevision < last.revisionSeen;
     this.#lastResult = { memberRevision, revisionSeen };
     this.#options.onProbeAnswered(hasStoppedApplying || lagMs > this.#options.maxLagMs);
-    if (!confirmsLeader(response)) this.#options.onLeaderUnconfirmed();
   }
 
   #positionsOf(ids: readonly bigint[] | "all"): ReadonlySet<Position | undefined> {

@@ -222,20 +222,60 @@ simulate("a mass resync lists a few ranges at a time, and holds up no new watch"
   await Promise.all(resyncs);
 });
 
-simulate("watches work through etcd's gRPC proxy, which assigns its own watch IDs", async ({ start }) => {
-  const { client, proxy } = await start();
+/** Imitates etcd's gRPC proxy, which rejects invalid requests itself. Its member has one event for each single key. */
+function imitateEtcdProxy(route: Route) {
+  const upstream = { isHung: false, watchIds: new Set<bigint>() };
   let nextId = 0n;
-  proxy.scripts.set(watchPath, (call, message) => {
+  route.scripts.set(watchPath, (call, message) => {
     const send = (response: Parameters<typeof WatchResponse.fromPartial>[0]): void =>
       call.send(WatchResponse.encode(WatchResponse.fromPartial(response)).finish());
     const { requestUnion } = WatchRequest.decode(message);
+    if (requestUnion?.$case === "cancelRequest") {
+      upstream.watchIds.delete(requestUnion.value.watchId);
+      return send({ header: {}, watchId: requestUnion.value.watchId, canceled: true });
+    }
     assert.equal(requestUnion?.$case, "createRequest");
-    const { key, startRevision } = requestUnion.value;
+    const { key, rangeEnd, startRevision } = requestUnion.value;
     if (startRevision < 0n) return send({ header: {}, watchId: -1n, created: true, canceled: true });
     const watchId = nextId++;
-    send({ header: { revision: 1n }, watchId, created: true });
-    send({ header: { revision: 2n }, watchId, events: [{ kv: { key, modRevision: 2n } }] });
+    // A watch with a start revision joins an existing upstream watch. The proxy confirms it, with that revision.
+    if (startRevision > 0n) return send({ header: { revision: startRevision }, watchId, created: true });
+    if (upstream.isHung) return;
+    upstream.watchIds.add(watchId);
+    const hasEvent = rangeEnd.length === 0;
+    send({ header: { revision: hasEvent ? 1n : 2n }, watchId, created: true });
+    if (hasEvent) send({ header: { revision: 2n }, watchId, events: [{ kv: { key, modRevision: 2n } }] });
   });
+  return upstream;
+}
+
+simulate("a watch is stale while its member hangs behind etcd's gRPC proxy", async ({ start }) => {
+  const { client, proxy } = await start();
+  const upstream = imitateEtcdProxy(proxy);
+  const watch = client.watch({ prefix: "app/" }, { resync: "error" });
+  await sleep(10_000);
+  assert.equal(watch.staleForMs(), 0);
+  assert(upstream.watchIds.size <= 2, "the probes were not canceled");
+  upstream.isHung = true;
+  for (let step = 1; step <= 8; step++) {
+    await sleep(2600);
+    assert(watch.staleForMs() >= step * 2500, `reported ${watch.staleForMs()} ms in step ${step}`);
+  }
+  upstream.isHung = false;
+  await waitFor("the watch is current", () => watch.staleForMs() === 0, 60_000);
+});
+
+simulate("the revision in a confirmation by etcd's gRPC proxy is not taken for the store's", async ({ start }) => {
+  const { client, proxy } = await start();
+  imitateEtcdProxy(proxy);
+  await client.kv.put("key", "value");
+  await client.watch("key", { snapshot: true }).ready;
+  assert.equal((await client.kv.get("key"))?.value, "value");
+});
+
+simulate("watches work through etcd's gRPC proxy, which assigns its own watch IDs", async ({ start }) => {
+  const { client, proxy } = await start();
+  imitateEtcdProxy(proxy);
   const watches = ["a", "b", "c"].map((key) => ({ key, watch: client.watch(key, { resync: "error" }) }));
   await sleep(5000);
   for (const { key, watch } of watches) {

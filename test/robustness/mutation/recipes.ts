@@ -212,6 +212,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/watch-liveness", "a member that is partitioned from its peers"],
   },
   {
+    name: "recipes/proxy-answers-probe",
+    description: "Behind etcd's gRPC proxy, probes do not reach a member.",
+    file: "sdk/watch/watch-stream.ts",
+    line: "if (this.#acceptsIds || confirmed === undefined) return probeRequest;",
+    broken: "if (true) return probeRequest;",
+    killedBy: ["../sdk/watch-liveness", "a watch is stale while its member hangs behind etcd"],
+  },
+  {
     name: "recipes/replaying-watch-current",
     description: "A watch counts as current although its member reports that it is behind.",
     file: "sdk/watch/catch-up.ts",
