@@ -632,6 +632,7 @@ const classesPerCopy = [
   "LivenessFailure",
   "LocalFailure",
   "StreamedBody",
+  "UnacknowledgedFailure",
 ];
 
 test("the SDK and the recipes recognize the objects of another copy of the package", () => {

@@ -172,7 +172,7 @@ export class Connection {
     return this.#transport.isDirect;
   }
 
-  /** Increases whenever data arrives. */
+  /** Increases whenever data arrives from a member. */
   get bytesRead(): number {
     return this.#transport.bytesRead;
   }

@@ -29,6 +29,7 @@ import {
   onPeerKnown,
   onSession,
   onStreamLimit,
+  type ResponseCounts,
   warnOfMissingSession,
 } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
@@ -101,8 +102,8 @@ export interface Dialed {
   readonly maxStreams: () => number;
   /** Whether the HTTP/2 connection ends at a member or at Quorate's gRPC proxy, which rejects what it cannot forward. */
   readonly isDirect: boolean;
-  /** See `Transport.watchBytesRead`. */
-  readonly watchData: { readonly bytesRead: number };
+  /** Undefined if the HTTP/2 session is not accessible. */
+  readonly responses: Readonly<ResponseCounts> | undefined;
 }
 
 /**
@@ -122,10 +123,9 @@ export function dial(
   const proxy = "host" in address.target ? options.proxy : undefined;
   const connecting = new AbortController();
   let socket: Socket | undefined;
-  const watchData = { bytesRead: 0 };
+  let responses: ResponseCounts | undefined;
   let socketError: Error | undefined;
   let goaway: string | undefined;
-  let hasSession = false;
   let isDirect = false;
   let maxStreams = Number.POSITIVE_INFINITY;
   let isAtProxy = proxy !== undefined;
@@ -147,8 +147,8 @@ export function dial(
       const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
       onSession(ready, (session) => {
-        hasSession = true;
-        adjustRequests(session, watchData);
+        responses = { bytes: 0, watchBytes: 0 };
+        adjustRequests(session, responses);
         onPeerKnown(session, (isMember) => {
           isDirect = isMember;
         });
@@ -187,12 +187,12 @@ export function dial(
     };
     const onReady = (ready: Socket): void => {
       stopListening();
-      if (!hasSession) warnOfMissingSession();
+      if (responses === undefined) warnOfMissingSession();
       const report = (): void => onDisconnect(goaway ?? socketError?.message ?? "closed by the server");
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();
       else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
-      resolve({ channel, socket: ready, maxStreams: () => maxStreams, isDirect, watchData });
+      resolve({ channel, socket: ready, maxStreams: () => maxStreams, isDirect, responses });
     };
     const onState = (): void => {
       const state = channel.getConnectivityState(false);

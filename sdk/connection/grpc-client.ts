@@ -166,7 +166,7 @@ class GrpcClient implements Transport {
   readonly #socket: Dialed["socket"];
   readonly #maxStreams: Dialed["maxStreams"];
   readonly #clock: Clock;
-  readonly #watchData: Dialed["watchData"];
+  readonly #responses: Dialed["responses"];
   readonly #url: string;
   readonly #factory: ClientFactory<RecordOption>;
   readonly #messageTypes: ConnectionOptions["messageTypes"];
@@ -176,13 +176,13 @@ class GrpcClient implements Transport {
   readonly #ackMetadata: Headers;
   #hasAcks = false;
 
-  constructor({ channel, socket, isDirect, maxStreams, watchData }: Dialed, url: string, options: ConnectionOptions) {
+  constructor({ channel, socket, isDirect, maxStreams, responses }: Dialed, url: string, options: ConnectionOptions) {
     const { clock, middleware = [], messageTypes } = options;
     this.#channel = channel;
     this.#socket = socket;
     this.#maxStreams = maxStreams;
     this.#clock = clock;
-    this.#watchData = watchData;
+    this.#responses = responses;
     this.#url = url;
     // nice-grpc runs the middleware that was added last first.
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
@@ -215,11 +215,12 @@ class GrpcClient implements Transport {
   }
 
   get watchBytesRead(): number {
-    return this.#watchData.bytesRead;
+    return this.#responses?.watchBytes ?? 0;
   }
 
   get bytesRead(): number {
-    return this.#socket.bytesRead;
+    // A proxy sends frames of its own, such as a WINDOW_UPDATE for each watch probe, even if its member hangs.
+    return this.isDirect || this.#responses === undefined ? this.#socket.bytesRead : this.#responses.bytes;
   }
 
   get maxStreams(): number {

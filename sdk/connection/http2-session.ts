@@ -55,6 +55,14 @@ export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams
   });
 }
 
+/** Counts responses as they arrive. On a slow link, one message may outlast any timeout. */
+export interface ResponseCounts {
+  /** The data of all streams, plus one for each block of response headers. */
+  bytes: number;
+  /** The data of watch streams. */
+  watchBytes: number;
+}
+
 /**
  * Lets streaming calls send many messages per event loop iteration. grpc-js waits until each message has been flushed
  * before it writes the next, so in a busy process a batch of keepalives would take longer than the leases last.
@@ -62,16 +70,19 @@ export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams
  *
  * Also adds a gRPC `content-type` to the trailers of unary calls. Without it, a status that follows response headers
  * cannot be told from one that grpc-js generates.
- *
- * @param watchData Counts the data of watch streams as it arrives. On a slow link, one message may outlast any timeout.
  */
-export function adjustRequests(session: ClientHttp2Session, watchData: { bytesRead: number }): void {
+export function adjustRequests(session: ClientHttp2Session, counts: ResponseCounts): void {
   const request = session.request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);
+    const isWatch = headers?.[":path"] === watchPath;
+    stream.once("response", () => counts.bytes++);
+    stream.on("data", ({ length }: Buffer) => {
+      counts.bytes += length;
+      if (isWatch) counts.watchBytes += length;
+    });
     const isUnary = headers?.["grpc-timeout"] !== undefined;
     if (isUnary) return stream.once("trailers", (trailers) => (trailers["content-type"] ??= "application/grpc"));
-    if (headers?.[":path"] === watchPath) stream.on("data", (chunk: Buffer) => (watchData.bytesRead += chunk.length));
     const write = stream.write.bind(stream);
     stream.write = (chunk: Uint8Array, onWritten?: unknown) => {
       if (typeof onWritten === "function") process.nextTick(onWritten);

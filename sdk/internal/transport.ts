@@ -28,7 +28,7 @@ export interface PendingCall<Response = Uint8Array> {
 export interface Transport {
   /** Whether the HTTP/2 connection ends at a Quorate server. Otherwise it ends at a proxy or at etcd. */
   readonly isDirect: boolean;
-  /** Increases whenever data arrives. */
+  /** Increases whenever data arrives from a member. */
   readonly bytesRead: number;
   /** How many concurrent calls and streams it can carry. At most the server's limit of streams. */
   readonly maxStreams: number;

@@ -166,6 +166,14 @@ test("a write is not limited in how many connections may close before it is sent
     await client.kv.put("a", "1");
   }));
 
+test("a proxy's own frames do not keep a connection to a hung member open", async () => {
+  await using server = await ScriptedServer.start();
+  const liveness = { probeAfter: "500ms", deadAfter: "1s" } as const;
+  await using client = await connect({ endpoints: server.endpoint, liveness, requestTimeout: "30s" });
+  server.on(putPath, () => server.on("/grpc.health.v1.Health/Check", (call) => call.stream.session?.settings({})));
+  await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown", message: /no data received/ });
+});
+
 test("only a call that is not acknowledged is given up behind a proxy", async () => {
   await using server = await ScriptedServer.start();
   server.on("/grpc.health.v1.Health/Check", (call) => {

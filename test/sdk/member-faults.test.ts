@@ -101,7 +101,7 @@ simulate("calls that an HTTP/2 proxy gives to a hung member end within 4 s", asy
 });
 
 simulate("an HTTP/2 proxy does not shorten the time that a working member has for a call", async (simulation) => {
-  const { endpoint } = simulation.balancer("http2");
+  const { endpoint } = simulation.balancer("http2", followersOf(simulation));
   const client = await simulation.connect({ endpoints: endpoint, followMembership: false });
   await client.kv.put("key", "first");
   const { network } = simulation.world;
