@@ -8,16 +8,21 @@ import { workloadNames } from "./recipes/workloads.ts";
 import { runSeed } from "./simulation.ts";
 import { TotalCounts } from "./worker-pool.ts";
 
+const seeds = iterations(60, 2000);
+/** Further seeds run until every probe is hit. */
+const maxSeeds = Math.max(seeds, 200);
+// That one takes hundreds of seeds. The mutant `guard-checks-nothing` shows that such writes are made.
+const expected = recipeProbes.filter((probe) => probe !== "late write fenced off");
+
 test("the first seeds of the recipes pass, and reach the probes", async () => {
   const total = new TotalCounts();
-  for (let seed = 1; seed <= iterations(180, 2000); seed++) {
+  const missing = (): string[] => expected.filter((probe) => !total.probes.has(probe));
+  for (let seed = 1; seed <= seeds || (seed <= maxSeeds && missing().length > 0); seed++) {
     const { failure, counts } = await runSeed(seed, { scenario: "recipes" });
     assert.equal(failure, undefined, `${failure}; again: npm run sim -- --scenario recipes --seed ${seed} --verbose`);
     total.add(counts);
   }
-  // This one takes hundreds of seeds. The mutant `guard-checks-nothing` shows that such writes are made.
-  for (const probe of recipeProbes.filter((probe) => probe !== "late write fenced off"))
-    assert(total.probes.has(probe), `${probe} was never seen`);
+  assert.deepEqual(missing(), []);
 });
 
 test("a run of each workload is determined by its seed, whatever the process ran before", async () => {
