@@ -83,10 +83,20 @@ export function jsonCodec(schema?: StandardSchema): Codec<unknown> {
       return stringCodec.encode(text);
     },
     decode: (stored) => {
-      const parsed: unknown = JSON.parse(strictDecoder.decode(stored));
+      const parsed = parseJson(strictDecoder.decode(stored));
       return schema === undefined ? parsed : validate(schema, parsed);
     },
   };
+}
+
+/** The errors of `JSON.parse` quote the text, which may be a secret. They are logged, and stored in dead letters. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    const position = / in JSON( at position \d+)/.exec((error as Error).message)?.[1] ?? "";
+    throw new SyntaxError(`invalid JSON${position}`);
+  }
 }
 
 /**

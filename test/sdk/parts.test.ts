@@ -12,6 +12,7 @@ import { toMs } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { Heap } from "../../sdk/internal/heap.ts";
+import { jsonCodec } from "../../sdk/keys/codec.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
 import { nextDueMs } from "../../sdk/lease/keep-alive.ts";
 import { ttlSeconds } from "../../sdk/lease/lease.ts";
@@ -210,4 +211,10 @@ test("a keepalive is due within the last fifth of its interval for any jitter an
     }
   }
   assert(dueTimesMs.size < 10, "leases of one client share their moments");
+});
+
+test("the JSON codec does not quote a value that it cannot parse", () => {
+  const decode = (text: string) => () => jsonCodec().decode(Buffer.from(text));
+  assert.throws(decode("hunter2"), { message: "invalid JSON" });
+  assert.throws(decode('{"a":1 "hunter2"}'), { message: "invalid JSON at position 7" });
 });

@@ -363,7 +363,7 @@ export class ConfigReleases {
    */
   async delete(
     options: CallOptions & {
-      /** Deletes it although instances are running. They warn, and keep their values until they restart. Default: `false`. */
+      /** Deletes it although instances are running. They warn, and keep their last values. Default: `false`. */
       readonly force?: boolean | undefined;
     } = {},
   ): Promise<void> {
