@@ -9,6 +9,7 @@ import { reasonOf } from "../errors.ts";
 import { publishJobEvent } from "../internal/run-monitor.ts";
 import { anySignal, isRetryable, WaitDeadline } from "../internal/waiting.ts";
 import type { QueueContext, Warn } from "./context.ts";
+import { readAbandoned } from "./isolation.ts";
 import { dueImmediately } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
 
@@ -25,7 +26,7 @@ const maxSharedMonitors = 1000;
 
 export interface WaitingItems {
   readonly revision: bigint;
-  /** The earliest of the items that have been available since they were stored. */
+  /** The earliest of the items that have been available since they were stored, or whose worker has crashed. */
   readonly oldest: KeyInfo | undefined;
   /** The earliest due time of the other items, in Unix milliseconds. It may be in the future. */
   readonly dueMs: number;
@@ -48,6 +49,8 @@ export async function readWaitingItems(
     .commit({ signal });
   const available = all.flatMap((_, index) => responses[2 * index]!);
   const dueTimes = all.flatMap((layout, index) => responses[2 * index + 1]!.map(({ key }) => layout.dueMsOf(key)));
+  // Only a worker that asks for an item requeues these, and there may be none.
+  for (const layout of all) available.push(...(await readAbandoned(client, layout, signal)).slice(0, 1));
   let { from } = own.ready;
   for (let reads = 0; reads < maxPriorities && from < own.ready.to; reads++) {
     const [first] = await client.kv.keys({ from, to: own.ready.to }, { limit: 1, signal });

@@ -30,7 +30,8 @@ export interface ConsumerOptions {
   /**
    * Time limit of one call of the handler. When it elapses, `item.signal` aborts with a `TimeoutError`, and the attempt
    * fails once the handler has settled. If it has not after 30 s, the consumer emits a `warning`, fails the attempt and
-   * takes the next item; the handler may then overlap with later ones. Default: no limit, but a `warning` after 5 minutes.
+   * takes the next item; the handler may then overlap with later ones. An asynchronous codec has the same limit, after
+   * which its item counts as undecodable. Default: no limit, but a `warning` after 5 minutes.
    */
   readonly runTimeout?: Duration | undefined;
   /**
@@ -45,7 +46,7 @@ export interface ConsumerOptions {
 export interface ItemSource<T> {
   readonly timing: Timing;
   readonly work: GuardedWork;
-  take(warn: Warn): Promise<QueueItem<T>>;
+  take(warn: Warn, signal: AbortSignal): Promise<QueueItem<T>>;
   monitor(warn: Warn): BacklogMonitor;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
@@ -216,7 +217,7 @@ export class Consumer<T = string>
     for (let attempt = 1; !signal.aborted; ) {
       let item: QueueItem<T>;
       try {
-        item = await this.#source.take(this.#warn);
+        item = await this.#source.take(this.#warn, signal);
         attempt = 1;
       } catch (error) {
         // The consumer or the client was closed.
@@ -241,6 +242,7 @@ export class Consumer<T = string>
   async #handle(item: QueueItem<T>): Promise<void> {
     try {
       await this.#run(item);
+      await item.awaitSettlement();
       if (!item.isSettled && !this.#isInterrupted) await item.done(whileSessionLives);
     } catch (error) {
       if (this.#isInterrupted) return;

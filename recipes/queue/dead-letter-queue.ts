@@ -1,6 +1,7 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
 import { bytesCodec, type CallOptions, type Client, type Codec, InvalidArgumentError, op } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
@@ -97,16 +98,16 @@ export class DeadLetterQueue<T> {
       throw new InvalidArgumentError(`invalid limit: expected a positive integer, got ${limit}`);
     }
     const { client, name, layouts } = this.#context;
-    const letters = await waitForCluster(client, `queue ${name}`, waitOptions, (deadline) =>
-      layouts.run("read", deadline, (selected) =>
+    return waitForCluster(client, `queue ${name}`, waitOptions, async (deadline) => {
+      const letters = await layouts.run("read", deadline, (selected) =>
         retryRead(deadline, (signal) => readDeadLetters(client, selected, limit, signal)),
-      ),
-    );
-    return Promise.all(
-      letters.map(async ({ record: { id, priority, failures }, value, reason }) => {
+      );
+      deadline.onError(new Error("the codec has not finished decoding a dead letter"));
+      const decoding = letters.map(async ({ record: { id, priority, failures }, value, reason }) => {
         return { id, value: await this.#decode(value), priority, failures, reason };
-      }),
-    );
+      });
+      return raceAbort(Promise.all(decoding), deadline.signal);
+    });
   }
 
   /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */

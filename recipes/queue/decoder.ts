@@ -2,16 +2,26 @@
 // item to other consumers for a while. That uses no attempts: they last for seconds, and a deploy takes minutes.
 
 import { type Codec, CodecError } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
+import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
+import { isPromiseLike } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
-import type { WaitDeadline } from "../internal/waiting.ts";
+import { RunMonitor } from "../internal/run-monitor.ts";
+import { pendingWriteError, type WaitDeadline } from "../internal/waiting.ts";
 import type { QueueContext, Warn } from "./context.ts";
-import { type Claim, QueueItem } from "./item.ts";
+import { type Claim, QueueItem, whileSessionLives } from "./item.ts";
 
 /** Bounds of the delay before the next delivery, which is half the time since the first failure. */
 const retryDelay = { minMs: 1000, maxMs: 60_000 } as const;
 /** Minimum interval between the warnings about postponed items, of which a deploy can produce thousands. */
 const warningIntervalMs = 60_000;
+
+/** The call for which an item is decoded. */
+export interface DecodeCall {
+  readonly deadline: WaitDeadline;
+  readonly warn: Warn;
+  /** A consumer's `runTimeout`, which also limits an asynchronous codec, or `Infinity`. */
+  readonly runTimeoutMs: number;
+}
 
 export class Decoder<T> {
   readonly #context: QueueContext;
@@ -26,13 +36,44 @@ export class Decoder<T> {
   }
 
   /** Returns `undefined` if the item cannot be decoded. It is then postponed or dead-lettered. */
-  async decode(claim: Claim, deadline: WaitDeadline, warn: Warn): Promise<QueueItem<T> | undefined> {
+  async decode(claim: Claim, call: DecodeCall): Promise<QueueItem<T> | undefined> {
+    const { deadline, warn } = call;
     try {
-      return new QueueItem(this.#context, claim, await this.#codec.decode(claim.value));
+      const decoded = this.#codec.decode(claim.value);
+      const value = isPromiseLike(decoded) ? await this.#awaitCodec(claim, decoded, call) : decoded;
+      return new QueueItem(this.#context, claim, value);
     } catch (error) {
+      if (deadline.cleanupSignal.aborted) {
+        this.#release(claim, warn);
+        throw pendingWriteError(deadline.error);
+      }
       await raceAbort(this.#reject(claim, error, warn), deadline.cleanupSignal);
       return undefined;
     }
+  }
+
+  /** The codec may use the cleanup time of the call, so that `timeout: 0` still returns an available item. */
+  async #awaitCodec(claim: Claim, decoded: PromiseLike<T>, { deadline, warn, runTimeoutMs }: DecodeCall): Promise<T> {
+    const { client, name } = this.#context;
+    const timedOut = createDeferred<never>();
+    using _monitor = new RunMonitor({
+      clock: client.clock,
+      kind: "queue",
+      name,
+      subject: `the decoding of item ${claim.record.id} of queue ${name}`,
+      timeoutMs: runTimeoutMs,
+      abort: timedOut.reject,
+      warn: (warning) => warn(warning, warning.message),
+    });
+    return await raceAbort(Promise.race([decoded, timedOut.promise]), deadline.cleanupSignal);
+  }
+
+  /** Releases an item whose caller has left. At the head of the queue, it would hold up every later call too. */
+  #release(claim: Claim, warn: Warn): void {
+    const item = new QueueItem(this.#context, claim, undefined);
+    const text = `failed to decode item ${item.id} of queue ${this.#context.name} before the call ended; releasing it`;
+    warn(new CodecError(text), text);
+    void item.requeue(() => item.release(whileSessionLives), warn);
   }
 
   #reject(claim: Claim, error: unknown, warn: Warn): Promise<void> {

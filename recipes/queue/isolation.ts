@@ -48,24 +48,29 @@ export class SuspectSlot {
   }
 }
 
-/** Requeues the claimed items whose claim has expired, or dead-letters them. Idempotent. */
-export async function requeueAbandoned(
-  { client, maxAttempts }: QueueContext,
-  layout: QueueLayout,
-  signal: AbortSignal,
-): Promise<void> {
+/** Returns the claimed items whose claim has expired, without their values, in the order in which they were claimed. */
+export async function readAbandoned(client: Client, layout: QueueLayout, signal: AbortSignal | undefined) {
   const { claimed, claims } = layout;
   const read = client
     .txn()
     .then(op.keys({ prefix: claimed }, { sort: { by: "createRevision" } }), op.keys({ prefix: claims }));
   const [items = [], owners = []] = (await read.commit({ signal })).responses;
   const owned = new Set(owners.map(({ key }) => key.slice(claims.length)));
-  const abandoned = items.flatMap((info) => {
+  return items.flatMap((info) => {
     const text = info.key.slice(claimed.length);
     const record = layout.recordOf(info);
     if (owned.has(text) || record === undefined) return [];
-    return [{ key: info.key, modRevision: info.modRevision, text, record }];
+    return [{ ...info, text, record }];
   });
+}
+
+/** Requeues the claimed items whose claim has expired, or dead-letters them. Idempotent. */
+export async function requeueAbandoned(
+  { client, maxAttempts }: QueueContext,
+  layout: QueueLayout,
+  signal: AbortSignal,
+): Promise<void> {
+  const abandoned = await readAbandoned(client, layout, signal);
   const maxFailures = abandoned.length === 1 ? maxAttempts : maxAttempts + maxExtraDeliveries;
   // Suspects are moved first. Otherwise a concurrent sweep could find one without the items that crashed with it.
   abandoned.sort((a, b) => Number(b.record.isSuspect) - Number(a.record.isSuspect));
@@ -79,7 +84,7 @@ export async function requeueAbandoned(
     const next = isDeadLetter ? layout.deadLetterKey(failed) : layout.delayedKey(dueImmediately, failed);
     await client
       .txn()
-      .if(compare(claims + text).missing(), compare(key).modRevision("==", modRevision))
+      .if(compare(layout.claims + text).missing(), compare(key).modRevision("==", modRevision))
       .then(
         op.delete(key),
         ...layout.store(next, failed, item.value),

@@ -74,8 +74,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
   readonly #claim: Claim;
   #signal: DeadlineSignal | undefined;
   #isSettled = false;
-  /** The settlement in flight. Never rejects. */
-  #settling: Promise<void> | undefined;
+  /** The settlement in flight. Never rejects, but resolves with the error if it fails. */
+  #settling: Promise<{ readonly error: unknown } | undefined> | undefined;
   /** The settlements that were sent without a response. */
   readonly #unconfirmed = new Set<Settlement>();
 
@@ -230,11 +230,19 @@ export class QueueItem<T = string> implements AsyncDisposable {
     });
   }
 
+  /** @internal Waits for a settlement that a handler has not awaited. Rejects if it fails and leaves the item claimed. */
+  async awaitSettlement(): Promise<void> {
+    const failure = await this.#settling;
+    if (failure !== undefined && !this.#isSettled) throw failure.error;
+  }
+
   /**
    * @internal Repeats `settle` until the item is settled or `signal` aborts. Even permanent errors, such as a full store,
    * are retried, because the item would otherwise stay claimed as long as the session lives.
    */
   async requeue(settle: () => Promise<void>, warn: Warn, signal?: AbortSignal): Promise<void> {
+    // The item counts as settled while a settlement is in flight, but that one may still fail.
+    if (this.#settling !== undefined) await this.#settling;
     for (let attempt = 1; !this.#isSettled; attempt++) {
       try {
         await settle();
@@ -312,9 +320,15 @@ export class QueueItem<T = string> implements AsyncDisposable {
       end();
     };
     this.#settling = settling.then(
-      () => onEnd(true),
-      // Unless the claim was lost, the item is still ours and can be settled again.
-      (error) => onEnd(error instanceof OwnershipLostError || session.lost !== undefined),
+      () => {
+        onEnd(true);
+        return undefined;
+      },
+      (error) => {
+        // Unless the claim was lost, the item is still ours and can be settled again.
+        onEnd(error instanceof OwnershipLostError || session.lost !== undefined);
+        return { error };
+      },
     );
     await settling;
   }

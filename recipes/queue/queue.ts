@@ -240,7 +240,7 @@ export class Queue<T = string> {
    */
   take(options: CallOptions = {}): Promise<QueueItem<T>> {
     BacklogMonitor.shared(this.#context, warnProcess).checkIfDue();
-    return this.#take(this.#fetcher, options, warnProcess);
+    return this.#take(this.#fetcher, options, warnProcess, Number.POSITIVE_INFINITY);
   }
 
   /**
@@ -253,7 +253,7 @@ export class Queue<T = string> {
     const source = {
       timing: this.#context.client,
       work: this.#context.client.work,
-      take: (warn: Warn) => this.#take(fetcher, {}, warn),
+      take: (warn: Warn, signal: AbortSignal) => this.#take(fetcher, { signal }, warn, runTimeoutMs),
       monitor: (warn: Warn) => new BacklogMonitor(this.#context, warn),
       close: () => fetcher.close(),
     };
@@ -291,10 +291,10 @@ export class Queue<T = string> {
     );
   }
 
-  #take(fetcher: Fetcher, options: CallOptions, warn: Warn): Promise<QueueItem<T>> {
+  #take(fetcher: Fetcher, options: CallOptions, warn: Warn, runTimeoutMs: number): Promise<QueueItem<T>> {
     const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
       for (;;) {
-        const item = await this.#decoder.decode(await fetcher.take(deadline), deadline, warn);
+        const item = await this.#decoder.decode(await fetcher.take(deadline), { deadline, warn, runTimeoutMs });
         if (item !== undefined) return item;
       }
     };

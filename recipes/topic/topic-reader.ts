@@ -18,6 +18,7 @@ import {
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import { isPromiseLike } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
@@ -258,8 +259,11 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       this.#returned = cursor;
       if (kv === undefined) continue;
       try {
-        return { done: false, value: { position: kv.createRevision, value: await this.#codec.decode(kv.value) } };
+        const position = kv.createRevision;
+        const value = await this.#awaitCallback(`the decoding of message ${position}`, this.#codec.decode(kv.value));
+        return { done: false, value: { position, value } };
       } catch (error) {
+        this.#ending.signal.throwIfAborted();
         this.#hold(before, publishedMsOf(kv.key));
         this.#reportInvalid(error, kv.createRevision);
       }
@@ -269,20 +273,34 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   #monitorProcessing(position: bigint): void {
     this.#monitor?.[Symbol.dispose]();
     if (this.#ending.signal.aborted) return;
-    this.#monitor = new RunMonitor({
+    this.#monitor = this.#createMonitor(
+      `the processing of message ${position}`,
+      "request the next one, or close the reader",
+    );
+  }
+
+  /** Waits for the result of the application's callback, unless the reader is closed first, and reports a hang. */
+  async #awaitCallback<R>(subject: string, result: R | PromiseLike<R>): Promise<R> {
+    if (!isPromiseLike(result)) return result;
+    using _monitor = this.#createMonitor(subject, "give the callback a time limit");
+    return await raceAbort(Promise.resolve(result), this.#ending.signal);
+  }
+
+  #createMonitor(subject: string, remedy: string): RunMonitor {
+    return new RunMonitor({
       clock: this.#client.clock,
       kind: "topic",
       name: this.#name,
-      subject: `the processing of message ${position} of topic ${this.#name}`,
+      subject: `${subject} of topic ${this.#name}`,
       timeoutMs: Number.POSITIVE_INFINITY,
-      remedy: "Later messages may expire meanwhile; request the next one, or close the reader",
+      remedy: `Later messages may expire meanwhile; ${remedy}`,
       warn: ({ message }) => warn(message),
     });
   }
 
   async #reportMissed(count: number): Promise<void> {
     const { onMissed, name } = this.#options;
-    if (onMissed !== undefined) return void (await onMissed(count));
+    if (onMissed !== undefined) return void (await this.#awaitCallback("onMissed", onMissed(count)));
     const reader = name === undefined ? "a reader" : `reader ${name}`;
     warn(
       `${reader} of topic ${this.#name} missed ${count} expired message(s); increase the retention, or handle onMissed`,

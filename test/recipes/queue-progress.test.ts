@@ -6,7 +6,7 @@ import { mock } from "node:test";
 import { z } from "zod";
 import { Queue, type QueueItem, Topic } from "../../recipes/index.ts";
 import { listen } from "../../recipes/telemetry/listen.ts";
-import { type Client, jsonCodec, type QuorateError } from "../../sdk/index.ts";
+import { type Client, compare, jsonCodec, type QuorateError, stringCodec } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers, crash, emptyCounts } from "./queue-support.ts";
@@ -15,6 +15,15 @@ const minuteMs = 60_000;
 const named = (prefix: string, length: number): string[] => Array.from({ length }, (_, index) => `${prefix}${index}`);
 const oldCodec = jsonCodec(z.enum(["mail"]));
 const newCodec = jsonCodec(z.enum(["mail", "sms"]));
+const never = (): Promise<never> => new Promise(() => undefined);
+/** Decodes asynchronously, like a codec that calls a key service, and never finishes with the value `hangs`. */
+const hangingCodec = {
+  ...stringCodec,
+  decode: async (bytes: Uint8Array): Promise<string> => {
+    const value = await stringCodec.decode(bytes);
+    return value === "hangs" ? never() : value;
+  },
+};
 
 /** Advances the monotonic time of one client, which is cheaper than simulating a long period. */
 function skipTime({ clock }: Client, ms: number): void {
@@ -223,7 +232,7 @@ simulate("a handler that ignores its signal is reported before the consumer move
   await assert.rejects(items[0]!.done(), /already settled/);
 });
 
-simulate("without any option, a hung handler and items that wait for long are reported", async (world) => {
+simulate("without any option, hung callbacks and items that wait for long are reported", async (world) => {
   const client = await world.connect();
   const hung = new Queue(client, "hung");
   await hung.addAll(["hangs", "waits"]);
@@ -248,20 +257,79 @@ simulate("without any option, a hung handler and items that wait for long are re
   await Promise.all([topic.publish("a"), new Topic(client, "closed").publish("a")]);
   await Promise.all([stopped.next(), closed.next()]);
   await closed.close();
+  const codec = new Queue(client, "codec", { codec: hangingCodec });
+  await codec.add("hangs");
+  codec.consume(() => undefined);
+  await new Queue(client, "orphaned").add("a");
+  await crash(client, "orphaned", 1);
+  const decoded = new Topic(client, "decoded", { codec: hangingCodec });
+  await decoded.publish("hangs");
+  const missed = new Topic(client, "missed", { retention: "10s" });
+  await missed.read({ name: "away" }).ready;
+  await missed.publish("expires");
+  await sleep(20_000);
+  const readers = [decoded.read({ name: "stuck", from: "oldest" }), missed.read({ name: "away", onMissed: never })];
+  const results = Promise.all(readers.map((reader) => reader.next()));
   const events = new Set<string>();
   const stop = listen({ job: ({ name, event }) => events.add(`${name} ${event}`) });
   for (let minute = 0; minute < 8; minute++) {
     for (const name of ["healthy", "starved", "unattended"]) await new Queue(client, name).add("more");
-    await new Queue(client, "overdue").add("later", { delay: "1h" });
+    for (const name of ["orphaned", "overdue"]) await new Queue(client, name).add("later", { delay: "1h" });
     await sleep(minuteMs + 1000);
   }
   stop();
-  const waiting = ["hung", "overdue", "starved", "unattended"];
+  const waiting = ["hung", "orphaned", "overdue", "starved", "unattended"];
+  const slow = ["hung", "taken", "topic", "codec", "decoded", "missed"];
   assert.deepEqual(
     [...events].sort(),
-    ["hung slow", "taken slow", "topic slow", ...waiting.map((name) => `${name} waiting`)].sort(),
+    [...slow.map((name) => `${name} slow`), ...waiting.map((name) => `${name} waiting`)].sort(),
   );
   const warned = world.warnings.flatMap((text) => /an item of queue (\w+) has waited/.exec(text)?.[1] ?? []);
   assert.deepEqual([...new Set(warned)].sort(), waiting);
   assert(world.warnings.some((text) => /of queue hung is still running after 300 s/.test(text)));
+
+  // Closing ends a hung `next()`, and does not acknowledge its message.
+  for (const reader of readers) await reader.close();
+  assert((await results).every(({ done }) => done));
+  const { value } = await new Topic(client, "decoded").read({ name: "stuck" }).next({ timeout: "1s" });
+  assert.equal(value?.value, "hangs");
+});
+
+simulate("runTimeout also limits a consumer's codec", async (world) => {
+  const queue = new Queue(await world.connect(), "jobs", { codec: hangingCodec, decodeTimeout: "5s" });
+  await queue.addAll(["hangs", "next"]);
+  const seen: string[] = [];
+  queue.consume(({ value }) => seen.push(value), { runTimeout: "2s" });
+  await sleep(15_000);
+  assert.deepEqual(seen, ["next"]);
+  assert.match(world.warnings[0] ?? "", /failed to decode item .* exceeded its runTimeout/);
+  assert.deepEqual(await queue.inspect(), { ...emptyCounts, deadLetters: 1 });
+  await assert.rejects(queue.deadLetters.list({ timeout: "1s" }), { code: "TIMEOUT" });
+});
+
+simulate("a codec that hangs does not outlast take() or close(), and its item is released", async (world) => {
+  const queue = new Queue(await world.connect(), "jobs", { codec: hangingCodec });
+  await queue.addAll(["hangs", "next"]);
+  await assert.rejects(queue.take({ timeout: "1s" }), { code: "TIMEOUT" });
+  const next = await queue.take({ timeout: 0 });
+  assert.equal(next.value, "next");
+  await next.done();
+  const consumer = queue.consume(() => undefined);
+  await waitFor("the item is claimed again", async () => (await queue.inspect()).claimed === 1);
+  await consumer.close();
+  await sleep(500);
+  assert.deepEqual(await queue.inspect(), { ...emptyCounts, delayed: 1 });
+});
+
+simulate("an item is failed if a settlement that its handler has not awaited is rejected", async (world) => {
+  const client = await world.connect();
+  const queue = new Queue(client, "jobs", { retry: { maxAttempts: 1 } });
+  await queue.addAll(["throws", "returns"]);
+  const conflicting = client.txn().if(compare("absent").version(">", 0n));
+  queue.consume(async (item) => {
+    if (item.value === "throws") await Promise.all([item.done(conflicting), Promise.reject(new Error("no mail"))]);
+    else item.done(conflicting).catch(() => undefined);
+  });
+  await sleep(2000);
+  assert.deepEqual(await queue.inspect(), { ...emptyCounts, deadLetters: 2 });
 });

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { Queue } from "../../../../recipes/index.ts";
 import { runDoctor } from "../../../../server/tools/diagnostics/index.ts";
+import { crash } from "../../../recipes/queue-support.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { eachServer } from "./each-server.ts";
 
@@ -39,16 +40,19 @@ eachServer((world) => {
     await failing.add("a");
     await (await failing.take()).fail("no");
     await new Queue(client, "ready").add("a");
+    await new Queue(client, "stranded").add("a");
+    await crash(client, "stranded", 1);
     const laterMs = Date.now() + 10 * 60_000;
     t.mock.method(doctor.clock, "wallMs", () => laterMs);
     // etcd does not record the age of a ready item.
-    const ready = world.name === "etcd" ? "ready queue.idle" : "ready queue.waiting";
+    const waiting = world.name === "etcd" ? "queue.idle" : "queue.waiting";
     assert.deepEqual(await diagnose(), [
       "due queue.waiting",
       "failing queue.deadLetters",
       "hung queue.slow",
       "overrun queue.slow",
-      ready,
+      `ready ${waiting}`,
+      `stranded ${waiting}`,
     ]);
   });
 });
