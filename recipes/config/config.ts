@@ -19,7 +19,7 @@ import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, toQuorateError } from "../errors.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { isRetryable, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
+import { cleanupTimeoutMs, isRetryable, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { groupSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigFallback, ConfigOptions, ConfigRejection } from "./config-options.ts";
@@ -107,6 +107,8 @@ export class Config<T>
   #rejection: ConfigRejection | undefined;
   #isClosed = false;
   #closing: Promise<void> | undefined;
+  /** Aborted when `close` stops waiting for the schema or `apply`. */
+  readonly #abandoning = new AbortController();
   /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
   /** One promise per source. Each resolves once its source has reported the latest outcome to the cluster. */
@@ -215,7 +217,7 @@ export class Config<T>
     }
   }
 
-  /** Stops watching for changes. `current` keeps its value. Idempotent. */
+  /** Stops watching for changes, and waits up to 3 s for a pending `apply`. `current` keeps its value. Idempotent. */
   close(): Promise<void> {
     return this.#close(undefined);
   }
@@ -246,7 +248,15 @@ export class Config<T>
   }
 
   async #closeFeeds(error: QuorateError | undefined): Promise<void> {
-    await Promise.all([...this.#feeds.values()].map((feed) => feed.close()));
+    // The feeds wait for the update in progress, whose callback may hang or may itself be waiting for `close`.
+    const abandon = (): void =>
+      this.#abandoning.abort(new ClosedError("failed to apply the configuration: it was closed"));
+    const timer = this.#timing.clock.setTimer(cleanupTimeoutMs, abandon, { ref: true });
+    try {
+      await Promise.all([...this.#feeds.values()].map((feed) => feed.close()));
+    } finally {
+      timer.cancel();
+    }
     safeEmit(() => this.emit("close", error));
   }
 
@@ -425,7 +435,12 @@ export class Config<T>
       const names = slots.map(({ source }) => source.name).join(", ");
       return new Promise<void>((resolve, reject) => {
         const onStates = async (states: readonly ConfigSourceState[]): Promise<void> => {
-          await this.#enqueue(() => this.#consider(new Map(slots.map((slot, at) => [slot, states[at]!]))));
+          try {
+            await this.#enqueue(() => this.#consider(new Map(slots.map((slot, at) => [slot, states[at]!]))));
+          } catch (error) {
+            if (!this.#abandoning.signal.aborted) throw error;
+            this.#warn("closed the configuration although its schema or `apply` callback is still running");
+          }
           for (const slot of slots) slot.lastError = undefined;
           this.#updateState();
           resolve();
@@ -550,6 +565,7 @@ export class Config<T>
       if (previous === undefined || differences.length > 0)
         await this.#monitor("the `apply` callback", () => this.#options.apply?.(next));
     } catch (error) {
+      this.#abandoning.signal.throwIfAborted();
       // The error is not kept as the cause, because its message may contain a secret.
       const trees = states.map((state) => state?.tree);
       return ConfigError.of([{ path: "", message: this.#redact(reasonOf(error), next, ...trees) }]);
@@ -566,7 +582,7 @@ export class Config<T>
     return undefined;
   }
 
-  /** Warns while a callback of the application does not settle. Abandoning it would let two calls overlap. */
+  /** Warns while a callback of the application does not settle. Abandoning it before `close` would let two calls overlap. */
   async #monitor<R>(callback: string, run: () => R | Promise<R>): Promise<R> {
     using _monitor = new RunMonitor({
       clock: this.#timing.clock,
@@ -581,7 +597,7 @@ export class Config<T>
         safeEmit(() => this.emit("warning", warning));
       },
     });
-    return await run();
+    return await raceAbort(Promise.resolve(run()), this.#abandoning.signal);
   }
 
   /** Records which state of each source `current` was built from. */

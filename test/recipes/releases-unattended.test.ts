@@ -151,6 +151,22 @@ simulate("instances and publishers agree on the release after a failure key is d
   assert.deepEqual([b.seen, (await shop.get())?.version], [[1, 2, 1, 2], 2]);
 });
 
+simulate("close does not wait for an apply callback that hangs", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, name);
+  const hang = createDeferred<void>();
+  const apply = ({ n }: ConfigTree) => (n === 1 ? hang.promise : undefined);
+  const sources = [releaseSource(client, name)];
+  const config = await loadConfig({ schema: schemaFor("a"), sources, apply, logger: silent });
+  await shop.publish({ n: 1 });
+  await sleep(1000);
+  assert.equal(await Promise.race([config.close(), sleep(10_000).then(() => "pending")]), undefined);
+  hang.resolve();
+  await sleep(1000);
+  const { stable, instances } = await shop.status();
+  assert.deepEqual([config.current, stable?.version, instances], [{}, 1, []]);
+});
+
 simulate("an apply callback that hangs is reported", async ({ connect }) => {
   const client = await connect();
   const hang = createDeferred<void>();
