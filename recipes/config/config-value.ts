@@ -17,6 +17,7 @@ import {
   describeEnvFile,
   describeJsonError,
   describeYamlError,
+  describeYamlMistake,
   lineAt,
 } from "./document-errors.ts";
 
@@ -77,6 +78,8 @@ export function parseValue(text: string): unknown {
 interface Readings {
   readonly typed: unknown;
   readonly literal: unknown;
+  /** Describes valid syntax that is probably not meant as such. */
+  readonly mistake?: string | undefined;
 }
 
 /** An unquoted scalar. */
@@ -86,15 +89,20 @@ interface Scalar {
   readonly value: unknown;
 }
 
-async function readDocument(source: string): Promise<{ readonly tree: ConfigTree; readonly scalars: Scalar[] }> {
+interface ReadDocument extends Pick<Readings, "mistake"> {
+  readonly tree: ConfigTree;
+  readonly scalars: readonly Scalar[];
+}
+
+async function readDocument(source: string): Promise<ReadDocument> {
   // Strip the byte order mark that some editors write.
   const text = source.replace(/^\uFEFF/, "");
   // Malformed JSON is often valid YAML with another meaning, so it is never parsed as YAML.
-  const { typed, literal } = isJsonLike(text) ? readJson(text) : await readYaml(text);
+  const { typed, literal, mistake } = isJsonLike(text) ? readJson(text) : await readYaml(text);
   if (!isTree(typed)) throw invalidDocument(describeEnvFile(text) ?? "the document has no keys at its top level");
   const paths = findPaths(literal, (inner, path) => typeof inner === "string" && inner !== valueAt(typed, path));
   const scalars = paths.map((path) => ({ path, text: valueAt(literal, path) as string, value: valueAt(typed, path) }));
-  return { tree: typed, scalars };
+  return { tree: typed, scalars, mistake };
 }
 
 /** Whether the text starts with a brace, possibly after comments in the style of JavaScript. */
@@ -122,6 +130,13 @@ async function readYaml(text: string): Promise<Readings> {
   const [error] = [...document.errors, ...document.warnings];
   if (error !== undefined)
     throw invalidDocument(describeEnvFile(text) ?? describeYamlError(text, error.pos[0], error.code));
+  let mistake: string | undefined;
+  const isInBraces = yaml.isMap(document.contents) && document.contents.flow === true;
+  yaml.visit(document, {
+    Scalar(role, node) {
+      mistake ??= describeYamlMistake(text, node, isInBraces && role === "key");
+    },
+  });
   // Editing the nodes, instead of the result, also covers aliases and merged mappings.
   const withTexts = (isReplaced: (source: string) => boolean): unknown => {
     yaml.visit(document, {
@@ -136,7 +151,7 @@ async function readYaml(text: string): Promise<Readings> {
     const typed = withTexts((source) => /^[+-]?\d+$/.test(source) && isOutOfRange(source.replace("+", "")));
     // An alias can refer to its own ancestor.
     JSON.stringify(typed);
-    return { typed, literal: withTexts(() => true) };
+    return { typed, literal: withTexts(() => true), mistake };
   } catch (cause) {
     if (!/alias|circular/i.test(reasonOf(cause)))
       throw invalidDocument("a merge key (<<) or a tag has an invalid value");
@@ -184,7 +199,8 @@ export async function parseConfigDocument(text: string): Promise<ConfigTree> {
   // YAML would read the line `A=b: c` as the key `A=b`.
   const envFile = describeEnvFile(text);
   if (envFile !== undefined) throw invalidDocument(envFile);
-  const { tree, scalars } = await readDocument(text);
+  const { tree, scalars, mistake } = await readDocument(text);
+  if (mistake !== undefined) throw invalidDocument(mistake);
   const duplicate = isJsonLike(text) ? describeDuplicateKey(text) : undefined;
   if (duplicate !== undefined) throw invalidDocument(duplicate);
   const issues = scalars.filter(isLossy).map(({ path, value }) => {

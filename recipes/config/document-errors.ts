@@ -73,3 +73,25 @@ const yamlReasons: { readonly [code: string]: string } = {
 /** Describes an error of the `yaml` package by its code, such as `BAD_INDENT`. */
 export const describeYamlError = (text: string, offset: number, code: string): string =>
   `line ${lineAt(text, offset)}: ${yamlReasons[code] ?? `invalid YAML (${code.toLowerCase().replaceAll("_", " ")})`}`;
+
+/** A node of the `yaml` package. */
+interface YamlScalar {
+  readonly type?: string;
+  readonly source?: string;
+  readonly anchor?: string;
+  readonly range?: readonly number[] | null;
+}
+
+/** Describes a scalar of valid YAML that has lost its text to an anchor or a comment, or that is a comment of JSON. */
+export function describeYamlMistake(text: string, scalar: YamlScalar, isKeyInBraces: boolean): string | undefined {
+  const { type, source = "", anchor, range } = scalar;
+  if (type !== "PLAIN") return undefined;
+  const offset = range?.[0] ?? 0;
+  const at = (reason: string): string => `line ${lineAt(text, offset)}: ${reason}`;
+  if (isKeyInBraces && /^\/[/*]/.test(source)) return at("JSON has no comments; remove them, or quote the key");
+  if (source !== "") return undefined;
+  const emptyValue = (start: string): string =>
+    at(`the value would be read as null; quote a value that starts with ${start}, or write null`);
+  if (anchor !== undefined) return emptyValue("&");
+  return /^#\S/.test(text.slice(offset, offset + 2)) ? emptyValue("#") : undefined;
+}

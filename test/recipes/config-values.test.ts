@@ -85,6 +85,8 @@ test("a document to publish is rejected if a value would lose its text", async (
     "007": { id, "1.10": id },
     rest: [1.5, -3, "1.10", 1.1, null, true],
   });
+  const comments = "a: # unset\nb: #section\n  c: [/*, //host]\nd: &d\n  e:\n#f: 1\n";
+  assert.deepEqual(await parseConfigDocument(comments), { a: null, b: { c: ["/*", "//host"] }, d: { e: null } });
   assert.deepEqual(await parseConfigDocument(`{"a": [1.0, 1e-07, 2.5E10, ${id}]}`), { a: [1, 1e-7, 2.5e10, id] });
 });
 
@@ -101,6 +103,10 @@ test("a malformed document is rejected with the line and the reason, and is not 
     ["a: hunter2\na: 2", /line 2: duplicate key/],
     ["a: 1\nb: *hunter2", /line 2: invalid alias/],
     ["a: 1\nb: !hunter2", /line 2: unknown tag/],
+    ["a: 1\nb: &hunter2", /line 2: .*starts with &/],
+    ["a: 1\nb: #hunter2", /line 2: .*starts with #/],
+    ["a:\n  - #hunter2\n  - 1", /line 2: .*starts with #/],
+    ['# header\n{"a": 1,\n// hunter2\n"b": 2}', /line 3: JSON has no comments/],
   ] as const) {
     const error = await rejection(parseConfigDocument(text));
     assert.match(error.message, expected);
