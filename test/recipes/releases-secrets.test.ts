@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { z } from "zod";
+import { ReleaseKeys } from "../../recipes/config/releases/release-layout.ts";
 import { ConfigReleases, type ConfigTree, generateEncryptionKey } from "../../recipes/index.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { assertFails, schemaFor, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
@@ -67,6 +68,27 @@ eachTarget((world) => {
     await shop.publish({ db }, { restoreSecrets: secrets });
   });
 
+  test("a stale file does not bring back a secret that was removed or renamed", async () => {
+    const { shop } = await setUp();
+    const expected = /db.password: the secret had this value in version \d+, and has been removed/;
+    const assertStale = () => assertFails(shop.publish({ db }), "CONFIG_INVALID", expected);
+    await shop.publish({ n: 1 });
+    for (const _ of [1, 2]) {
+      await shop.publish({ db }, { secrets });
+      await shop.rollback();
+    }
+    await shop.publish({ db });
+    await shop.unset(["db"]);
+    await assertStale();
+    await shop.rollback({ keepSecrets: ["*"] });
+    await assertStale();
+    await shop.publish({ db }, { restoreSecrets: secrets });
+    await shop.publish({ login: db.password }, { secrets: ["login"] });
+    await shop.publish({ db });
+    await shop.publish({ login: "hunter2/second" });
+    await assertStale();
+  });
+
   test("a rollback does not let a stale file bring back an old password", async () => {
     const { client, encryptionKeys, name, shop } = await setUp();
     await using _a = await startInstance(client, name, "a", { encryptionKeys });
@@ -111,14 +133,42 @@ eachTarget((world) => {
     assert.match((await shop.promote()).warnings?.[0]?.message ?? "", /is not rolled back if an instance rejects it/);
   });
 
+  test("an application cannot bring back a secret that was replaced without wait", async () => {
+    const { client, encryptionKeys, name, shop } = await setUp();
+    const passwordAfterFailureOf = async (version: number): Promise<unknown> => {
+      await client.kv.put(new ReleaseKeys(name).failure(version), "a failed");
+      return (await shop.get({ secretFormat: "decrypted" }))?.values["password"];
+    };
+    await shop.publish({ password: "first" }, { secrets: ["password"] });
+    await using _a = await startInstance(client, name, "a", { encryptionKeys });
+    const published = await shop.publish({ password: "second" });
+    assert.equal(await passwordAfterFailureOf(2), "second");
+    await shop.publish(
+      { password: "third" },
+      { canary: { percent: 100 }, bakeTime: 0, wait: true, autoPromote: false },
+    );
+    const promoted = await shop.promote();
+    assert.equal(await passwordAfterFailureOf(3), "third");
+    for (const { warnings } of [published, promoted]) assert.match(JSON.stringify(warnings), /is not rolled back/);
+
+    const interruption = new AbortController();
+    const interrupted = { wait: true, bakeTime: "1m", signal: interruption.signal } as const;
+    await assert.rejects(
+      shop.publish({ password: "fourth" }, { ...interrupted, onProgress: () => interruption.abort() }),
+    );
+    assert.equal(await passwordAfterFailureOf(4), "third");
+    assert.match((await shop.status()).summary, /the secret password is live again/);
+    await shop.publish({ password: "***", n: 1 });
+    assert.equal(await passwordAfterFailureOf(5), "third");
+    assert.equal((await shop.get())?.version, 3);
+  });
+
   test("an automatic return to earlier values names the old secrets that it makes live", async () => {
     const { client, encryptionKeys, name, shop } = await setUp();
     await shop.publish({ db }, { secrets });
     await using _a = await startInstance(client, name, "a", { encryptionKeys });
     const [next, expected] = [{ db: { password: "hunter2/second" } }, /the secret db.password is live again/];
     assert.match((await shop.publish({ ...next, breaks: "a" }, { wait: true })).reason!, expected);
-    await shop.publish({ ...next, breaks: "a" });
-    await waitForStatus(shop, ({ summary }) => expected.test(summary));
     await shop.publish({ ...next, breaks: "b" }, { wait: true });
     const warnings: string[] = [];
     const logger = { ...silent, warn: (_: object, message: string) => void warnings.push(message) };

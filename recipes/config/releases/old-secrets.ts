@@ -15,7 +15,7 @@ import {
 } from "../config-tree.ts";
 import { firstVersionOf } from "./known-secrets.ts";
 import type { KnownSecret, SecretRecord } from "./release-layout.ts";
-import { isEncrypted, type Keyring, unmask } from "./release-secrets.ts";
+import { encryptedPaths, isEncrypted, type Keyring, unmask } from "./release-secrets.ts";
 import type { RollbackOptions } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
 
@@ -70,7 +70,7 @@ const undecided =
   "the secret has changed since that version; add its path to `keepSecrets` (--keep-secrets) to keep the present " +
   "value, or to `restoreSecrets` (--restore-secrets) to make the old one live again";
 
-/** Finds the secrets that new values would set back to what a later release has replaced, as a stale file does. */
+/** Finds the secrets that new values would bring back after a later release has replaced or removed them, as a stale file does. */
 export async function findStaleSecrets(
   { keyring, snapshot }: DraftContext,
   plain: ConfigTree,
@@ -81,21 +81,29 @@ export async function findStaleSecrets(
   const restored = new PathPatterns(restoreSecrets);
   const problems: SourceProblem[] = [];
   const paths = new Map(snapshot.secrets.secrets.map(({ path }) => [pathId(path), path]));
+  const liveSecrets = encryptedPaths(stable?.values).map((path) => valueAt(now, path));
   for (const path of paths.values()) {
     const [given, present] = [valueAt(plain, path), valueAt(now, path)];
-    if (restored.has(path) || given === undefined || present === undefined || isDeepStrictEqual(given, present))
+    // A secret that was only renamed is still live.
+    const liveValues = present === undefined ? liveSecrets : [present];
+    if (restored.has(path) || given === undefined || liveValues.some((live) => isDeepStrictEqual(given, live)))
       continue;
     const uses = await usesOf(keyring, snapshot.secrets, path, given);
     if (uses.length === 0) continue;
     const { version } = uses[0]!;
-    const presentSince = firstUseOf(await usesOf(keyring, snapshot.secrets, path, present));
     // The secret of a release that was just rolled back is newer than the stable one, and the next attempt repeats it.
-    if (version > (stable?.previous ?? 0) && firstUseOf(uses) > presentSince) continue;
-    const remedy = `write "${masked}" to keep the present value, or add the path to \`restoreSecrets\` (--restore-secrets)`;
-    problems.push({
-      path,
-      message: `the secret had this value in version ${version}, and has changed since; ${remedy}`,
-    });
+    if (present === undefined) {
+      if (firstVersionOf(uses[0]!) > (stable?.restores ?? stable?.version ?? 0)) continue;
+    } else {
+      const presentSince = firstUseOf(await usesOf(keyring, snapshot.secrets, path, present));
+      if (version > (stable?.previous ?? 0) && firstUseOf(uses) > presentSince) continue;
+    }
+    const [fate, remedy] =
+      present === undefined
+        ? ["been removed", "leave it out"]
+        : ["changed", `write "${masked}" to keep the present value`];
+    const cause = `the secret had this value in version ${version}, and has ${fate} since`;
+    problems.push({ path, message: `${cause}; ${remedy}, or add the path to \`restoreSecrets\` (--restore-secrets)` });
   }
   return problems;
 }

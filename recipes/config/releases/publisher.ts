@@ -141,8 +141,8 @@ export class CallTimeout {
 export const unprotectedWarning: ConfigIssue = {
   path: "",
   message:
-    "this release is not rolled back if an instance rejects it, because the instances cannot be given the previous " +
-    "values, which are too large or have a secret in plain text; check the status",
+    "this release is not rolled back if an instance rejects it, because the previous values have an old secret, " +
+    "have a secret in plain text or are too large; check the status, or use `wait` (--wait)",
 };
 
 export const releasedResult = (version: number): PublishResult => ({

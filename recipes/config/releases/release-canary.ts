@@ -13,6 +13,7 @@ import {
 import { audienceOf } from "./release-audience.ts";
 import { secretsOf } from "./release-draft.ts";
 import type { Canary } from "./release-layout.ts";
+import { undoTargets } from "./release-secrets.ts";
 import { asStored, type DraftSnapshot, type Snapshot } from "./release-snapshot.ts";
 import { listIds, pendingCanaries, statusOf } from "./release-status.ts";
 import type { ReleaseStore } from "./release-store.ts";
@@ -57,7 +58,9 @@ export function promoteCanary(publisher: Publisher, options: PromoteOptions): Pr
     const { release, earlierVersions = [] } = requireCanary(publisher, "promote", snapshot, options.version);
     const { version } = release;
     const { stable } = snapshot.current;
-    const isUnprotected = !isForced && !isAwaited && stable !== undefined && !earlierVersions.includes(stable.version);
+    const targets = undoTargets(stable === undefined ? [] : [stable], release, isAwaited);
+    const canUndo = stable === undefined || targets.some((target) => earlierVersions.includes(target.version));
+    const isUnprotected = !isForced && !isAwaited && !canUndo;
     const warnings = isUnprotected ? { warnings: [unprotectedWarning] } : {};
     do {
       if (!isForced) await throwIfUnproven(publisher, "promote", store, snapshot);

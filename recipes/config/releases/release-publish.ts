@@ -25,6 +25,7 @@ import {
   undoFor,
 } from "./release-layout.ts";
 import { followRollout, goalOf } from "./release-rollout.ts";
+import { undoTargets } from "./release-secrets.ts";
 import { type DraftSnapshot, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import type { ReleaseStore } from "./release-store.ts";
 import type { CanarySelector, PublishOptions, PublishResult } from "./release-types.ts";
@@ -155,15 +156,16 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
   const rollout = { version, bakeTimeMs };
   const earlier = selectEarlier(snapshot, draft, release.previous);
   if (selector === undefined) {
+    const targets = undoTargets(earlier, release, isAwaited);
     // Without instances, none can fail the release, and those that start later need not watch for that.
-    const undo = snapshot.instanceCount === 0 ? undefined : undoFor(rollout, snapshot.current.stable, earlier);
+    const undo = snapshot.instanceCount === 0 ? undefined : undoFor(rollout, snapshot.current.stable, targets);
     return {
       ...snapshot.current,
       stable: release,
       earlier: { of: version, releases: earlier },
       // A rollout that no publisher waits for would stay unfinished, and block later edits.
       rollout: isAwaited ? rollout : undefined,
-      undo: undo && { ...undo, next: isAwaited ? undefined : retainedUndo(pendingUndo(snapshot), earlier) },
+      undo: undo && { ...undo, next: isAwaited ? undefined : retainedUndo(pendingUndo(snapshot), targets) },
     };
   }
   const canary: Canary = {

@@ -173,6 +173,17 @@ export class Keyring {
 export const replacedSecrets = (earlier: ConfigTree | undefined, later: ConfigTree | undefined): Path[] =>
   encryptedPaths(earlier).filter((path) => !isDeepStrictEqual(valueAt(earlier, path), valueAt(later, path)));
 
+/**
+ * Returns the releases among `earlier` to which instances may return from `release` without a publisher. If none waits,
+ * nothing ends the rollout or sees its outcome, so an application could make a revoked secret live again at any time.
+ */
+export const undoTargets = <Release extends { readonly values: ConfigTree }>(
+  earlier: readonly Release[],
+  release: { readonly values: ConfigTree },
+  isAwaited: boolean,
+): readonly Release[] =>
+  isAwaited ? earlier : earlier.filter(({ values }) => replacedSecrets(values, release.values).length === 0);
+
 /** Replaces masked secrets by their values in `base`, so that the output of `get` can be edited and published. */
 export function unmask(
   values: ConfigTree,

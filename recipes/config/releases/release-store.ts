@@ -20,6 +20,7 @@ import {
   versionKey,
   versionRange,
 } from "./release-layout.ts";
+import { undoTargets } from "./release-secrets.ts";
 import {
   allUndone,
   type DraftSnapshot,
@@ -203,12 +204,13 @@ export class ReleaseStore {
     // A forced release must not be rolled back for the failure that was overridden.
     const forget = options.isForced ? [op.delete(this.#keys.failure(release.version))] : [];
     const rollout = { version: release.version, bakeTimeMs: 0 };
+    const targets = undoTargets(releases, release, options.isAwaited);
     const next = {
       ...current,
       stable: release,
       canary: undefined,
       rollout: options.isAwaited ? rollout : undefined,
-      undo: options.isForced ? undefined : undoFor(rollout, current.stable, releases),
+      undo: options.isForced ? undefined : undoFor(rollout, current.stable, targets),
       earlier: { of: release.version, releases },
     };
     const guards = options.isForced ? [] : this.#verdictHolds(snapshot);

@@ -612,6 +612,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["releases-secrets", "a rollback does not let a stale file"],
   },
   {
+    name: "recipes/unattended-rollback-revives-secret",
+    description: "An application's failure report makes an old password live again, although no publisher waits.",
+    file: "recipes/config/releases/release-secrets.ts",
+    line: "isAwaited ? earlier :",
+    broken: "true ? earlier :",
+    killedBy: ["releases-secrets", "an application cannot bring back a secret"],
+  },
+  {
     name: "recipes/rollback-revives-secret",
     description: "A rollback makes an old password live again without a decision.",
     file: "recipes/config/releases/old-secrets.ts",
