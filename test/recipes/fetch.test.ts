@@ -275,14 +275,15 @@ eachTarget((world) => {
       executed.push("second");
       echo(request, response);
     });
-    const context = await setUp([first.address, second.address], {
-      strategy: inOrder,
-      ejection: neverEject,
-      ...options,
-    });
     const dispose = (): void => {
       for (const server of [first, second]) server[Symbol.dispose]();
     };
+    const addresses = [first.address, second.address];
+    const context = await setUp(addresses, { strategy: inOrder, ejection: neverEject, ...options }).catch((error) => {
+      // A server that still listens would keep the process alive.
+      dispose();
+      throw error;
+    });
     return { ...context, executed, [Symbol.dispose]: dispose };
   }
 
