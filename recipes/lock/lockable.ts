@@ -1,6 +1,7 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
+import { slowRunMs } from "../internal/run-monitor.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
@@ -42,7 +43,8 @@ export abstract class Lockable {
 
   /**
    * Acquires the lock in FIFO order. Not reentrant: a second call waits for the release, even in the same process,
-   * and emits a process warning if that takes 5 s. Retries while the cluster is unavailable.
+   * and emits a process warning if that takes 5 s. Retries while the cluster is unavailable. A call without `timeout`
+   * emits a process warning after 5 minutes, because a holder that hangs keeps its session.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
@@ -52,8 +54,16 @@ export abstract class Lockable {
    */
   async acquire(options: CallOptions = {}): Promise<HeldLock> {
     const claim = this.claim();
-    const { entry, revision } = await acquire(claim, options);
-    return new HeldLock(claim.kind, entry, revision);
+    const warning =
+      options.timeout === undefined
+        ? claim.sessions.client.clock.setTimer(slowRunMs, () => warnWaiting(claim))
+        : undefined;
+    try {
+      const { entry, revision } = await acquire(claim, options);
+      return new HeldLock(claim.kind, entry, revision);
+    } finally {
+      warning?.cancel();
+    }
   }
 
   /**
@@ -80,4 +90,11 @@ export abstract class Lockable {
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
     return runOwning(await this.acquire(options), body);
   }
+}
+
+function warnWaiting({ kind, name }: Claim): void {
+  const text =
+    `still waiting for ${kind} ${name} after ${slowRunMs / 1000} s. Check with quorate explain lock whether a holder ` +
+    "hangs. If such a wait is normal, set timeout, which may be Infinity";
+  process.emitWarning(text, "QuorateWaitingWarning");
 }

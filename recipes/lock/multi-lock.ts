@@ -132,8 +132,10 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   }
   const deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), options);
   const held: HeldLock[] = [];
+  // The deadline enforces the caller's `timeout`. A lock only needs to know that there is one, or it would warn.
+  const timeout = options.timeout === undefined ? undefined : Number.POSITIVE_INFINITY;
   try {
-    for (const lock of ordered) held.push(await acquireNext(lock, held, deadline.signal));
+    for (const lock of ordered) held.push(await acquireNext(lock, held, { signal: deadline.signal, timeout }));
     return new HeldLocks(held);
   } catch (error) {
     const isOver = deadline.signal.aborted;
@@ -149,10 +151,10 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
 }
 
 /** Acquires one more lock. Stops waiting if one of the locks already held is lost. */
-async function acquireNext(lock: Lockable, held: readonly HeldLock[], given: AbortSignal): Promise<HeldLock> {
-  const scope = anySignal(given, ...held.map(({ signal }) => signal));
+async function acquireNext(lock: Lockable, held: readonly HeldLock[], options: CallOptions): Promise<HeldLock> {
+  const scope = anySignal(options.signal, ...held.map(({ signal }) => signal));
   try {
-    return await lock.acquire({ signal: scope.signal });
+    return await lock.acquire({ ...options, signal: scope.signal });
   } catch (error) {
     for (const one of held) one.throwIfLost();
     throw error;

@@ -113,6 +113,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   done(options?: CallOptions): Promise<void>;
   /**
    * Acknowledges the item atomically with `txn`, so work whose effects are all in `txn` takes effect exactly once.
+   * With the default `--max-txn-ops`, `txn` can have 124 operations, because the queue adds up to four.
    *
    * @throws {OwnershipLostError} The claim was lost; nothing was written.
    * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mock } from "node:test";
 import { z } from "zod";
-import { Queue, type QueueItem, Topic } from "../../recipes/index.ts";
+import { acquireLocks, Mutex, Queue, type QueueItem, Semaphore, Topic } from "../../recipes/index.ts";
 import { listen } from "../../recipes/telemetry/listen.ts";
 import { type Client, compare, jsonCodec, type QuorateError, stringCodec } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
@@ -196,6 +196,22 @@ simulate("retryAll requeues each dead letter once, in batches, although they fai
   });
 });
 
+simulate("retryAll leaves an item that becomes a dead letter during the call", async (world) => {
+  const { client, faults } = await world.start();
+  const queue = new Queue(await world.connect(), "jobs", { retry: { maxAttempts: 1 } });
+  await queue.addAll(["before", "during"]);
+  await (await queue.take()).fail("no");
+  // This selects the layout, so the next Range request lists the dead letters.
+  await new Queue(client, "jobs").inspect();
+  const listing = faults.holdRequest("KV/Range");
+  const retrying = new Queue(client, "jobs").deadLetters.retryAll();
+  await listing.reached;
+  await (await queue.take()).fail("no");
+  await listing.release();
+  assert.equal(await retrying, 1);
+  await assertDelivers(queue, ["before"]);
+});
+
 simulate("runTimeout aborts a handler, and its item is retried only after it has returned", async (world) => {
   const queue = new Queue(await world.connect(), "jobs", { retry: { maxAttempts: 2, backoff: 0 } });
   await queue.add("hangs");
@@ -270,6 +286,14 @@ simulate("without any option, hung callbacks and items that wait for long are re
   await sleep(20_000);
   const readers = [decoded.read({ name: "stuck", from: "oldest" }), missed.read({ name: "away", onMissed: never })];
   const results = Promise.all(readers.map((reader) => reader.next()));
+  const waiter = await world.connect();
+  for (const name of ["mutex", "standby"]) await new Mutex(client, name).acquire();
+  await new Semaphore(client, "semaphore", { permits: 1 }).acquire();
+  const waits = Promise.allSettled([
+    acquireLocks([new Mutex(waiter, "mutex")]),
+    new Semaphore(waiter, "semaphore", { permits: 1 }).runExclusive(() => undefined),
+    acquireLocks([new Mutex(waiter, "standby")], { timeout: "1h" }),
+  ]);
   const events = new Set<string>();
   const stop = listen({ job: ({ name, event }) => events.add(`${name} ${event}`) });
   for (let minute = 0; minute < 8; minute++) {
@@ -287,6 +311,10 @@ simulate("without any option, hung callbacks and items that wait for long are re
   const warned = world.warnings.flatMap((text) => /an item of queue (\w+) has waited/.exec(text)?.[1] ?? []);
   assert.deepEqual([...new Set(warned)].sort(), waiting);
   assert(world.warnings.some((text) => /of queue hung is still running after 300 s/.test(text)));
+  const blocked = world.warnings.flatMap((text) => /still waiting for \w+ (\w+) after 300 s/.exec(text)?.[1] ?? []);
+  assert.deepEqual(blocked.sort(), ["mutex", "semaphore"]);
+  await waiter.close();
+  await waits;
 
   // Closing ends a hung `next()`, and does not acknowledge its message.
   for (const reader of readers) await reader.close();

@@ -36,7 +36,9 @@ async function run(context: CommandContext): Promise<void> {
   using stop = onStop();
   const client = await context.client();
   await using session = await openSession(client, { ttl: `${Number(context.flags.integer("ttl"))}s` });
-  const lock = await new Mutex(client, name, { session }).acquire({ signal: stop.signal }).catch(stop.rethrow);
+  // Like etcdctl, the command waits without a warning.
+  const waitOptions = { signal: stop.signal, timeout: Number.POSITIVE_INFINITY };
+  const lock = await new Mutex(client, name, { session }).acquire(waitOptions).catch(stop.rethrow);
   const status =
     command.length === 0
       ? await hold(context, lock, stop.signal)
