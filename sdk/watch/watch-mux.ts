@@ -1,7 +1,7 @@
 // Multiplexes all watches of a client on one gRPC stream. If the stream fails or its member is unavailable, it opens a
 // new one and recreates each watch at its next revision.
-import { WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { watchMethod } from "../call/methods.ts";
+import { RangeRequest, RangeResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { kvMethods, watchMethod } from "../call/methods.ts";
 import { permissionsOfWatch } from "../call/required-permissions.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
@@ -130,6 +130,7 @@ export class WatchMux {
         call,
         clock,
         revisionSeen: () => this.#invoker.guard.revision,
+        readRevision: (key) => this.#readRevision(stream, key),
         maxLagMs: this.maxAgeMs,
         onCreated: (isAhead) => this.#onCreated(stream, isAhead),
         onCanceled: (watcher, response) => this.#onCanceled(stream, watcher, response),
@@ -143,6 +144,20 @@ export class WatchMux {
       this.#liveness.onOpened(activityOf(stream));
     } catch (error) {
       this.#onOpenFailed(error);
+    }
+  }
+
+  /** Bypasses the invoker, so that a failure causes no failover and the call does not keep the process alive. */
+  async #readRevision(stream: OpenStream, key: Uint8Array): Promise<bigint | undefined> {
+    const request = RangeRequest.encode(RangeRequest.fromPartial({ key, countOnly: true })).finish();
+    const options = { metadata: this.#invoker.knownMetadata().metadata, timeoutMs: this.maxAgeMs };
+    try {
+      const response = await stream.ready.connection.unary(kvMethods.range.path, request, options);
+      return this.#stream === stream ? RangeResponse.decode(response).header?.revision : undefined;
+    } catch (error) {
+      // The growing staleness reports the failure.
+      if (error instanceof CallFailure) return undefined;
+      throw error;
     }
   }
 

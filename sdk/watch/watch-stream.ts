@@ -34,6 +34,8 @@ export interface WatchStreamOptions {
   readonly clock: Clock;
   /** The highest revision that the client has seen on any member. */
   readonly revisionSeen: () => bigint;
+  /** Returns the revision of a linearizable read of `key`, or `undefined` if the read fails or the stream has ended. */
+  readonly readRevision: (key: Uint8Array) => Promise<bigint | undefined>;
   /** A member with a larger lag counts as lagging. */
   readonly maxLagMs: number;
   /** @param isAhead The watch has received revisions that the member does not have. */
@@ -61,6 +63,11 @@ interface Probe {
   readonly isProbe: true;
   readonly sentAt: Instant;
   readonly revisionSeen: bigint;
+  /**
+   * Set only behind etcd's gRPC proxy. The proxy requires no leader for its upstream stream, so a partitioned member keeps
+   * responding there, and only a linearizable read shows that it is behind.
+   */
+  readonly clusterRevision: Promise<bigint | undefined> | undefined;
 }
 
 /** The watch ID of rejections, and of progress notifications that apply to all watches. */
@@ -128,15 +135,11 @@ export class WatchStream {
 
   /** Sends a probe if the last one was answered and is `intervalMs` old. */
   poll(intervalMs: number): void {
-    const { clock, revisionSeen } = this.#options;
+    const { clock } = this.#options;
     const last = this.#lastProbe;
     if (last !== undefined && this.#unanswered.includes(last)) return;
     if (last !== undefined && ageMsOf(clock, last.sentAt) < intervalMs) this.#catchUp.requestProgressIfBehind();
-    else if (this.#acceptsIds || this.#unanswered.length === 0) {
-      this.#lastProbe = { isProbe: true, sentAt: instantOf(clock), revisionSeen: revisionSeen() };
-      this.#unanswered.push(this.#lastProbe);
-      this.#send({ $case: "createRequest", value: this.#probeRequest() });
-    }
+    else if (this.#acceptsIds || this.#unanswered.length === 0) this.#sendProbe();
   }
 
   receive(response: WatchResponse): void {
@@ -151,10 +154,20 @@ export class WatchStream {
     this.#options.call.write(WatchRequest.encode({ requestUnion }).finish());
   }
 
-  #probeRequest(): WatchCreateRequest {
+  #sendProbe(): void {
+    const { clock, revisionSeen, readRevision } = this.#options;
     const [confirmed] = this.#byId.values();
-    if (this.#acceptsIds || confirmed === undefined) return probeRequest;
-    return forwardedProbeRequest(confirmed.watcher.createRequest().key);
+    // Only etcd's gRPC proxy confirms a watch without using our ID.
+    const key = this.#acceptsIds ? undefined : confirmed?.watcher.createRequest().key;
+    const sentAt = instantOf(clock);
+    this.#lastProbe = {
+      isProbe: true,
+      sentAt,
+      revisionSeen: revisionSeen(),
+      clusterRevision: key && readRevision(key),
+    };
+    this.#unanswered.push(this.#lastProbe);
+    this.#send({ $case: "createRequest", value: key === undefined ? probeRequest : forwardedProbeRequest(key) });
   }
 
   #sendProgressRequest(): void {
@@ -215,12 +228,25 @@ export class WatchStream {
     this.#options.onCreated(revision < startRevision - 1n);
   }
 
-  #onProbeResponse({ sentAt, revisionSeen }: Probe, response: WatchResponse): void {
+  #onProbeResponse(probe: Probe, response: WatchResponse): void {
     if (!response.canceled) this.#cancel(response.watchId);
-    if (!confirmsLeader(response)) this.#options.onLeaderUnconfirmed();
-    const memberRevision = response.header?.revision ?? 0n;
     // A response without a revision comes from etcd's gRPC proxy itself, and is no evidence about a member.
-    if (memberRevision === 0n) return;
+    const isFromMember = (response.header?.revision ?? 0n) > 0n;
+    if (probe.clusterRevision === undefined) {
+      if (isFromMember) this.#onEvidence(probe, response);
+    } else if (isFromMember) {
+      void probe.clusterRevision.then((revision) => {
+        if (revision !== undefined) this.#onEvidence({ ...probe, revisionSeen: revision }, response);
+      });
+    } else {
+      // The proxy rejects a valid probe once the stream's token has expired. A new stream gets a new token.
+      this.#options.onProbeAnswered(true);
+    }
+    if (!confirmsLeader(response)) this.#options.onLeaderUnconfirmed();
+  }
+
+  #onEvidence({ sentAt, revisionSeen }: Probe, response: WatchResponse): void {
+    const memberRevision = response.header?.revision ?? 0n;
     const lagMs = lagMsOf(response);
     const at = { monotonicMs: sentAt.monotonicMs - lagMs, wallMs: sentAt.wallMs - lagMs };
     const revision = memberRevision > revisionSeen ? memberRevision : revisionSeen;

@@ -224,9 +224,13 @@ simulate("a mass resync lists a few ranges at a time, and holds up no new watch"
 
 /** Imitates etcd's gRPC proxy, which rejects invalid requests itself. Its member has one event for each single key. */
 function imitateEtcdProxy(route: Route) {
-  const upstream = { isHung: false, watchIds: new Set<bigint>() };
+  const upstream = { isHung: false, isTokenExpired: false, watchIds: new Set<bigint>() };
   let nextId = 0n;
+  let lastCall: unknown;
   route.scripts.set(watchPath, (call, message) => {
+    // A new stream has a new token.
+    if (call !== lastCall) upstream.isTokenExpired = false;
+    lastCall = call;
     const send = (response: Parameters<typeof WatchResponse.fromPartial>[0]): void =>
       call.send(WatchResponse.encode(WatchResponse.fromPartial(response)).finish());
     const { requestUnion } = WatchRequest.decode(message);
@@ -236,7 +240,8 @@ function imitateEtcdProxy(route: Route) {
     }
     assert.equal(requestUnion?.$case, "createRequest");
     const { key, rangeEnd, startRevision } = requestUnion.value;
-    if (startRevision < 0n) return send({ header: {}, watchId: -1n, created: true, canceled: true });
+    if (startRevision < 0n || upstream.isTokenExpired)
+      return send({ header: {}, watchId: -1n, created: true, canceled: true });
     const watchId = nextId++;
     // A watch with a start revision joins an existing upstream watch. The proxy confirms it, with that revision.
     if (startRevision > 0n) return send({ header: { revision: startRevision }, watchId, created: true });
@@ -263,6 +268,30 @@ simulate("a watch is stale while its member hangs behind etcd's gRPC proxy", asy
   }
   upstream.isHung = false;
   await waitFor("the watch is current", () => watch.staleForMs() === 0, 60_000);
+});
+
+simulate("a watch is stale while its member is partitioned behind etcd's gRPC proxy", async ({ start, connect }) => {
+  const writer = await connect();
+  const { client, proxy } = await start();
+  imitateEtcdProxy(proxy);
+  await writer.kv.put("app/key", "old");
+  const watch = client.watch({ prefix: "app/" }, { resync: "error" });
+  await sleep(5000);
+  assert.equal(watch.staleForMs(), 0);
+  // The imitated member stays at the revision before this write.
+  await writer.kv.put("app/key", "new");
+  await sleep(10_000);
+  assert(watch.staleForMs() >= 10_000, `reported ${watch.staleForMs()} ms`);
+});
+
+simulate("a watch becomes current again after etcd's gRPC proxy rejects the stream's token", async ({ start }) => {
+  const { client, proxy } = await start();
+  const upstream = imitateEtcdProxy(proxy);
+  const watch = client.watch({ prefix: "app/" }, { resync: "error" });
+  await sleep(5000);
+  upstream.isTokenExpired = true;
+  await sleep(10_000);
+  assert.equal(watch.staleForMs(), 0);
 });
 
 simulate("the revision in a confirmation by etcd's gRPC proxy is not taken for the store's", async ({ start }) => {
