@@ -1,5 +1,6 @@
 // Tests of what instances do on their own: rolling back without a publisher, and surviving a deletion.
 import assert from "node:assert/strict";
+import { ReleaseKeys } from "../../recipes/config/releases/release-layout.ts";
 import {
   ConfigReleases,
   type ConfigSource,
@@ -263,4 +264,45 @@ simulate("plain keys that are deleted together keep their values, and block no o
   await sleep(1000);
   assert.deepEqual(config.current, { d: 1, n: 0 });
   assert.match(warnings[2]!, /the last key under more\/ was deleted/);
+});
+
+simulate("the old value of a secret that is only masked never returns unnoticed", async ({ connect }) => {
+  const shop = new ConfigReleases(await connect(), name, { encryptionKeys: [] });
+  const sources = [releaseSource(await connect(), name, { instance: "a", encryptionKeys: [] })];
+  const config = await loadConfig({ schema: schemaFor("a"), sources, secrets: ["password"], logger: silent });
+  const warnings: string[] = [];
+  config.on("warning", ({ message }) => warnings.push(message));
+  const passwordAfterFailureOf = async (version: number): Promise<unknown> => {
+    await (await connect()).kv.put(new ReleaseKeys(name).failure(version), "a failed");
+    await sleep(1000);
+    return config.current["password"];
+  };
+  await shop.publish({ password: "first" }, { wait: true });
+  const published = await shop.publish({ password: "second" });
+  assert.equal(await passwordAfterFailureOf(2), "second");
+  await shop.publish({ password: "third" }, { canary: { percent: 100 }, wait: true, autoPromote: false });
+  const promoted = await shop.promote();
+  assert.equal(await passwordAfterFailureOf(3), "third");
+  for (const result of [published, promoted]) assert.match(JSON.stringify(result.warnings), /is not rolled back/);
+
+  await assertFails(shop.rollback(), "CONFIG_INVALID", /password: the secret has changed/);
+  await assertFails(shop.publish({ password: "first" }), "CONFIG_INVALID", /had this value in version 1/);
+
+  await assert.rejects(shop.publish({ password: "fourth" }, { wait: true, bakeTime: "1m", timeout: "1s" }));
+  assert.equal(await passwordAfterFailureOf(4), "third");
+  for (const text of [(await shop.status()).summary, warnings.join()])
+    assert.match(text, /the secret password is live again/);
+  await shop.publish({ password: "fourth" }, { wait: true });
+  await shop.publish({ password: "first" }, { restoreSecrets: ["password"] });
+});
+
+simulate("the signal of loadConfig ends the wait for a first apply that hangs", async ({ connect }) => {
+  const interruption = new AbortController();
+  const apply = (): Promise<void> => {
+    interruption.abort(new Error("interrupted"));
+    return createDeferred<void>().promise;
+  };
+  const sources = [releaseSource(await connect(), name)];
+  const loading = loadConfig({ schema: schemaFor("a"), sources, apply, signal: interruption.signal, logger: silent });
+  assert.match(String(await Promise.race([loading.catch(String), sleep(10_000)])), /interrupted/);
 });

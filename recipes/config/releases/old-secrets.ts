@@ -4,7 +4,6 @@ import { isDeepStrictEqual } from "node:util";
 import type { SourceProblem } from "../config-sources.ts";
 import {
   type ConfigTree,
-  findPaths,
   masked,
   mergeTrees,
   type Path,
@@ -14,13 +13,10 @@ import {
   withValueAt,
 } from "../config-tree.ts";
 import { firstVersionOf } from "./known-secrets.ts";
-import type { KnownSecret, SecretRecord } from "./release-layout.ts";
-import { encryptedPaths, isEncrypted, type Keyring, unmask } from "./release-secrets.ts";
+import { earlierOf, type KnownSecret, type SecretRecord } from "./release-layout.ts";
+import { encryptedPaths, isEncrypted, type Keyring, secretPaths, unmask } from "./release-secrets.ts";
 import type { RollbackOptions } from "./release-types.ts";
 import type { DraftContext } from "./release-validation.ts";
-
-const secretPaths = (values: ConfigTree, secrets: PathPatterns): Path[] =>
-  findPaths(values, (value, path) => isEncrypted(value) || secrets.has(path));
 
 /** Returns the secrets of `earlier` that `stable` does not have. One that cannot be decrypted counts as different. */
 export async function findOldSecrets(
@@ -74,6 +70,7 @@ const undecided =
 export async function findStaleSecrets(
   { keyring, snapshot }: DraftContext,
   plain: ConfigTree,
+  secrets: PathPatterns,
   restoreSecrets: readonly string[],
 ): Promise<SourceProblem[]> {
   const { stable } = snapshot.current;
@@ -98,14 +95,27 @@ export async function findStaleSecrets(
       const presentSince = firstUseOf(await usesOf(keyring, snapshot.secrets, path, present));
       if (version > (stable?.previous ?? 0) && firstUseOf(uses) > presentSince) continue;
     }
-    const [fate, remedy] =
-      present === undefined
-        ? ["been removed", "leave it out"]
-        : ["changed", `write "${masked}" to keep the present value`];
-    const cause = `the secret had this value in version ${version}, and has ${fate} since`;
-    problems.push({ path, message: `${cause}; ${remedy}, or add the path to \`restoreSecrets\` (--restore-secrets)` });
+    problems.push(staleSecretProblem(path, version, present));
+  }
+  // The record has only ciphertexts. The old values of a secret that is just masked are in the preceding releases.
+  for (const path of secretPaths(plain, secrets)) {
+    const [given, present] = [valueAt(plain, path), valueAt(now, path)];
+    if (paths.has(pathId(path)) || restored.has(path) || isEncrypted(given)) continue;
+    const livePaths = present === undefined ? secretPaths(now, secrets) : [path];
+    if (livePaths.some((live) => isDeepStrictEqual(given, valueAt(now, live)))) continue;
+    const use = earlierOf(snapshot.current).find(({ values }) => isDeepStrictEqual(given, valueAt(values, path)));
+    if (use !== undefined) problems.push(staleSecretProblem(path, use.version, present));
   }
   return problems;
+}
+
+function staleSecretProblem(path: Path, version: number, present: unknown): SourceProblem {
+  const [fate, remedy] =
+    present === undefined
+      ? ["been removed", "leave it out"]
+      : ["changed", `write "${masked}" to keep the present value`];
+  const cause = `the secret had this value in version ${version}, and has ${fate} since`;
+  return { path, message: `${cause}; ${remedy}, or add the path to \`restoreSecrets\` (--restore-secrets)` };
 }
 
 /** Returns the entries in which the secret at `path` has the value `wanted`, newest first. */

@@ -13,7 +13,6 @@ import {
 import { audienceOf } from "./release-audience.ts";
 import { secretsOf } from "./release-draft.ts";
 import type { Canary } from "./release-layout.ts";
-import { undoTargets } from "./release-secrets.ts";
 import { asStored, type DraftSnapshot, type Snapshot } from "./release-snapshot.ts";
 import { listIds, pendingCanaries, statusOf } from "./release-status.ts";
 import type { ReleaseStore } from "./release-store.ts";
@@ -55,11 +54,14 @@ export function promoteCanary(publisher: Publisher, options: PromoteOptions): Pr
   const { force: isForced = false, wait: isAwaited = false } = options;
   return publisher.withStore(options, async (store) => {
     let snapshot = asStored(await store.readForDraft());
-    const { release, earlierVersions = [] } = requireCanary(publisher, "promote", snapshot, options.version);
+    const {
+      release,
+      earlierVersions = [],
+      oldSecrets = [],
+    } = requireCanary(publisher, "promote", snapshot, options.version);
     const { version } = release;
     const { stable } = snapshot.current;
-    const targets = undoTargets(stable === undefined ? [] : [stable], release, isAwaited);
-    const canUndo = stable === undefined || targets.some((target) => earlierVersions.includes(target.version));
+    const canUndo = stable === undefined || (earlierVersions.includes(stable.version) && oldSecrets.length === 0);
     const isUnprotected = !isForced && !isAwaited && !canUndo;
     const warnings = isUnprotected ? { warnings: [unprotectedWarning] } : {};
     do {

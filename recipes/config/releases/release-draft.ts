@@ -124,7 +124,7 @@ export async function draftValues(context: DraftContext, values: ConfigTree, opt
   const unused = secrets.filter((path) => !isUsed(path, unmasked.tree));
   const exposed = findExposed(snapshot, draft, [...plainText, ...secrets, ...declared]);
   for (const { path } of exposed) hidden.add(path);
-  const stale = await findStaleSecrets(context, draft.plain, options.restoreSecrets ?? []);
+  const stale = await findStaleSecrets(context, draft.plain, hidden, options.restoreSecrets ?? []);
   return {
     ...draft,
     problems: [

@@ -16,7 +16,6 @@ import {
   withoutFailed,
 } from "./release-layout.ts";
 import type { Reporter } from "./release-reporter.ts";
-import { replacedSecrets } from "./release-secrets.ts";
 
 interface FeedOptions {
   readonly client: Client;
@@ -154,10 +153,7 @@ export class ReleaseFeed implements LiveFeed {
       const effect =
         current.stable === undefined ? "no release is left" : `version ${current.stable.version} is stable`;
       const text = `version ${revocableVersion(stored)} of ${keys.name} was rolled back: ${reason}; ${effect}`;
-      return {
-        ...state,
-        warning: withRestoredSecrets(text, replacedSecrets(current.stable?.values, stored.stable?.values)),
-      };
+      return { ...state, warning: withRestoredSecrets(text, stored.undo?.oldSecrets ?? []) };
     }
     if (error === undefined) return state;
     const effect = "this instance does not notice a rollback until a publisher records it";

@@ -136,6 +136,8 @@ export interface Canary {
   readonly joinLabels?: readonly Report["labels"][] | undefined;
   /** The versions that promotion keeps in {@link Current.earlier}. Choosing them takes keys, which a promoter may lack. */
   readonly earlierVersions?: readonly number[] | undefined;
+  /** The {@link Undo.oldSecrets} after promotion. */
+  readonly oldSecrets?: readonly Path[] | undefined;
 }
 
 /** What instances and publishers need to roll the stable release `version` back without a write to `current`. */
@@ -144,6 +146,8 @@ export interface Undo {
   readonly bakeTimeMs: number;
   /** The release to return to, if there is one. {@link Current.earlier} has its values. */
   readonly previous?: Omit<StoredRelease, "values"> | undefined;
+  /** The secrets of `previous` that this release changes or removes. Only a publisher knows those that are just masked. */
+  readonly oldSecrets?: readonly Path[] | undefined;
   /** Set if `previous` was replaced before the instances had passed it, so that it can still fail too. */
   readonly next?: Undo | undefined;
 }
@@ -223,8 +227,9 @@ const isEarlier = (value: unknown): boolean =>
   isTree(value) && Array.isArray(value["releases"]) && value["releases"].every(isRelease);
 const isCanary = (value: unknown): boolean => {
   if (!isTree(value)) return false;
-  const { release, instances, joinLabels = [] } = value;
-  return isRelease(release) && isStrings(instances) && Array.isArray(joinLabels) && joinLabels.every(isTree);
+  const { release, instances, joinLabels = [], oldSecrets = [] } = value;
+  const hasValidLabels = Array.isArray(joinLabels) && joinLabels.every(isTree);
+  return isRelease(release) && isStrings(instances) && hasValidLabels && isPaths(oldSecrets);
 };
 const isKnownSecret = (value: unknown): boolean => isVersioned(value) && isStrings(value["path"]);
 
@@ -235,7 +240,7 @@ export const codecs = {
       (stable === undefined || isRelease(stable)) &&
       (earlier === undefined || isEarlier(earlier)) &&
       (rollout === undefined || isVersioned(rollout)) &&
-      (undo === undefined || isVersioned(undo)) &&
+      (undo === undefined || (isVersioned(undo) && isPaths(undo["oldSecrets"] ?? []))) &&
       (canary === undefined || isCanary(canary)),
   ),
   release: record<StoredRelease>(isRelease),
@@ -288,10 +293,11 @@ export function undoFor(
   rollout: { readonly version: number; readonly bakeTimeMs: number },
   replaced: StoredRelease | undefined,
   earlier: readonly EarlierRelease[],
+  oldSecrets: readonly Path[],
 ): Undo | undefined {
   if (replaced === undefined) return rollout;
   const { values: _, ...previous } = replaced;
-  return earlier.some(({ version }) => version === previous.version) ? { ...rollout, previous } : undefined;
+  return earlier.some(({ version }) => version === previous.version) ? { ...rollout, previous, oldSecrets } : undefined;
 }
 
 /** Returns the part of `undo` whose releases are among `earlier`. */

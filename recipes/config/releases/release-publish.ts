@@ -25,7 +25,7 @@ import {
   undoFor,
 } from "./release-layout.ts";
 import { followRollout, goalOf } from "./release-rollout.ts";
-import { undoTargets } from "./release-secrets.ts";
+import { replacedSecrets, undoTargets } from "./release-secrets.ts";
 import { type DraftSnapshot, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import type { ReleaseStore } from "./release-store.ts";
 import type { CanarySelector, PublishOptions, PublishResult } from "./release-types.ts";
@@ -155,10 +155,12 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
   const { selector, bakeTimeMs, isForced, isAwaited } = request;
   const rollout = { version, bakeTimeMs };
   const earlier = selectEarlier(snapshot, draft, release.previous);
+  const { stable } = snapshot.current;
+  const oldSecrets = replacedSecrets(stable?.values, release.values, draft.hidden);
   if (selector === undefined) {
-    const targets = undoTargets(earlier, release, isAwaited);
+    const targets = undoTargets(earlier, release, draft.hidden, isAwaited);
     // Without instances, none can fail the release, and those that start later need not watch for that.
-    const undo = snapshot.instanceCount === 0 ? undefined : undoFor(rollout, snapshot.current.stable, targets);
+    const undo = snapshot.instanceCount === 0 ? undefined : undoFor(rollout, stable, targets, oldSecrets);
     return {
       ...snapshot.current,
       stable: release,
@@ -173,6 +175,7 @@ function currentWith(release: StoredRelease, draft: Draft, snapshot: Snapshot, r
     isForced,
     ...audienceOf(selector, snapshot.reports, version),
     earlierVersions: earlier.map((other) => other.version),
+    oldSecrets,
   };
   return { ...snapshot.current, canary, rollout, undo: undefined };
 }

@@ -169,9 +169,13 @@ export class Keyring {
   }
 }
 
-/** Returns the encrypted paths of `earlier` at which `later` stores something else. It needs no keys. */
-export const replacedSecrets = (earlier: ConfigTree | undefined, later: ConfigTree | undefined): Path[] =>
-  encryptedPaths(earlier).filter((path) => !isDeepStrictEqual(valueAt(earlier, path), valueAt(later, path)));
+/** Returns the paths of `values` that are encrypted, or that `secrets` matches. */
+export const secretPaths = (values: ConfigTree | undefined, secrets: PathPatterns): Path[] =>
+  findPaths(values, (value, path) => isEncrypted(value) || secrets.has(path));
+
+/** Returns the secrets of `earlier` at whose paths `later` stores something else. It needs no keys. */
+export const replacedSecrets = (earlier: ConfigTree | undefined, later: ConfigTree, secrets: PathPatterns): Path[] =>
+  secretPaths(earlier, secrets).filter((path) => !isDeepStrictEqual(valueAt(earlier, path), valueAt(later, path)));
 
 /**
  * Returns the releases among `earlier` to which instances may return from `release` without a publisher. If none waits,
@@ -180,9 +184,10 @@ export const replacedSecrets = (earlier: ConfigTree | undefined, later: ConfigTr
 export const undoTargets = <Release extends { readonly values: ConfigTree }>(
   earlier: readonly Release[],
   release: { readonly values: ConfigTree },
+  secrets: PathPatterns,
   isAwaited: boolean,
 ): readonly Release[] =>
-  isAwaited ? earlier : earlier.filter(({ values }) => replacedSecrets(values, release.values).length === 0);
+  isAwaited ? earlier : earlier.filter(({ values }) => replacedSecrets(values, release.values, secrets).length === 0);
 
 /** Replaces masked secrets by their values in `base`, so that the output of `get` can be edited and published. */
 export function unmask(

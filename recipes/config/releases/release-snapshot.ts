@@ -16,7 +16,6 @@ import {
   withJoined,
   withoutFailed,
 } from "./release-layout.ts";
-import { replacedSecrets } from "./release-secrets.ts";
 import type { ReleaseInfo } from "./release-types.ts";
 
 /** What decides the verdict on a rollout. */
@@ -106,9 +105,9 @@ export function snapshotOf(keys: ReleaseKeys, state: StoredState): Snapshot {
   const stored = storedSnapshotOf(keys, state);
   const { failure } = stored;
   if (failure === undefined || revocableVersion(stored.current) === undefined) return stored;
-  const { stable, canary } = stored.current;
+  const { stable, canary, undo } = stored.current;
   const rest = snapshotOf(keys, { ...state, current: { ...state.current!, value: withoutFailed(stored.current) } });
-  const reason = withRestoredSecrets(failure, replacedSecrets(rest.current.stable?.values, stable?.values));
+  const reason = withRestoredSecrets(failure, undo?.oldSecrets ?? []);
   const undone = { release: canary?.release ?? stable!, reason, stored, next: rest.undone };
   return { ...rest, latest: stored.latest, undone };
 }

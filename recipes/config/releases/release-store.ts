@@ -3,6 +3,7 @@
 // other.
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
 import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import { PathPatterns } from "../config-tree.ts";
 import { noSecrets, remember, trim } from "./known-secrets.ts";
 import {
   type Canary,
@@ -197,20 +198,20 @@ export class ReleaseStore {
   /** Makes the canary stable. Unless forced, this fails if an instance has failed or joined in the meantime. */
   promote(snapshot: Snapshot, options: { readonly isForced: boolean; readonly isAwaited: boolean }): Promise<boolean> {
     const { current } = snapshot;
-    const { release, earlierVersions = [] } = current.canary!;
+    const { release, earlierVersions = [], oldSecrets = [] } = current.canary!;
     const releases = [...(current.stable === undefined ? [] : [current.stable]), ...earlierOf(current)]
       .filter(({ version }) => earlierVersions.includes(version))
       .map(({ version, previous, values }) => ({ version, previous, values }));
     // A forced release must not be rolled back for the failure that was overridden.
     const forget = options.isForced ? [op.delete(this.#keys.failure(release.version))] : [];
     const rollout = { version: release.version, bakeTimeMs: 0 };
-    const targets = undoTargets(releases, release, options.isAwaited);
+    const targets = undoTargets(releases, release, new PathPatterns(oldSecrets), options.isAwaited);
     const next = {
       ...current,
       stable: release,
       canary: undefined,
       rollout: options.isAwaited ? rollout : undefined,
-      undo: options.isForced ? undefined : undoFor(rollout, current.stable, targets),
+      undo: options.isForced ? undefined : undoFor(rollout, current.stable, targets, oldSecrets),
       earlier: { of: release.version, releases },
     };
     const guards = options.isForced ? [] : this.#verdictHolds(snapshot);
