@@ -216,10 +216,13 @@ export async function parseConfigDocument(text: string): Promise<ConfigTree> {
   return tree;
 }
 
-/** Parses the value to publish at `path` like {@link parseValue}. Objects and arrays have the rules of a document. */
+/**
+ * Parses the value to publish at `path` like {@link parseValue}. Objects and arrays have the rules of a document. Any
+ * other value with white space around it stays a string.
+ */
 export async function parseSetting(path: Path, text: string): Promise<unknown> {
   const value = parseValue(text);
-  if (typeof value !== "object" || value === null) return value;
+  if (typeof value !== "object" || value === null) return text === text.trim() ? value : text;
   const document = path.reduceRight((inner, name) => `{${JSON.stringify(name)}:${inner}}`, text);
   return valueAt(await parseConfigDocument(document), path);
 }

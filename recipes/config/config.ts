@@ -296,14 +296,20 @@ export class Config<T>
     const { signal } = options;
     // On timeout, continue with the sources that have responded.
     await this.#waitFor(arrivals, { timeout, signal }).catch(ignoreTimeout);
-    let failure = await this.#enqueue(() => this.#begin(saved));
+    // The timeout limits only the wait for the cluster, because a fallback has to be applied after it.
+    const begin = () =>
+      raceAbort(
+        this.#enqueue(() => this.#begin(saved)),
+        signal,
+      );
+    let failure = await begin();
     // No valid configuration yet. Without an explicit timeout, keep waiting for the cluster unless it failed
     // permanently.
     const isRejected = this.#slots.some(({ state, lastError }) => state === undefined && isPermanent(lastError));
     if (failure?.code === "CONFIG_UNAVAILABLE" && options.timeout === undefined && !isRejected) {
       this.#warn(`waiting for the cluster to load the configuration: ${failure.message}`);
       await this.#waitFor(arrivals, { signal });
-      failure = await this.#enqueue(() => this.#begin(saved));
+      failure = await begin();
     }
     if (failure !== undefined) throw failure;
     this.#closeIfFeedsEnded();

@@ -8,7 +8,7 @@ import { inspect } from "node:util";
 import { z } from "zod";
 import { ConfigError } from "../../recipes/config/config-error.ts";
 import { clusterSource, defaultsSource, envSource, fileSource, loadConfig } from "../../recipes/index.ts";
-import { parseConfigDocument } from "../../recipes/internal.ts";
+import { parseConfigDocument, parseSetting } from "../../recipes/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
@@ -190,4 +190,8 @@ eachTarget((world) => {
 test("an issue names the release that it comes from", () => {
   const { message } = ConfigError.of([{ path: "a", message: "must be odd", source: "releases releases/shop" }]);
   assert.equal(message, "a: must be odd (in the release of releases/shop)");
+});
+
+test("a setting keeps the white space around it", async () => {
+  for (const text of [" 5", "true\n", ' "a"']) assert.equal(await parseSetting(["x"], text), text);
 });
