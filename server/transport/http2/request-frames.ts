@@ -11,6 +11,12 @@ import type { H2Stream, StreamOwner } from "./h2-stream.ts";
 import type { PeerSettings } from "./peer-settings.ts";
 import type { StreamTable } from "./stream-table.ts";
 
+/**
+ * The connection window is replenished after at most this much data. On a slow link, a client's health checks wait behind
+ * its upload, so only WINDOW_UPDATE shows it that the member is alive.
+ */
+const maxSilentBytes = 32 * 1024;
+
 export interface RequestFramesOptions {
   readonly limits: TransportLimits;
   readonly streams: StreamTable;
@@ -167,7 +173,7 @@ export class RequestFrames {
     if (this.#receiveWindow < 0)
       throw new ConnectionError(errorCode.flowControlError, "connection flow-control window exceeded");
     this.#receivedBytes += length;
-    if (this.#receivedBytes * 2 < this.#limits.connectionWindowBytes) return;
+    if (this.#receivedBytes < Math.min(this.#limits.connectionWindowBytes / 2, maxSilentBytes)) return;
     this.#streams.sendWindowUpdate(0, this.#receivedBytes);
     this.#receiveWindow += this.#receivedBytes;
     this.#receivedBytes = 0;

@@ -406,3 +406,12 @@ test("a blocked socket is closed after the stall timeout, which starts again whe
   link.advance(7_000);
   assert.equal(link.socket.isDestroyed, true);
 });
+
+test("the client of a slow upload gets a frame for every 32 KiB", () => {
+  const link = MemoryLink.open({}, addEcho);
+  const part = grpcMessage(Buffer.alloc(100_000, 0x20)).subarray(0, 16 * kibibyte);
+  const before = link.of(frameType.windowUpdate, 0).length;
+  for (const id of [1, 3, 5, 7])
+    link.send(headersFrame(id, grpcHeaders("/test.Echo/Unary"), false), dataFrame(id, part, false));
+  assert.equal(link.of(frameType.windowUpdate, 0).length - before, 2);
+});
