@@ -53,6 +53,10 @@ export class CallQueue {
     this.#server = server;
   }
 
+  get inFlightBytes(): number {
+    return this.#inFlightBytes;
+  }
+
   /** Starts `call` now or later. Once a call that was started has ended, pass it to {@link finish}. */
   add(call: QueuedCall): void {
     if (this.#isEmpty && this.#hasCapacity) this.#start(call);

@@ -3,6 +3,7 @@
 import { onAbort } from "../internal/abort.ts";
 import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
 import type { Connect, PendingCall, Transport } from "../internal/transport.ts";
+import { Activity } from "./activity.ts";
 import type { Address } from "./address.ts";
 import { CallQueue, type Lane } from "./call-queue.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
@@ -39,6 +40,8 @@ interface OpenCall {
   readonly sentMs?: number;
   /** A unary call that has been sent. */
   readonly pending?: PendingCall | undefined;
+  /** When a later health check first showed that this unacknowledged call has reached the proxy. */
+  deliveredMs?: number;
   end(failure: CallFailure): void;
 }
 
@@ -60,6 +63,8 @@ const probePath = "/grpc.health.v1.Health/Check";
 const probeMetadata: Metadata = { hasleader: "true" };
 /** A call that takes this long starts health checks, and a health check that takes this long is repeated. */
 const slowMs = 500;
+/** The share of the liveness timeout that a delivered call gets at least: twice the delay of an acknowledgement. */
+const minAckWaitShare = 0.4;
 const noMetadata: Metadata = {};
 const emptyMessage = new Uint8Array(0);
 
@@ -84,10 +89,11 @@ export class Connection {
   #onClose: ((cause: CallFailure) => void) | undefined;
   readonly #calls = new Set<OpenCall>();
   readonly #queues: { readonly [L in Lane]: CallQueue };
+  readonly #activity: Activity;
   #healthCheck: HealthCheck | undefined;
   #closeCause: CallFailure | undefined;
   #watchdog: Timer | undefined;
-  #lastBytesRead = 0;
+  #lastActivity = 0;
   /** Start of the current period without received data. Reset when the watchdog starts and after an event loop stall. */
   #quietSinceMs = 0;
   /**
@@ -122,6 +128,9 @@ export class Connection {
       small: new CallQueue("small", transport),
       large: new CallQueue("large", transport),
     };
+    const { urgent, small, large } = this.#queues;
+    const inFlightBytes = (): number => urgent.inFlightBytes + small.inFlightBytes + large.inFlightBytes;
+    this.#activity = new Activity(transport, options.clock, inFlightBytes);
   }
 
   /**
@@ -234,13 +243,19 @@ export class Connection {
    * Ends the calls that an HTTP/2 proxy has given to a hung member, while other members keep the connection alive.
    *
    * @param checkSentMs When a health check was sent that has now been answered. It has passed the same queues as the
-   *   earlier calls, so neither a slow link nor an event loop stall explains a missing acknowledgement.
+   *   earlier calls, so they have been delivered. After an event loop stall or on a slow link, that may have happened only
+   *   just now, so only a later health check shows that an acknowledgement is missing.
    */
   #endUnacknowledgedCalls(checkSentMs: number): void {
     if (this.isDirect) return;
+    const { deadAfterMs } = this.#options;
     for (const call of [...this.#calls]) {
-      const waitedMs = checkSentMs - (call.pending?.unacknowledgedSinceMs?.() ?? Infinity);
-      if (waitedMs < this.#options.deadAfterMs) continue;
+      const sinceMs = call.pending?.unacknowledgedSinceMs?.();
+      if (sinceMs === undefined || sinceMs >= checkSentMs) continue;
+      // Middleware may have sent the call again.
+      if (call.deliveredMs === undefined || call.deliveredMs < sinceMs) call.deliveredMs = this.clock.nowMs();
+      const waitedMs = checkSentMs - sinceMs;
+      if (waitedMs < deadAfterMs || checkSentMs - call.deliveredMs < deadAfterMs * minAckWaitShare) continue;
       const cause = `the member that the proxy chose did not respond within ${Math.round(waitedMs)} ms`;
       const remedy = "let the proxy check /readyz, so that it avoids that member";
       call.end(new UnacknowledgedFailure(`call to ${this.address.url} failed: ${cause}; ${remedy}`));
@@ -373,11 +388,14 @@ export class Connection {
   /** Sends a health check and returns what arrived, or a failure with progress `unsent`. */
   async #probe(): Promise<"response" | "otherData" | CallFailure> {
     const sentMs = this.clock.nowMs();
-    const bytesBefore = this.#transport.bytesRead;
+    const activityBefore = this.#activity.poll();
     const over = new AbortController();
     // The request leaves only when the event loop turns, which a burst of calls delays. That time does not count.
     this.clock.nextTurn(async () => {
       await sleep(this.clock, this.#options.deadAfterMs - this.#options.probeAfterMs, over.signal, { ref: false });
+      // After an event loop stall, timers run before I/O is polled. The response may be waiting in the socket, and would be
+      // discarded if the call were canceled first.
+      if (!over.signal.aborted) await nextTurn(this.clock);
       over.abort();
     });
     try {
@@ -387,9 +405,7 @@ export class Connection {
       const { status, message, cause } = error as CallFailure;
       if (error instanceof LocalFailure) return new LocalFailure(cause, "unsent");
       if (!over.signal.aborted) return new CallFailure(status, message, "unsent", error);
-      // After an event loop stall, timers run before I/O is polled, so the response may be waiting in the socket.
-      await nextTurn(this.clock);
-      if (this.#transport.bytesRead !== bytesBefore) return "otherData";
+      if (this.#activity.poll() !== activityBefore) return "otherData";
       const waitedMs = Math.round(this.clock.nowMs() - sentMs);
       const text = `connection to ${this.address.url} lost: no response to a health check within ${waitedMs} ms`;
       const failure = new LivenessFailure(text);
@@ -485,7 +501,8 @@ export class Connection {
     if (this.#watchdog !== undefined) return;
     // Liveness is checked only while calls are open. Data that arrived earlier does not count.
     this.#quietSinceMs = this.clock.nowMs();
-    this.#lastBytesRead = this.#transport.bytesRead;
+    this.#activity.restart();
+    this.#lastActivity = this.#activity.poll();
     this.#tickMs = this.#quietSinceMs;
     this.#watchdog = repeat(this.clock, Math.min(250, this.#options.probeAfterMs / 4), () => this.#checkLiveness());
   }
@@ -501,15 +518,15 @@ export class Connection {
   #checkLiveness(): void {
     const now = this.clock.nowMs();
     const sinceTickMs = now - this.#tickMs;
-    const { bytesRead } = this.#transport;
-    if (bytesRead !== this.#lastBytesRead) this.#aliveMs = Math.max(this.#aliveMs, this.#previousTickMs);
+    const activity = this.#activity.poll();
+    if (activity !== this.#lastActivity) this.#aliveMs = Math.max(this.#aliveMs, this.#previousTickMs);
     this.#previousTickMs = this.#tickMs;
     this.#tickMs = now;
     // A partitioned member keeps its connections alive, and lets calls wait until they time out.
     if (this.#hasCallSentBefore(now - slowMs)) void this.checkLeader();
     // After an event loop stall, responses may be waiting unread in the socket, so the stall does not count.
-    if (bytesRead !== this.#lastBytesRead || sinceTickMs > this.#options.probeAfterMs) {
-      this.#lastBytesRead = bytesRead;
+    if (activity !== this.#lastActivity || sinceTickMs > this.#options.probeAfterMs) {
+      this.#lastActivity = activity;
       this.#quietSinceMs = now;
       return;
     }
@@ -518,7 +535,7 @@ export class Connection {
       const text = `connection to ${this.address.url} lost: no data received for ${Math.round(quietMs)} ms`;
       this.destroy(new LivenessFailure(text));
     } else if (quietMs >= this.#options.probeAfterMs) {
-      // Any response increases `bytesRead`.
+      // Any response counts as activity.
       void this.checkLeader();
     }
   }

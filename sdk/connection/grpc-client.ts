@@ -223,6 +223,10 @@ class GrpcClient implements Transport {
     return this.isDirect || this.#responses === undefined ? this.#socket.bytesRead : this.#responses.bytes;
   }
 
+  get socketBytesRead(): number {
+    return this.#socket.bytesRead;
+  }
+
   get maxStreams(): number {
     return this.#pipeline?.isOpen ? this.#maxStreams() : Math.min(this.#maxStreams(), maxStreamsWithoutPipeline);
   }

@@ -30,6 +30,8 @@ export interface Transport {
   readonly isDirect: boolean;
   /** Increases whenever data arrives from a member. */
   readonly bytesRead: number;
+  /** Also increases with the frames that a proxy sends by itself. */
+  readonly socketBytesRead?: number;
   /** How many concurrent calls and streams it can carry. At most the server's limit of streams. */
   readonly maxStreams: number;
   /** Increases whenever data arrives on a watch stream, if the transport can tell before a message is complete. */

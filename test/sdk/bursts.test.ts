@@ -98,7 +98,7 @@ simulate("a burst on a half-open connection moves to another member after one he
   await sleep(2000);
   first.blackhole();
   assert.deepEqual(await tally(times(100, (i) => client.kv.put(`key/${i}`, "v"))), { ok: 100 });
-  assert(traffic.started.get("Check")! <= 2, "at most the writes' check and the watchdog's");
+  assert(traffic.started.get("Check")! <= 3, "at most the writes' check, the watchdog's and the new handshake's");
 });
 
 simulate("a pause of the member during a burst does not raise the number of calls in flight", async (sim) => {
