@@ -159,6 +159,8 @@ export class WatchStream {
     const [confirmed] = this.#byId.values();
     // Only etcd's gRPC proxy confirms a watch without using our ID.
     const key = this.#acceptsIds ? undefined : confirmed?.watcher.createRequest().key;
+    // The proxy assigns an ID to this probe too. Our IDs must stay above its IDs; see `#onConfirmed`.
+    if (key !== undefined) this.#nextId += 1n;
     const sentAt = instantOf(clock);
     this.#lastProbe = {
       isProbe: true,

@@ -243,6 +243,7 @@ function imitateEtcdProxy(route: Route) {
     if (startRevision < 0n || upstream.isTokenExpired)
       return send({ header: {}, watchId: -1n, created: true, canceled: true });
     const watchId = nextId++;
+    assert.notEqual(requestUnion.value.watchId || undefined, watchId, "the proxy seems to accept the client's IDs");
     // A watch with a start revision joins an existing upstream watch. The proxy confirms it, with that revision.
     if (startRevision > 0n) return send({ header: { revision: startRevision }, watchId, created: true });
     if (upstream.isHung) return;
@@ -258,9 +259,14 @@ simulate("a watch is stale while its member hangs behind etcd's gRPC proxy", asy
   const { client, proxy } = await start();
   const upstream = imitateEtcdProxy(proxy);
   const watch = client.watch({ prefix: "app/" }, { resync: "error" });
-  await sleep(10_000);
+  for (let step = 0; step < 20; step++) {
+    await sleep(500);
+    const other = client.watch("other", { resync: "error" });
+    await other.ready;
+    await other.close();
+  }
   assert.equal(watch.staleForMs(), 0);
-  assert(upstream.watchIds.size <= 2, "the probes were not canceled");
+  assert(upstream.watchIds.size <= 3, "the probes were not canceled");
   upstream.isHung = true;
   for (let step = 1; step <= 8; step++) {
     await sleep(2600);
