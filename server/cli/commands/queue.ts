@@ -1,6 +1,9 @@
 // `queue retry`: requeues the dead letters of a queue.
 
 import { Queue } from "../../../recipes/index.ts";
+import { retryRead, waitForCluster } from "../../../recipes/internal/waiting.ts";
+import { LayoutSelector } from "../../../recipes/queue/layout-selector.ts";
+import { type CallOptions, type Client, op } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -15,7 +18,7 @@ export const commands: readonly Command[] = [
     isExperimental: true,
     details:
       "Each item gets all of its attempts again. An item that fails again while the command runs stays a dead letter. " +
-      "An interrupted command can be run again. Exits with status 1 if the queue has no items.",
+      "An interrupted command can be run again. Exits with status 1 if the queue does not exist.",
     run,
   },
 ];
@@ -23,10 +26,12 @@ export const commands: readonly Command[] = [
 async function run(context: CommandContext): Promise<void> {
   const name = context.onlyArgument("queue retry requires one name: run quorate queue retry NAME");
   checkOutputFormat(context);
-  const queue = new Queue(await context.client(), name);
+  const client = await context.client();
+  const queue = new Queue(client, name);
   const counts = await queue.inspect(context.callOptions);
-  if (Object.values(counts).every((count) => count === 0)) {
-    const cause = "it has no items; check the name, unless all of its items have been processed";
+  const isEmpty = Object.values(counts).every((count) => count === 0);
+  if (isEmpty && !(await hasMarker(client, name, context.callOptions))) {
+    const cause = "it does not exist; check the name and the namespace";
     throw new CommandError(`failed to retry the dead letters of queue ${name}: ${cause}`);
   }
   using stop = onStop();
@@ -38,4 +43,15 @@ async function run(context: CommandContext): Promise<void> {
     })
     .finally(() => bar.clear());
   await print(context, { queue: name, retried }, () => lines([`Requeued ${retried} dead letters of queue ${name}.`]));
+}
+
+/** The first write to a queue stores the marker of its key layout, which stays after the last item is done. */
+function hasMarker(client: Client, name: string, options: CallOptions): Promise<boolean> {
+  return waitForCluster(client, `queue ${name}`, options, (deadline) =>
+    new LayoutSelector(client, name).run("read", deadline, async ({ all }) => {
+      const read = client.txn().then(...all.map(({ marker }) => op.keys(marker)));
+      const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+      return responses.some((keys) => keys.length > 0);
+    }),
+  );
 }

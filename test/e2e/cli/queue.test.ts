@@ -21,11 +21,18 @@ for (const target of targets()) {
 
     assert.deepEqual(JSON.parse((await retry("jobs")).stdout.toString()), { queue: "jobs", retried: 4 });
     assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 4, claimed: 0, deadLetters: 0 });
-    assert.equal((await queue.take()).attempt, 1);
+    for (let count = 0; count < 4; count++) {
+      const item = await queue.take();
+      assert.equal(item.attempt, 1);
+      await item.done();
+    }
+    const repeated = await retry("jobs");
+    assert.equal(repeated.status, 0);
+    assert.deepEqual(JSON.parse(repeated.stdout.toString()), { queue: "jobs", retried: 0 });
 
     const { status, stderr } = await retry("jbos");
     assert.equal(status, 1);
-    assert.match(stderr, /queue jbos: it has no items/);
+    assert.match(stderr, /queue jbos: it does not exist/);
     assert.equal(await client.kv.count({ prefix: "jbos" }), 0);
   });
 }
