@@ -1,7 +1,10 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
+import { toMs } from "../../sdk/internal.ts";
+import { waitTimeoutError } from "../errors.ts";
 import { slowRunMs } from "../internal/run-monitor.ts";
+import { cleanupTimeoutMs } from "../internal/waiting.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
@@ -44,7 +47,8 @@ export abstract class Lockable {
   /**
    * Acquires the lock in FIFO order. Not reentrant: a second call waits for the release, even in the same process,
    * and emits a process warning if that takes 5 s. Retries while the cluster is unavailable. A call without `timeout`
-   * emits a process warning after 5 minutes, because a holder that hangs keeps its session.
+   * emits a process warning after 5 minutes, because a holder that hangs keeps its session. With `timeout: 0`, only
+   * a free lock is acquired, and the cluster has 3 s to respond.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
@@ -54,6 +58,12 @@ export abstract class Lockable {
    */
   async acquire(options: CallOptions = {}): Promise<HeldLock> {
     const claim = this.claim();
+    if (hasZeroTimeout(options)) {
+      // The timeout would elapse before a session is open, or between the two requests of a semaphore.
+      const held = await this.tryAcquire({ ...options, timeout: cleanupTimeoutMs });
+      if (held === undefined) throw waitTimeoutError(`${claim.kind} ${claim.name}`, 0);
+      return held;
+    }
     const warning =
       options.timeout === undefined
         ? claim.sessions.client.clock.setTimer(slowRunMs, () => warnWaiting(claim))
@@ -91,6 +101,10 @@ export abstract class Lockable {
     return runOwning(await this.acquire(options), body);
   }
 }
+
+/** @internal */
+export const hasZeroTimeout = ({ timeout }: CallOptions): boolean =>
+  timeout !== undefined && toMs(timeout, "timeout") === 0;
 
 function warnWaiting({ kind, name }: Claim): void {
   const text =

@@ -11,9 +11,9 @@ import {
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { isUnconfirmed, type OwnershipLostError, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { anySignal, WaitDeadline } from "../internal/waiting.ts";
+import { anySignal, defaultTimeoutMs, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
-import type { HeldLock, Lockable } from "./lockable.ts";
+import { type HeldLock, hasZeroTimeout, type Lockable } from "./lockable.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
 const maxLocks = 128;
@@ -107,6 +107,7 @@ export class HeldLocks implements AsyncDisposable {
 /**
  * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
  * callers. `timeout` applies to the whole wait. If the cluster does not respond, the cleanup takes up to 6 s more.
+ * With `timeout: 0`, the locks are acquired only if all of them are free.
  *
  * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty,
  *   has more than 128 locks or contains a name twice.
@@ -130,10 +131,9 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   if (twice !== undefined) {
     throw new InvalidArgumentError(`invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
-  const deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), options);
+  const { total, each: timeout } = splitTimeout(options);
+  const deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), { ...options, timeout: total });
   const held: HeldLock[] = [];
-  // The deadline enforces the caller's `timeout`. A lock only needs to know that there is one, or it would warn.
-  const timeout = options.timeout === undefined ? undefined : Number.POSITIVE_INFINITY;
   try {
     for (const lock of ordered) held.push(await acquireNext(lock, held, { signal: deadline.signal, timeout }));
     return new HeldLocks(held);
@@ -148,6 +148,15 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   } finally {
     deadline.dispose();
   }
+}
+
+/** Returns the timeout of the whole call, and that of each lock. */
+function splitTimeout(options: CallOptions): Record<"total" | "each", CallOptions["timeout"]> {
+  if (options.timeout === undefined) return { total: undefined, each: undefined };
+  // No lock waits for its holder, but each needs a response from the cluster.
+  if (hasZeroTimeout(options)) return { total: defaultTimeoutMs, each: 0 };
+  // A lock only needs to know that there is a timeout, or it would warn about a long wait.
+  return { total: options.timeout, each: Number.POSITIVE_INFINITY };
 }
 
 /** Acquires one more lock. Stops waiting if one of the locks already held is lost. */

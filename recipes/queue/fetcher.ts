@@ -2,6 +2,7 @@
 // has crashed.
 
 import { type Client, ClosedError, compare, op, QuorateError } from "../../sdk/index.ts";
+import { createDeferred, onAbort } from "../../sdk/internal/abort.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
 import {
@@ -81,29 +82,32 @@ export class Fetcher {
   }
 
   /** Resolves with the next item. If `deadline` expires first, an item that is claimed afterwards is released. */
-  take(deadline: WaitDeadline): Promise<Claim> {
-    if (this.#isClosed) return Promise.reject(this.#closedError());
-    if (deadline.isCanceled) return Promise.reject(deadline.error);
-    return new Promise((resolve, reject) => {
-      const taker: Taker = { deadline, resolve, reject, hasSeenAll: false };
-      // A claim in flight may have been stored. If the session ends before it is released, the item has used an attempt.
-      const leave = (): void =>
-        this.#reject(taker, this.#claiming.size > 0 ? pendingWriteError(deadline.error) : deadline.error);
-      const onAbort = (): void => {
-        if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
-        // Otherwise wait for the result of the first read.
-      };
-      this.#takers.add(taker);
-      this.#idleTimer?.cancel();
-      if (this.#serving === undefined) {
-        this.#serving = new AbortController();
-        void this.#run(this.#serving.signal);
-      }
-      this.#notify();
-      deadline.signal.addEventListener("abort", onAbort, { once: true });
-      deadline.cleanupSignal.addEventListener("abort", leave, { once: true });
-      if (deadline.signal.aborted) onAbort();
-    });
+  async take(deadline: WaitDeadline): Promise<Claim> {
+    if (this.#isClosed) throw this.#closedError();
+    if (deadline.isCanceled) throw deadline.error;
+    const { promise, resolve, reject } = createDeferred<Claim>();
+    const taker: Taker = { deadline, resolve, reject, hasSeenAll: false };
+    // A claim in flight may have been stored. If the session ends before it is released, the item has used an attempt.
+    const leave = (): void =>
+      this.#reject(taker, this.#claiming.size > 0 ? pendingWriteError(deadline.error) : deadline.error);
+    const onExpiry = (): void => {
+      if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
+      // Otherwise wait for the result of the first read.
+    };
+    this.#takers.add(taker);
+    this.#idleTimer?.cancel();
+    if (this.#serving === undefined) {
+      this.#serving = new AbortController();
+      void this.#run(this.#serving.signal);
+    }
+    this.#notify();
+    const listeners = [onAbort(deadline.signal, onExpiry), onAbort(deadline.cleanupSignal, leave)];
+    try {
+      return await promise;
+    } finally {
+      // The deadline outlives this call if the item cannot be decoded, and each listener would retain the item.
+      for (const stopListening of listeners) stopListening();
+    }
   }
 
   /** Rejects all pending takers. Resolves once the items that were being claimed for them are released. */

@@ -1,7 +1,7 @@
 // Tests that a queue neither stops nor starves silently: postponed, undecodable, suspected and hung items.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { mock } from "node:test";
 import { z } from "zod";
 import { acquireLocks, Mutex, Queue, type QueueItem, Semaphore, Topic } from "../../recipes/index.ts";
@@ -46,6 +46,36 @@ simulate("a released item does not return before the others, even with a higher 
   assert.deepEqual([done, attempts], [5, [1, 1]]);
   await sleep(20_000);
   assert.deepEqual(attempts, [1, 1, 1]);
+});
+
+simulate("undecodable items do not accumulate listeners on the signals of a pending take", async (world) => {
+  const client = await world.connect();
+  await new Queue(client, "jobs", { codec: newCodec }).addAll(Array(20).fill("sms"));
+  const added = mock.method(AbortSignal.prototype, "addEventListener");
+  try {
+    const consumer = new Queue(client, "jobs", { codec: oldCodec }).consume(() => undefined);
+    consumer.on("warning", () => undefined);
+    await waitFor("all items are postponed", async () => (await new Queue(client, "jobs").inspect()).ready === 0);
+    const counts = added.mock.calls.map((call) => getEventListeners(call.this as AbortSignal, "abort").length);
+    assert(Math.max(...counts) < 10, `a signal has ${Math.max(...counts)} listeners`);
+    await consumer.close();
+  } finally {
+    added.mock.restore();
+  }
+});
+
+simulate("a timeout of 0 acquires free locks and permits, also before the session is open", async (world) => {
+  const [client, other] = [await world.connect(), await world.connect()];
+  const locksOf = (owner: Client) => [
+    new Mutex(owner, "a"),
+    new Mutex(owner, "b"),
+    new Semaphore(owner, "c", { permits: 1 }),
+  ];
+  const held = await acquireLocks(locksOf(client), { timeout: 0 });
+  await held.locks[0]!.release();
+  await assert.rejects(acquireLocks(locksOf(other), { timeout: 0 }), { code: "TIMEOUT", message: /after 0 ms/ });
+  await held.release();
+  for (const lock of locksOf(await world.connect())) await lock.acquire({ timeout: "0s" });
 });
 
 simulate("items that are always due do not starve ready items, and are not starved by them", async (world) => {
