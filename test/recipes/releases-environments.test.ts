@@ -71,6 +71,17 @@ eachTarget((world) => {
     assert.deepEqual(await revealed(production.shop), overrides);
   });
 
+  test("copy rejects a misspelled override within a secret, without naming its keys", async () => {
+    const [staging, production] = [await environment(), await environment()];
+    await staging.shop.publish({ mail: { host: "staging", password: "shared" } }, { secrets: ["mail"] });
+    const copy = (mail: { [name: string]: unknown }, force = false) =>
+      production.shop.copy(staging.shop, { copySecrets: ["mail"], overrides: { mail }, force });
+    await assertFails(copy({ hots: "production" }), "CONFIG_INVALID", /mail: the override replaces no value/);
+    await copy({ host: "production", port: 25 }, true);
+    await copy({ host: "production", port: 587 });
+    assert.deepEqual(await revealed(production.shop), { mail: { host: "production", password: "shared", port: 587 } });
+  });
+
   test("set is validated and rolled out, and never overwrites or inherits a concurrent release", async () => {
     const { namespace, client, shop } = await environment();
     await shop.publish({ n: 1 });

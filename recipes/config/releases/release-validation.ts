@@ -72,15 +72,20 @@ export async function validateValues(
   }
   // The keys within a secret are part of it.
   const unknown = unknownToAll(verdicts).filter((path) => !hidden.has(path.slice(0, -1)));
-  const misspelled = unconfirmedAdditions(additions, verdicts, snapshot.current.stable?.values ?? {});
-  for (const path of misspelled.filter((path) => !hidden.has(path.slice(0, -1))).slice(0, maxWarnings)) {
+  const { tree: base } = await keyring.decrypt(snapshot.current.stable?.values ?? {});
+  const misspelled = unconfirmedAdditions(additions, verdicts, base).map((path) => pathText(upToSecret(path, hidden)));
+  for (const path of [...new Set(misspelled)].slice(0, maxWarnings)) {
     const cause = "the override replaces no value of the source, and no registered schema names it";
     const remedy = "check its spelling, or add it with `force` (--force)";
-    objections.push({ path: pathText(path), message: `${cause}; ${remedy}` });
+    objections.push({ path, message: `${cause}; ${remedy}` });
   }
   const message = "no registered schema has this key; check its spelling";
   return { objections, warnings: unknown.slice(0, maxWarnings).map((path) => ({ path: pathText(path), message })) };
 }
+
+/** Shortens `path` to the secret that contains it, if there is one. */
+const upToSecret = (path: Path, hidden: PathPatterns): Path =>
+  path.filter((_, depth) => !hidden.has(path.slice(0, depth)));
 
 /** An addition is intended if a schema names it, or if the stable release has it and the schemas do not contradict that. */
 function unconfirmedAdditions(
