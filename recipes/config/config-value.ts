@@ -133,8 +133,8 @@ async function readYaml(text: string): Promise<Readings> {
   let mistake: string | undefined;
   const isInBraces = yaml.isMap(document.contents) && document.contents.flow === true;
   yaml.visit(document, {
-    Scalar(role, node) {
-      mistake ??= describeYamlMistake(text, node, isInBraces && role === "key");
+    Scalar(_, node) {
+      mistake ??= describeYamlMistake(text, node, isInBraces);
     },
   });
   // Editing the nodes, instead of the result, also covers aliases and merged mappings.

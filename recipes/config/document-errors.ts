@@ -83,12 +83,12 @@ interface YamlScalar {
 }
 
 /** Describes a scalar of valid YAML that has lost its text to an anchor or a comment, or that is a comment of JSON. */
-export function describeYamlMistake(text: string, scalar: YamlScalar, isKeyInBraces: boolean): string | undefined {
+export function describeYamlMistake(text: string, scalar: YamlScalar, isInBraces: boolean): string | undefined {
   const { type, source = "", anchor, range } = scalar;
   if (type !== "PLAIN") return undefined;
   const offset = range?.[0] ?? 0;
   const at = (reason: string): string => `line ${lineAt(text, offset)}: ${reason}`;
-  if (isKeyInBraces && /^\/[/*]/.test(source)) return at("JSON has no comments; remove them, or quote the key");
+  if (isInBraces && /(^|\s)\/[/*]/.test(source)) return at("JSON has no comments; remove them, or quote the text");
   if (source !== "") return undefined;
   const emptyValue = (start: string): string =>
     at(`the value would be read as null; quote a value that starts with ${start}, or write null`);

@@ -107,6 +107,7 @@ test("a malformed document is rejected with the line and the reason, and is not 
     ["a: 1\nb: #hunter2", /line 2: .*starts with #/],
     ["a:\n  - #hunter2\n  - 1", /line 2: .*starts with #/],
     ['# header\n{"a": 1,\n// hunter2\n"b": 2}', /line 3: JSON has no comments/],
+    ['# header\n{"a": false // hunter2\n}', /line 2: JSON has no comments/],
   ] as const) {
     const error = await rejection(parseConfigDocument(text));
     assert.match(error.message, expected);
