@@ -155,7 +155,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       try {
         return await this.#commit("done", txn.then(...retain), deadline);
       } catch (error) {
-        if (attempt > 1 || !(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") throw error;
+        if (attempt > 1 || !(await idLeases.isCauseOf(error, leaseId, layout.idKey(record.id), deadline))) throw error;
         idLeases.forget(leaseId);
       }
     }

@@ -13,7 +13,6 @@ import {
   compare,
   type DurationString,
   op,
-  QuorateError,
   stringCodec,
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
@@ -115,7 +114,7 @@ export class Topic<T = string> {
         const result = await retry(deadline, (signal) => publishing.commit({ signal }));
         return result.succeeded ? result.revision : (result.responses[0][0]?.createRevision ?? result.revision);
       } catch (error) {
-        if (!(error instanceof QuorateError) || error.code !== "LEASE_NOT_FOUND") throw error;
+        if (!(await this.#leases.isCauseOf(error, leaseId, key, deadline))) throw error;
         this.#leases.forget(leaseId);
       }
     }

@@ -9,11 +9,13 @@ import {
   Election,
   Group,
   Mutex,
+  Queue,
   ReadWriteLock,
   runOnce,
   Semaphore,
   SharedValue,
   startSchedule,
+  Topic,
 } from "../../recipes/index.ts";
 import { type Client, compare, op } from "../../sdk/index.ts";
 import { eachTarget } from "./support.ts";
@@ -74,6 +76,28 @@ eachTarget((world) => {
       await use(client, name);
     });
   }
+
+  test("revoking the permission on one topic does not block the topics and queues that share its lease", async () => {
+    await (ready ??= setUp());
+    const root = await world.connect({ credentials: { username: "root", password: "secret" } });
+    const { roles } = root.auth;
+    await roles.grantPermission("app", "readwrite", { prefix: "kept/" });
+    await roles.grantPermission("app", "readwrite", { prefix: "revoked/" });
+    const revoked = new Topic(client, "revoked");
+    await revoked.publish("a");
+    await new Topic(client, "revoked", { retention: "2h" }).publish("a");
+    await roles.revokePermission("app", { prefix: "revoked/" });
+
+    await new Topic(client, "kept/topic").publish("a");
+    const queue = new Queue(client, "kept/queue", { idRetention: "2h" });
+    await queue.add("a", { id: "a" });
+    await (await queue.take()).done();
+
+    const leases = (await root.lease.list()).length;
+    await assert.rejects(revoked.publish("b"), { code: "PERMISSION_DENIED" });
+    assert.equal((await root.lease.list()).length, leases);
+    assert.equal(await root.kv.count({ prefix: "kept/topic/messages/" }), 1);
+  });
 
   test("a denied request names the ranges and permissions that it needs", async () => {
     await (ready ??= setUp());
