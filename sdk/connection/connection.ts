@@ -308,7 +308,11 @@ export class Connection {
       const end = (failure: CallFailure): void => {
         release();
         const isUnsent = call.pending === undefined || call.pending.cancel() === "unsent";
-        reject(isUnsent ? new CallFailure(failure.status, failure.message, "unsent", failure) : failure);
+        reject(
+          isUnsent && failure.progress !== "unsent"
+            ? new CallFailure(failure.status, failure.message, "unsent", failure)
+            : failure,
+        );
       };
       const call = {
         isWaiting: true,
@@ -474,7 +478,9 @@ export class Connection {
   #closeChannel(): void {
     this.#transport.close();
     this.#reportClose();
-    for (const call of [...this.#calls]) if (call.isWaiting) call.end(this.#closeCause!);
+    // Shared, because a proxy may close many connections during one burst, and each error captures a stack trace.
+    const notSent = this.#notSent();
+    for (const call of [...this.#calls]) if (call.isWaiting) call.end(notSent);
   }
 
   #reportClose(): void {

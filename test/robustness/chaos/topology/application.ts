@@ -32,6 +32,8 @@ const paceMs = 500;
 const sampleIntervalMs = 200;
 const lockHoldMs = 200;
 const termMs = 4000;
+/** Without the pipeline, grpc-js needs about 0.5 ms for each call, so the burst outlasts the default timeout. */
+const burstTimeout = "60s";
 
 const name = process.argv[2] ?? "";
 /** Distinguishes the IDs of an instance that is started again under the same name. */
@@ -189,7 +191,9 @@ async function burst(idleMs: number, puts: number): Promise<void> {
     await sleep(idleMs);
     const ids = Array.from({ length: puts }, nextId);
     const startMs = nowMs();
-    const results = await Promise.allSettled(ids.map((id) => client.kv.put(layout.writes + id, "")));
+    const results = await Promise.allSettled(
+      ids.map((id) => client.kv.put(layout.writes + id, "", { timeout: burstTimeout })),
+    );
     const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
     report({ kind: "burst", startMs, failures: errors.length, error: String(errors[0] ?? "") });
     report({ kind: "written", ids: ids.filter((_, at) => results[at]?.status === "fulfilled") });

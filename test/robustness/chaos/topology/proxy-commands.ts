@@ -51,6 +51,7 @@ export function nginx(context: ProxyContext): Command {
     server {
       listen ${listen.host} ${tls ? "ssl" : ""} http2;
       ${tlsDirectives ?? ""}
+      keepalive_requests 1000000;
       client_max_body_size 0;
       client_body_timeout 1h;
       grpc_read_timeout 1h;

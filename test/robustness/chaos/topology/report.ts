@@ -1,7 +1,8 @@
 // Formats the results of the matrix as Markdown.
-import { seconds, type Verdict } from "./checker.ts";
+import { seconds, type Verdict, type Violation } from "./checker.ts";
 import type { TopologyFault } from "./faults.ts";
 import type { Row, RowResult } from "./matrix.ts";
+import type { Topology } from "./topologies.ts";
 
 const tableStart = "<!-- matrix:start -->";
 const tableEnd = "<!-- matrix:end -->";
@@ -11,6 +12,14 @@ export const rowName = ({ topology, security }: Row): string => `${topology.name
 const withViolations = (text: string, { violations }: Verdict, fault: string | undefined): string =>
   [text, ...violations.filter((violation) => violation.fault === fault).map(({ kind }) => `**${kind}**`)].join(", ");
 
+const unexpectedViolations = ({ knownViolations = [] }: Topology, { violations }: Verdict): Violation[] =>
+  violations.filter(({ kind }) => !knownViolations.includes(kind));
+
+function outcomeOf(topology: Topology, verdict: Verdict): string {
+  if (verdict.violations.length === 0) return "passed";
+  return unexpectedViolations(topology, verdict).length === 0 ? "**safety and honesty only**" : "**failed**";
+}
+
 function cellsOf({ topology, security, faults, verdict }: RowResult, columns: readonly TopologyFault[]): string[] {
   const labels = [topology.title, security === "secure" ? "yes" : "no"];
   if (verdict instanceof Error) return [...labels, ...columns.map(() => "?"), "?", "**incomplete**"];
@@ -19,7 +28,7 @@ function cellsOf({ topology, security, faults, verdict }: RowResult, columns: re
     const recoveryMs = verdict.recoveryMs.get(name) ?? Number.POSITIVE_INFINITY;
     return withViolations(Number.isFinite(recoveryMs) ? seconds(recoveryMs) : "never", verdict, name);
   });
-  const outcome = withViolations(verdict.violations.length === 0 ? "passed" : "**failed**", verdict, undefined);
+  const outcome = withViolations(outcomeOf(topology, verdict), verdict, undefined);
   return [...labels, ...recoveries, seconds(verdict.unreportedAgeMs), outcome];
 }
 
@@ -29,11 +38,11 @@ export function formatTable(results: readonly RowResult[], columns: readonly Top
   return rows.map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
 
-/** Returns one line for each violation and each incomplete row. */
+/** Returns one line for each unexpected violation and each incomplete row. */
 export function listProblems(results: readonly RowResult[]): string[] {
   return results.flatMap((result) => {
     if (result.verdict instanceof Error) return [`${rowName(result)}: ${result.verdict.message}`];
-    return result.verdict.violations.map(({ kind, fault = "no fault", detail, count }) => {
+    return unexpectedViolations(result.topology, result.verdict).map(({ kind, fault = "no fault", detail, count }) => {
       return `${rowName(result)}, ${fault}: ${kind}: ${detail}${count > 1 ? `, and ${count - 1} more` : ""}`;
     });
   });

@@ -1,4 +1,5 @@
 // The ways in which the application reaches a cluster.
+import type { ViolationKind } from "./checker.ts";
 import {
   type Command,
   envoy,
@@ -23,6 +24,8 @@ export interface Topology {
   readonly etcdSeries?: string;
   /** The topology has no secure row. */
   readonly lacksAuth?: boolean;
+  /** Violations that no client can avoid in this topology. The table shows them, but they do not fail the run. */
+  readonly knownViolations?: readonly ViolationKind[];
 }
 
 const namespaced = { proxy: namespaceProxy, namespace: "staging/" };
@@ -43,6 +46,8 @@ export const topologies: readonly Topology[] = [
     etcdSeries: "3.7",
     // No session survives there; see findings/etcd-grpc-proxy-auth-does-not-renew-leases.sh.
     lacksAuth: true,
+    // The proxy keeps using a member that hangs or is cut off, and renews the lease of a client that has stopped.
+    knownViolations: ["slow recovery", "lost session"],
     ...namespaced,
   },
 ];
