@@ -47,7 +47,8 @@ export const topologies: readonly Topology[] = [
     // No session survives there; see findings/etcd-grpc-proxy-auth-does-not-renew-leases.sh.
     lacksAuth: true,
     // The proxy keeps using a member that hangs or is cut off, and renews the lease of a client that has stopped.
-    knownViolations: ["slow recovery", "lost session"],
+    // Lost sessions also end registrations, without which calls by name fail.
+    knownViolations: ["slow recovery", "lost session", "failed call"],
     ...namespaced,
   },
 ];
