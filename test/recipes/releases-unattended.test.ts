@@ -217,6 +217,7 @@ simulate("instances keep their values when a configuration is deleted, until it 
   await sleep(1000);
   assert.deepEqual([a.seen, a.config.releases, a.warnings.length], [[1], { shop: 1 }, 1]);
   assert.match(a.warnings[0]!, /were deleted; keeping its last values/);
+  await assertFails(shop.set({ more: true }, { create: false }), "FAILED_PRECONDITION", /deleted.*publish all/);
   for (const canary of [{ instances: ["a"] }, undefined]) {
     assert.equal((await shop.publish({ n: 2, breaks: "a" }, { canary, wait: true })).state, "rolledBack");
     await sleep(1000);

@@ -186,7 +186,8 @@ export class ConfigReleases {
    *
    * @throws {ConfigError} As `publish`, and if a path leads through a value that is no object, leads past the end of an
    *   array, or would create an object next to a key with dots, which suggests that quotes are missing.
-   * @throws {QuorateError} As `publish`, and `CONFLICT` if the rollout of the stable release is unfinished.
+   * @throws {QuorateError} As `publish`, `CONFLICT` if the rollout of the stable release is unfinished, and
+   *   `FAILED_PRECONDITION` if the configuration was deleted and instances still run its values.
    *
    * @example
    * await new ConfigReleases(client, "releases/shop").set({ "db.poolSize": 20 }, { wait: true });

@@ -5,6 +5,8 @@ import { type ConfigTree, isTree, isWithin, type Path, pathText, valueAt, withVa
 import type { Publisher } from "./publisher.ts";
 import { copyValues, type Draft, draftValues, isUnchanged, type SecretOptions } from "./release-draft.ts";
 import { isEncrypted } from "./release-secrets.ts";
+import type { Snapshot } from "./release-snapshot.ts";
+import { listIds } from "./release-status.ts";
 import type { DraftContext } from "./release-validation.ts";
 
 /** The value `undefined` removes the path. */
@@ -28,13 +30,17 @@ export function checkEdits(edits: readonly Edit[]): void {
   }
 }
 
-/** @throws {QuorateError} `CONFLICT` if the edits would build on a release whose rollout is unfinished. */
+/**
+ * @throws {QuorateError} `CONFLICT` if the edits would build on a release whose rollout is unfinished.
+ *   `FAILED_PRECONDITION` if instances run a release that was deleted.
+ */
 export async function draftEdits(
   publisher: Publisher,
   context: DraftContext,
   edits: readonly Edit[],
   options: SecretOptions,
 ): Promise<Draft> {
+  throwIfDeleted(publisher, context.snapshot);
   const draft = await applyEdits(context, edits, options);
   const { rollout } = context.snapshot.current;
   // The new release would inherit values that may still fail, and would prevent their rollback.
@@ -46,6 +52,14 @@ export async function draftEdits(
     );
   }
   return draft;
+}
+
+/** The release would have only the edited values, so the instances would take defaults for all others that they keep. */
+function throwIfDeleted(publisher: Publisher, { revision, reports }: Snapshot): void {
+  const ids = reports.filter(({ version }) => version > 0).map(({ id }) => id);
+  if (revision > 0n || ids.length === 0) return;
+  const cause = `it was deleted, and its other values are still in use by ${listIds(ids)}`;
+  throw publisher.error("FAILED_PRECONDITION", "publish", `${cause}; publish all values instead of single ones`);
 }
 
 async function applyEdits(context: DraftContext, edits: readonly Edit[], options: SecretOptions): Promise<Draft> {
