@@ -179,9 +179,14 @@ const render = configCommand({
     };
     const encryptionKeys = readKeys(context);
     using stop = onStop();
+    let pendingUpdate: Promise<boolean> | undefined;
     const apply = async (values: ConfigTree): Promise<void> => {
+      stop.signal.throwIfAborted();
       const text = orInvalid(`render ${templatePath}`, () => template(values));
-      context.warn((await updateFile(text, file)) ? `updated ${path}` : `${path} is up to date`);
+      pendingUpdate = updateFile(text, file).finally(() => {
+        pendingUpdate = undefined;
+      });
+      context.warn((await pendingUpdate) ? `updated ${path}` : `${path} is up to date`);
     };
     const delivery = {
       watchFlag: "watch",
@@ -190,15 +195,21 @@ const render = configCommand({
       signal: stop.signal,
       apply,
     } as const;
-    const { config } = await subscribe(context, name, delivery).catch((error: unknown) => {
-      if (!stop.signal.aborted) throw error;
-      throw flags.boolean("watch") ? new SilentExit(0) : new CommandError("interrupted");
-    });
-    if (flags.boolean("watch")) {
-      context.warn(`watching ${name}`);
-      await aborted(stop.signal);
+    try {
+      const { config } = await subscribe(context, name, delivery).catch((error: unknown) => {
+        if (!stop.signal.aborted) throw error;
+        throw flags.boolean("watch") ? new SilentExit(0) : new CommandError("interrupted");
+      });
+      if (flags.boolean("watch")) {
+        context.warn(`watching ${name}`);
+        await aborted(stop.signal);
+      }
+      await config.close();
+    } finally {
+      // After a signal, the configuration stops waiting for `apply`, but a reload that fails must still restore the file.
+      // --reload-timeout limits the wait, and a second signal ends it.
+      await pendingUpdate?.catch((error: Error) => context.warn(error.message));
     }
-    await config.close();
   },
 });
 

@@ -95,6 +95,21 @@ for (const target of targets()) {
       assert.deepEqual([files.reloads(), lstatSync(files.output).isSymbolicLink()], ["80\n81\n", true]);
     });
 
+    test("render restores the file if it is interrupted during a reload that fails", async (t) => {
+      const files = createFiles(t, "{{mode}}\n");
+      writeFileSync(files.output, "old\n");
+      await cluster.root.kv.put("plain/interrupted", "mode: bad");
+      const reload = `--reload-command=grep -q old ${files.output} || { kill -TERM $PPID; sleep 0.3; exit 1; }`;
+      const { status } = await cluster.run("app", [
+        "render",
+        "plain/interrupted",
+        "--source=key",
+        ...files.flags,
+        reload,
+      ]);
+      assert.deepEqual([status, files.read()], [1, "old\n"]);
+    });
+
     test("render --watch is a canary: a missing value, a failed reload or a failed check rolls back", async (t) => {
       const { publish, start, waitForInstances } = cluster;
       const name = "config/watched";
