@@ -46,6 +46,8 @@ export interface ConfigSourceState {
    * but no release yet, so values that were kept after a deletion still are.
    */
   readonly absence?: "deleted" | "unreleased" | undefined;
+  /** Set if the values were kept after their keys were deleted. */
+  readonly isKept?: true | undefined;
   /** Logged once when the state arrives. */
   readonly warning?: string | undefined;
   /** The release that the values belong to. */

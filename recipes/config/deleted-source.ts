@@ -10,7 +10,7 @@ export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourc
   if (absence === "deleted" && last !== undefined && Object.keys(last.tree).length > 0) {
     const { fallback: _fallback, earlier: _earlier, ...kept } = last;
     const effect = "keeping its last values until it has new ones, or the process restarts without a lastGood file";
-    slot.kept = { ...kept, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };
+    slot.kept = { ...kept, isKept: true, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };
     return { ...slot.kept, revision };
   }
   if (slot.kept === undefined) return state;

@@ -221,6 +221,7 @@ simulate("instances keep their values when a configuration is deleted, until it 
   for (const canary of [{ instances: ["a"] }, undefined]) {
     assert.equal((await shop.publish({ n: 2, breaks: "a" }, { canary, wait: true })).state, "rolledBack");
     await sleep(1000);
+    await assertFails(shop.set({ more: true }), "FAILED_PRECONDITION", /deleted.*publish all/);
   }
   await shop.publish({ n: 3 }, { wait: true });
   assert.deepEqual(
@@ -230,6 +231,31 @@ simulate("instances keep their values when a configuration is deleted, until it 
       [1, 2, 1, 3],
     ],
   );
+});
+
+simulate("instances keep deleted values through repeated rollbacks", async ({ connect }) => {
+  const shop = new ConfigReleases(await connect(), name);
+  await shop.publish({ n: 1 });
+  const a = await start(await connect(), "a");
+  await shop.delete({ force: true });
+  await sleep(1000);
+  for (const n of [2, 3, 4]) {
+    assert.equal((await shop.publish({ n, breaks: "a" }, { wait: true })).state, "rolledBack");
+    await sleep(1000);
+  }
+  assert.deepEqual(a.seen, [1]);
+  await shop.publish({ n: 5 }, { wait: true });
+  await shop.set({ more: true }, { wait: true });
+  assert.deepEqual(a.config.current, { n: 5, more: true });
+});
+
+simulate("copy rejects the empty release that the rollback of a first release leaves", async ({ connect }) => {
+  const client = await connect();
+  const [staging, production] = [new ConfigReleases(client, name), new ConfigReleases(client, "production")];
+  await production.publish({ n: 1 });
+  await start(client, "a");
+  await staging.publish({ n: 2, breaks: "a" }, { wait: true });
+  await assertFails(production.copy(staging), "CONFIG_INVALID", /version 2 of the source has no values/);
 });
 
 simulate("delete needs force while instances run, and deletes only its own keys", async ({ connect }) => {

@@ -39,8 +39,12 @@ export interface SourceRelease {
 }
 
 /** Returns why a release has not proven itself in its configuration, if it has not. */
-export function defectOf({ current, reports }: Snapshot, { state, version }: ReleaseInfo): string | undefined {
+export function defectOf(
+  { current, reports }: Snapshot,
+  { state, version, restores }: ReleaseInfo,
+): string | undefined {
   if (state === "rolledBack") return "was rolled back";
+  if (restores === 0) return "has no values, because the first release was rolled back";
   if (state !== "released" || current.rollout?.version === version) return "has not finished its rollout";
   const rejecting = reports.find(({ rejected }) => rejected?.version === version);
   return rejecting && `is rejected by ${rejecting.id}`;

@@ -4,6 +4,7 @@ import type { ConfigIssue } from "../config-error.ts";
 import { type ConfigTree, isTree, isWithin, type Path, pathText, valueAt, withValueAt } from "../config-tree.ts";
 import type { Publisher } from "./publisher.ts";
 import { copyValues, type Draft, draftValues, isUnchanged, type SecretOptions } from "./release-draft.ts";
+import { isUnreleased } from "./release-layout.ts";
 import { isEncrypted } from "./release-secrets.ts";
 import type { Snapshot } from "./release-snapshot.ts";
 import { listIds } from "./release-status.ts";
@@ -55,9 +56,11 @@ export async function draftEdits(
 }
 
 /** The release would have only the edited values, so the instances would take defaults for all others that they keep. */
-function throwIfDeleted(publisher: Publisher, { revision, reports }: Snapshot): void {
-  const ids = reports.filter(({ version }) => version > 0).map(({ id }) => id);
-  if (revision > 0n || ids.length === 0) return;
+function throwIfDeleted(publisher: Publisher, { current, revision, reports }: Snapshot): void {
+  if (!isUnreleased(current)) return;
+  // Directly after the deletion, a report may still be the one from before it.
+  const ids = reports.filter(({ isKept, version }) => isKept || (revision === 0n && version > 0)).map(({ id }) => id);
+  if (ids.length === 0) return;
   const cause = `it was deleted, and its other values are still in use by ${listIds(ids)}`;
   throw publisher.error("FAILED_PRECONDITION", "publish", `${cause}; publish all values instead of single ones`);
 }

@@ -5,7 +5,7 @@ import { withRestoredSecrets } from "../config-tree.ts";
 import { decideOldSecrets, findOldSecrets } from "./old-secrets.ts";
 import { type Base, type Publisher, readResult, unchangedResult } from "./publisher.ts";
 import { type Draft, draftStored, draftUndo, issueOf, selectEarlier } from "./release-draft.ts";
-import type { Current, EarlierRelease } from "./release-layout.ts";
+import type { Current, EarlierRelease, StoredRelease } from "./release-layout.ts";
 import { asStored, type DraftSnapshot, infoIn, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
 import type { ReleaseStore } from "./release-store.ts";
 import type { PublishResult, RollbackOptions } from "./release-types.ts";
@@ -144,7 +144,7 @@ async function withdrawCanary(
 
 interface Restoration {
   /** The release whose values are restored. */
-  readonly release: EarlierRelease;
+  readonly release: EarlierRelease & Pick<StoredRelease, "restores">;
   /** Those values, with the present secrets encrypted. */
   readonly draft: Draft;
   readonly reason: string;
@@ -159,7 +159,9 @@ async function restore(
 ): Promise<PublishResult | undefined> {
   // The new release inherits the predecessor of the restored one, so that another rollback goes further back.
   const { previous } = release;
-  const stable = publisher.newRelease(snapshot, draft, { previous, restores: release.version, message: reason });
+  // A release that stands for no release must stay recognizable, or instances would drop the deleted values that they keep.
+  const restores = release.restores === 0 ? 0 : release.version;
+  const stable = publisher.newRelease(snapshot, draft, { previous, restores, message: reason });
   const earlier = { of: stable.version, releases: selectEarlier(snapshot, draft, previous) };
   const next: Current = { ...snapshot.current, stable, earlier, rollout: undefined, undo: undefined };
   if (!(await store.add(snapshot, next, stable, draft.record, reason))) return undefined;

@@ -22,6 +22,7 @@ import {
   codecs,
   type EarlierRelease,
   earlierOf,
+  isUnreleased,
   ReleaseKeys,
   releaseFor,
   versionKey,
@@ -122,8 +123,11 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
         yield await decode(version, values, revision);
       }
     }
-    const isUnreleased = current.stable === undefined || current.stable.restores === 0;
-    const stable: ConfigSourceState = { ...decoded, earlier, absence: isUnreleased ? "unreleased" : undefined };
+    const stable: ConfigSourceState = {
+      ...decoded,
+      earlier,
+      absence: isUnreleased(current) ? "unreleased" : undefined,
+    };
     const own = releaseOf(current);
     if (own === undefined || own === current.stable) return stable;
     // A canary is not cached: it may have been rolled back by the time the cache is used.
