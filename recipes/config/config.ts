@@ -647,9 +647,11 @@ export class Config<T>
   async #save(states: readonly (ConfigSourceState | undefined)[]): Promise<void> {
     if (this.#options.lastGood === undefined) return;
     const sources = this.#slots.flatMap(({ source, applied }, index) => {
-      const state = states[index];
+      // A canary is not saved: it may have been rolled back by the time the file is used.
+      const state = states[index]?.fallback ?? states[index];
       if (source.kind !== "live" || applied === undefined || state === undefined) return [];
-      return [{ ...applied, namespace: source.namespace, tree: state.cached ?? state.tree, texts: state.texts }];
+      const { cached, tree, texts, isKept } = state;
+      return [{ ...applied, namespace: source.namespace, tree: cached ?? tree, texts, isKept }];
     });
     try {
       await saveLastGood(this.#options.lastGood, sources);

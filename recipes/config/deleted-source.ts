@@ -7,13 +7,16 @@ import type { Slot } from "./config-validator.ts";
 export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourceState {
   const { absence, revision, fallback } = state;
   const last = slot.inEffect ?? savedInSameCluster(slot);
-  if (absence === "deleted" && last !== undefined && Object.keys(last.tree).length > 0) {
+  const isDeleted = absence === "deleted" && last !== undefined && Object.keys(last.tree).length > 0;
+  // Other values in the `lastGood` file may be those of a first release that has since been rolled back.
+  const wasKeptBeforeRestart = slot.kept === undefined && last?.isKept === true;
+  if (isDeleted || wasKeptBeforeRestart) {
     const { fallback: _fallback, earlier: _earlier, ...kept } = last;
     const effect = "keeping its last values until it has new ones, or the process restarts without a lastGood file";
     slot.kept = { ...kept, isKept: true, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };
-    return { ...slot.kept, revision };
   }
   if (slot.kept === undefined) return state;
+  if (isDeleted) return { ...slot.kept, revision };
   // The instance reports the version that publishers expect of it, or they would wait for it.
   if (absence === "unreleased") return { ...slot.kept, revision, release: state.release! };
   return fallback === undefined ? state : { ...state, fallback: keepIfDeleted(slot, fallback) };

@@ -15,6 +15,8 @@ export interface SavedSource {
   readonly revision: bigint;
   readonly tree: ConfigTree;
   readonly texts?: SourceTexts | undefined;
+  /** See {@link ConfigSourceState.isKept}. */
+  readonly isKept?: true | undefined;
 }
 
 export interface SavedConfig {
@@ -43,7 +45,7 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
     throw new TypeError(`invalid file ${path}: expected a saved configuration in format version ${formatVersion}`);
   }
   const sources = (stored["sources"] as readonly unknown[]).map((source) => {
-    const { name, namespace, clusterId, revision, tree, texts } = isTree(source) ? source : {};
+    const { name, namespace, clusterId, revision, tree, texts, isKept } = isTree(source) ? source : {};
     if (typeof name !== "string" || !isTree(tree))
       throw new TypeError(`invalid file ${path}: expected each source to have a name and a tree`);
     const position = { clusterId: BigInt(String(clusterId)), revision: BigInt(String(revision)) };
@@ -53,6 +55,7 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
       ...position,
       tree,
       texts: isTree(texts) ? (texts as SourceTexts) : undefined,
+      isKept: isKept === true || undefined,
     };
   });
   return { savedAt: String(stored["savedAt"]), sources };
@@ -69,6 +72,7 @@ export async function restoreState(
 ): Promise<ConfigSourceState | undefined> {
   const found = findSaved(saved, source);
   if (found === undefined) return undefined;
-  const { tree, texts, revision } = found;
-  return source.restore?.(tree, revision) ?? { tree, texts, problems: [], revision };
+  const { tree, texts, revision, isKept } = found;
+  const state = (await source.restore?.(tree, revision)) ?? { tree, texts, problems: [], revision };
+  return { ...state, isKept };
 }

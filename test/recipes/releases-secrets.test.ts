@@ -8,6 +8,7 @@ import { z } from "zod";
 import { ReleaseKeys } from "../../recipes/config/releases/release-layout.ts";
 import { ConfigReleases, type ConfigTree, generateEncryptionKey } from "../../recipes/index.ts";
 import { tempDir } from "../support/temp-dir.ts";
+import { waitFor } from "../support/wait.ts";
 import { assertFails, schemaFor, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
 
@@ -123,6 +124,37 @@ eachTarget((world) => {
     assert.doesNotMatch(readFileSync(lastGood, "utf8"), /hunter2/);
     assert.equal((await shop.publish({ n: 2 }, { wait: true })).state, "released");
     assert.deepEqual([config.current["db"], config.current["n"]], [undefined, 2]);
+  });
+
+  test("the lastGood file keeps deleted values while the next release is rolled back", async (t) => {
+    const { client, name, shop } = await setUp();
+    const lastGood = join(tempDir(t), "cache");
+    const start = () => startWith(anything, client, name, { instance: "a" }, { lastGood, logger: silent });
+    await shop.publish({ n: 1 });
+    await (await start()).close();
+    await shop.delete();
+    {
+      await using canary = await start();
+      await shop.publish({ n: 2 }, { canary: { percent: 100 }, bakeTime: 0, wait: true, autoPromote: false });
+      assert.equal(canary.current["n"], 2);
+    }
+    await shop.rollback();
+    await using config = await start();
+    assert.equal(config.current["n"], 1);
+  });
+
+  test("a first release that was rolled back does not return from the lastGood file", async (t) => {
+    const { client, name, shop } = await setUp();
+    const lastGood = join(tempDir(t), "cache");
+    const start = () => startWith(anything, client, name, {}, { lastGood, logger: silent });
+    {
+      await using _config = await start();
+      await shop.publish({ n: 1 });
+      await waitFor("the release is saved", () => readFileSync(lastGood, "utf8").includes('"n": 1'));
+    }
+    await client.kv.put(new ReleaseKeys(name).failure(1), "b failed");
+    await using config = await start();
+    assert.equal(config.current["n"], undefined);
   });
 
   test("a promotion that the instances cannot roll back has a warning", async () => {

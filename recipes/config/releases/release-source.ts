@@ -130,8 +130,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     };
     const own = releaseOf(current);
     if (own === undefined || own === current.stable) return stable;
-    // A canary is not cached: it may have been rolled back by the time the cache is used.
-    return { ...(await decode(own.version, own.values, revision)), cached: stable.cached!, fallback: stable, earlier };
+    return { ...(await decode(own.version, own.values, revision)), fallback: stable, earlier };
   };
 
   const identity = report ? { id, labels, keyIds: keyring.ids, check, jsonSchema } : undefined;
