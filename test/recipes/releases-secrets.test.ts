@@ -108,6 +108,20 @@ eachTarget((world) => {
     await assertStale("hunter2/second");
   });
 
+  test("a deletion removes the values of secrets, and their paths stay secret", async () => {
+    const { client, name, shop } = await setUp();
+    const values = { db, "a.example.com": { token: "hunter2/token" }, "*": "hunter2/star", open: "visible" };
+    await shop.publish(values, { secrets: [...secrets, '"a.example.com".token', '"*"'] });
+    await shop.delete();
+    const stored = async (): Promise<string> =>
+      (await client.kv.list({ prefix: `${name}/` })).items.map(({ value }) => value).join();
+    const patterns = ['"*"', "db.password", '"a.example.com".token'];
+    assert.deepEqual(JSON.parse(await stored()), { version: 0, patterns, secrets: [] });
+    await shop.publish(values);
+    assert.doesNotMatch(await stored(), /hunter2/);
+    assert.match(await stored(), /visible/);
+  });
+
   test("a restart after a deletion starts with the values of the lastGood file", async (t) => {
     const { client, encryptionKeys, name, shop } = await setUp();
     const lastGood = join(tempDir(t), "cache");

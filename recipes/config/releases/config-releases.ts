@@ -356,8 +356,8 @@ export class ConfigReleases {
   }
 
   /**
-   * Deletes the configuration with its history and its known secrets, in one transaction. This cannot be undone. Other
-   * keys under `<name>/` stay.
+   * Deletes the configuration with its history and the values of its secrets, in one transaction. This cannot be undone.
+   * The paths of the secrets stay, so that a later release encrypts them too. So do other keys under `<name>/`.
    *
    * @throws {QuorateError} `NOT_FOUND` if it does not exist. `FAILED_PRECONDITION` if an instance is running.
    *   `CONFLICT` if a release was published concurrently.

@@ -1,5 +1,5 @@
 // What has been a secret in a configuration, and how a secret is recognized at another path.
-import { patternAsPath } from "../config-path.ts";
+import { pathText, patternAsPath } from "../config-path.ts";
 import {
   type ConfigTree,
   findPaths,
@@ -62,6 +62,12 @@ export const forget = (record: SecretRecord, plainText: PathPatterns): SecretRec
   version: record.version,
   patterns: record.patterns.filter((pattern) => !plainText.has(patternAsPath(pattern))),
   secrets: record.secrets.filter(({ path }) => !plainText.has(path)),
+});
+
+/** Returns a record that covers the same paths, and has no values or versions. */
+export const withoutValues = ({ patterns, secrets }: SecretRecord): SecretRecord => ({
+  ...noSecrets,
+  patterns: [...new Set([...patterns, ...secrets.map(({ path }) => pathText(path))])],
 });
 
 /** Drops the oldest values of a large record. Every path remains covered. */

@@ -4,7 +4,7 @@
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
 import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import { PathPatterns } from "../config-tree.ts";
-import { noSecrets, remember, trim } from "./known-secrets.ts";
+import { noSecrets, remember, trim, withoutValues } from "./known-secrets.ts";
 import {
   type Canary,
   type Current,
@@ -244,21 +244,22 @@ export class ReleaseStore {
    * Deletes the keys of this configuration, but not those of another one below its name. Running instances keep their
    * reports and schemas, so that a new first release is validated for them. Returns `false` after a lost race.
    */
-  async deleteAll({ revision, instanceCount }: Snapshot): Promise<boolean> {
+  async deleteAll({ revision, instanceCount, secrets }: DraftSnapshot): Promise<boolean> {
     const keys = this.#keys;
-    const ranges = [
-      keys.current,
-      keys.secrets,
-      versionRange(keys.releases),
-      versionRange(keys.history),
-      { prefix: keys.verdicts },
-    ];
+    const ranges = [keys.current, versionRange(keys.releases), versionRange(keys.history), { prefix: keys.verdicts }];
+    // The secret paths stay, because a deployment that publishes the same file again relies on them.
+    const kept = withoutValues(secrets);
+    const keepPaths = kept.patterns.length === 0 ? op.delete(keys.secrets) : op.put(keys.secrets, JSON.stringify(kept));
     const isUnused = instanceCount === 0;
     const guards = isUnused ? [compare({ prefix: keys.instances }).modRevision("<", 1n)] : [];
     const txn = this.#client
       .txn()
       .if(compare(keys.current).modRevision("==", revision), ...guards)
-      .then(...ranges.map((range) => op.delete(range)), ...(isUnused ? [op.delete({ prefix: keys.schemas })] : []));
+      .then(
+        ...ranges.map((range) => op.delete(range)),
+        keepPaths,
+        ...(isUnused ? [op.delete({ prefix: keys.schemas })] : []),
+      );
     return (await retry(this.deadline, (signal) => txn.commit({ signal }))).succeeded;
   }
 
