@@ -81,7 +81,11 @@ export class LocalCalls {
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const method = this.#methodAt(path);
     const ended = new AbortController();
-    const context = contextOf(caller, AbortSignal.any([caller.signal, ended.signal]));
+    // Not AbortSignal.any: Node.js 20 retains its result for as long as it has a listener, even after it has aborted.
+    const forwardAbort = (): void => ended.abort(caller.signal.reason);
+    if (caller.signal.aborted) forwardAbort();
+    else caller.signal.addEventListener("abort", forwardAbort, { once: true });
+    const context = contextOf(caller, ended.signal);
     const end = this.#begin(method, caller, context);
     try {
       const request =
@@ -93,6 +97,7 @@ export class LocalCalls {
       end(error);
       throw error;
     } finally {
+      caller.signal.removeEventListener("abort", forwardAbort);
       ended.abort();
       // Has an effect only if the caller ended the iteration early.
       end(cancelledByCaller);

@@ -1,7 +1,10 @@
 // In-process calls, which the JSON gateway, server-sent events and the v2 API make on behalf of HTTP clients.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { KVDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { setImmediate } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { KVDefinition, WatchDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { bindService } from "../../../server/services/grpc/bound-service.ts";
 import { type LocalCaller, LocalCalls } from "../../../server/services/local-calls.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
@@ -24,4 +27,27 @@ test("a handler receives the send quota of the HTTP client, so that backpressure
   } as unknown as LocalCaller;
   await calls.unary("/etcdserverpb.KV/Range", new Uint8Array(), caller);
   assert.equal(received, caller.sendQuota);
+});
+
+test("a stream that has ended is not retained by a listener on its signal", async () => {
+  let signalRef: WeakRef<AbortSignal> | undefined;
+  const service = bindService(WatchDefinition, {
+    async *watch(_requests, { signal }) {
+      signal.addEventListener("abort", () => undefined);
+      signalRef = new WeakRef(signal);
+      yield {};
+    },
+  });
+  const calls = new LocalCalls([service], { clock: new VirtualClock() });
+  const { signal } = new AbortController();
+  const caller = { metadata: new Map(), connection: { peer: "127.0.0.1:1" }, signal } as unknown as LocalCaller;
+  const responses = [];
+  for await (const response of calls.stream("/etcdserverpb.Watch/Watch", new Uint8Array(), caller))
+    responses.push(response);
+  assert.equal(responses.length, 1);
+  await setImmediate();
+  setFlagsFromString("--expose-gc");
+  runInNewContext("gc")();
+  assert.equal(signalRef!.deref(), undefined);
+  assert.equal(signal.aborted, false);
 });
