@@ -102,6 +102,15 @@ simulate("one route that pauses every instance does not stop the other routes", 
   assert.equal(await succeed("/invoices"), "success");
 });
 
+simulate("a dead instance does not keep other routes from the paused instances", async (simulation) => {
+  const { call } = await startCaller(simulation, ["dead", "live"]);
+  const callWith = (result: Attempt, route: string) =>
+    call((name) => (name === "dead" ? { end: "unreachable" } : result), true, route);
+  await callWith(pausing(60_000), "/reports");
+  for (let count = 0; count < 5; count++) assert.equal(await callWith({ end: "success" }, "/invoices"), "success");
+  assert.equal(await callWith({ end: "success" }, "/reports"), "unreachable");
+});
+
 simulate("a service that asks five routes for a pause and serves none gets no more calls", async (simulation) => {
   const { call, visited } = await startCaller(simulation, ["a"]);
   for (const route of numbered("/", 5)) await call(() => pausing(30_000), true, route);

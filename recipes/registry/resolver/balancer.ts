@@ -37,7 +37,13 @@ class Tracked<M> implements PickCandidate {
   readonly incarnation: string;
   readonly zone: string | undefined;
   readonly weight: number;
-  readonly calls: { pending: number; lastSuccessMs: number; isExpired: boolean; pausedUntilMs: number };
+  readonly calls: {
+    pending: number;
+    lastSuccessMs: number;
+    isExpired: boolean;
+    pausedUntilMs: number;
+    isUnreachable: boolean;
+  };
 
   constructor(endpoint: ServiceEndpoint<M>, previous: Tracked<M> | undefined) {
     this.endpoint = endpoint;
@@ -48,7 +54,13 @@ class Tracked<M> implements PickCandidate {
     this.calls =
       previous?.incarnation === endpoint.incarnation
         ? previous.calls
-        : { pending: 0, lastSuccessMs: 0, isExpired: false, pausedUntilMs: Number.NEGATIVE_INFINITY };
+        : {
+            pending: 0,
+            lastSuccessMs: 0,
+            isExpired: false,
+            pausedUntilMs: Number.NEGATIVE_INFINITY,
+            isUnreachable: false,
+          };
   }
 
   get pending(): number {
@@ -101,8 +113,9 @@ export class Balancer<M> {
   ): ActivePick<M> | undefined {
     const startMs = this.#timing.clock.nowMs();
     const unpaused = this.#candidates.filter(({ calls }) => calls.pausedUntilMs <= startMs);
-    const available =
-      unpaused.length === 0 && this.#pausedRoutes.isExempt(route, startMs) ? this.#candidates : unpaused;
+    // A dead instance stays registered until its lease expires, and never asks for a pause.
+    const hasAlternative = unpaused.some(({ calls }) => !calls.isUnreachable);
+    const available = !hasAlternative && this.#pausedRoutes.isExempt(route, startMs) ? this.#candidates : unpaused;
     if (available.length === 0) return undefined;
     const isHealthy = (each: Tracked<M>): boolean => !this.#outliers.isEjected(each, startMs);
     const untried = tried?.size ? available.filter(({ key }) => !tried.has(key)) : [];
@@ -114,6 +127,7 @@ export class Balancer<M> {
     const report = (given: Verdict | undefined, pushback?: Pushback): void => {
       const nowMs = this.#timing.clock.nowMs();
       const verdict = pushback === undefined ? given : "failure";
+      if (verdict !== undefined) calls.isUnreachable = verdict === "unreachable";
       if (verdict === "success") {
         calls.lastSuccessMs = nowMs;
         this.#pausedRoutes.onSuccess(pausedUntilMs);
