@@ -72,7 +72,7 @@ export interface ScheduleOptions extends SingletonOptions {
   readonly gracePeriod?: Duration;
   /**
    * Time limit of a run. When it elapses, the run's signal aborts with a `TimeoutError` and the run counts as failed. The
-   * next run waits up to 30 s for it to return. It has a new leadership, so the late run cannot commit.
+   * next run waits up to 30 s for it to return. It has a new leadership, so the late run cannot commit once it has begun.
    * Default: no limit; a run that takes 5 minutes is reported as a `warning`.
    */
   readonly runTimeout?: Duration;

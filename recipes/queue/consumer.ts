@@ -261,7 +261,7 @@ export class Consumer<T = string>
       name: this.name,
       subject,
       timeoutMs: this.#runTimeoutMs,
-      abort: (error) => item.abort(error),
+      abort: (error) => item.timeOut(error),
       warn: (warning) => this.#warn(warning, warning.message),
     });
     const stopListening = onAbort(item.signal, () => monitor.onAborted());

@@ -74,6 +74,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
   readonly #claim: Claim;
   #signal: DeadlineSignal | undefined;
   #isSettled = false;
+  /** Set once the consumer's `runTimeout` has elapsed. */
+  #timeoutError: Error | undefined;
   /** The settlement in flight. Never rejects, but resolves with the error if it fails. */
   #settling: Promise<{ readonly error: unknown } | undefined> | undefined;
   /** The settlements that were sent without a response. */
@@ -183,6 +185,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /**
    * Postpones the item without counting an attempt, for example after an HTTP 429 response. It is redelivered after
    * `delay`, behind the items of its priority that are ready now. A consumer's handler may call this and then return.
+   * After the consumer's `runTimeout`, it counts an attempt, so that an item that always hangs becomes a dead letter.
    *
    * @throws {OwnershipLostError} The claim was lost.
    */
@@ -192,6 +195,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       readonly delay?: Duration | undefined;
     } & CallOptions = {},
   ): Promise<void> {
+    if (this.#timeoutError !== undefined) return this.fail(this.#timeoutError, options);
     const waitOptions = checkCallOptions(options, ["delay"]);
     const dueMs = this.#dueAfter(options.delay ?? this.#context.retryMs(1));
     await this.#release({ ...this.#claim.record, undecodableSinceMs: undefined }, dueMs, waitOptions);
@@ -255,6 +259,12 @@ export class QueueItem<T = string> implements AsyncDisposable {
         if (signal?.aborted) return;
       }
     }
+  }
+
+  /** @internal Aborts {@link signal} because the consumer's `runTimeout` has elapsed. */
+  timeOut(error: Error): void {
+    this.#timeoutError = error;
+    this.abort(error);
   }
 
   /** @internal Aborts {@link signal}. */

@@ -259,6 +259,21 @@ simulate("runTimeout aborts a handler, and its item is retried only after it has
   assert.throws(() => queue.consume(handle, { runTimeout: 0 }), /invalid runTimeout/);
 });
 
+simulate("an item that is released after every timeout becomes a dead letter", async (world) => {
+  const queue = new Queue(await world.connect(), "jobs", { retry: { maxAttempts: 2, backoff: 0 } });
+  await queue.add("hangs");
+  const attempts: number[] = [];
+  const handle = async (item: QueueItem): Promise<void> => {
+    attempts.push(item.attempt);
+    await once(item.signal, "abort");
+    await item.release();
+  };
+  queue.consume(handle, { runTimeout: "2s" });
+  await sleep(15_000);
+  assert.deepEqual(attempts, [1, 2]);
+  assert.match((await queue.deadLetters.list())[0]?.reason ?? "", /exceeded its runTimeout/);
+});
+
 simulate("a handler that ignores its signal is reported before the consumer moves on", async (world) => {
   const queue = new Queue(await world.connect(), "jobs");
   await queue.addAll(["hangs", "next"]);
