@@ -399,8 +399,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/timed-out-item-is-retried-at-once",
     description: "An item is redelivered while its aborted handler is still running, without a warning.",
     file: "recipes/queue/consumer.ts",
-    line: "abort: (error) => item.abort(error),",
-    broken: "abort: (error) => { item.abort(error); void item.fail(error); },",
+    line: "abort: (error) => item.timeOut(error),",
+    broken: "abort: (error) => { item.timeOut(error); void item.fail(error); },",
     killedBy: ["queue-progress", "runTimeout aborts a handler"],
   },
   {
