@@ -130,9 +130,11 @@ export class Shutdown {
     const nowMs = systemClock.nowMs();
     const shareMs = Math.max(0, Math.min(this.#reserveMs, this.#deadlineAtMs - nowMs)) / 2;
     const limit = new AbortController();
-    const timer = systemClock.setTimer(Math.max(0, this.#cutoffAtMs - nowMs) + shareMs, () =>
-      limit.abort(new Error(`it did not finish within the grace period of ${this.#plan.gracePeriodMs} ms`)),
-    );
+    const timer = systemClock.setTimer(Math.max(0, this.#cutoffAtMs - nowMs) + shareMs, () => {
+      // After an event loop stall, timers that are due within a few milliseconds of each other may fire in either order.
+      this.#cutOff();
+      limit.abort(new Error(`it did not finish within the grace period of ${this.#plan.gracePeriodMs} ms`));
+    });
     const step = { label };
     this.#pending.add(step);
     try {
@@ -246,6 +248,7 @@ export class Shutdown {
   }
 
   #cutOff(): void {
+    if (this.#cutoff.signal.aborted) return;
     this.fail(
       `failed to shut down in time: the grace period of ${this.#plan.gracePeriodMs} ms is ending, ${this.describePending()}. ` +
         "Connections are closed and callbacks are interrupted; raise gracePeriod, or end long-running work when the service's signal aborts",
