@@ -2,7 +2,7 @@
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 import { onAbort } from "../internal/abort.ts";
 import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
-import type { Connect, PendingCall, Transport } from "../internal/transport.ts";
+import { ackDelayShare, type Connect, type PendingCall, type Transport } from "../internal/transport.ts";
 import { Activity } from "./activity.ts";
 import type { Address } from "./address.ts";
 import { CallQueue, type Lane } from "./call-queue.ts";
@@ -63,8 +63,8 @@ const probePath = "/grpc.health.v1.Health/Check";
 const probeMetadata: Metadata = { hasleader: "true" };
 /** A call that takes this long starts health checks, and a health check that takes this long is repeated. */
 const slowMs = 500;
-/** The share of the liveness timeout that a delivered call gets at least: twice the delay of an acknowledgement. */
-const minAckWaitShare = 0.4;
+/** The share of the liveness timeout that a delivered call gets at least. */
+const minAckWaitShare = 2 * ackDelayShare;
 const noMetadata: Metadata = {};
 const emptyMessage = new Uint8Array(0);
 

@@ -12,7 +12,14 @@ import {
 } from "nice-grpc";
 import { onAbort, raceAbort } from "../internal/abort.ts";
 import { type Clock, nextIoTurn } from "../internal/clock.ts";
-import type { Connect, Headers, PendingCall, Transport, UnaryRequest } from "../internal/transport.ts";
+import {
+  ackDelayShare,
+  type Connect,
+  type Headers,
+  type PendingCall,
+  type Transport,
+  type UnaryRequest,
+} from "../internal/transport.ts";
 import type { Address } from "./address.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
 import { type Dialed, dial } from "./dialer.ts";
@@ -157,8 +164,6 @@ const maxStreamsWithoutPipeline = 512;
  * response (`server/transport/grpc/grpc-request.ts`).
  */
 const ackHeader = "quorate-ack-after";
-/** The delay of that acknowledgement, as a share of the liveness timeout. */
-const ackDelayShare = 0.2;
 
 class GrpcClient implements Transport {
   readonly isDirect: boolean;

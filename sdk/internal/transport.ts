@@ -3,6 +3,9 @@
 
 export type Headers = { readonly [name: string]: string };
 
+/** The time after which a member acknowledges a slow call that came through a proxy, as a share of the liveness timeout. */
+export const ackDelayShare = 0.2;
+
 export interface UnaryRequest {
   readonly path: string;
   readonly message: Uint8Array;
