@@ -248,7 +248,8 @@ export class Shutdown {
   }
 
   #cutOff(): void {
-    if (this.#cutoff.signal.aborted) return;
+    // The step of a framework outlasts the shutdown if a hook runs after the one that closes the service.
+    if (this.#cutoff.signal.aborted || this.hasEnded) return;
     this.fail(
       `failed to shut down in time: the grace period of ${this.#plan.gracePeriodMs} ms is ending, ${this.describePending()}. ` +
         "Connections are closed and callbacks are interrupted; raise gracePeriod, or end long-running work when the service's signal aborts",
