@@ -36,14 +36,17 @@ simulate("a released item does not return before the others, even with a higher 
   await queue.add("limited", { priority: 1 });
   await queue.addAll(named("other", 5));
   const attempts: number[] = [];
+  const doneAtDelivery: number[] = [];
   let done = 0;
   queue.consume(async (item) => {
     if (item.value !== "limited") return void done++;
     attempts.push(item.attempt);
+    doneAtDelivery.push(done);
     await item.release(attempts.length === 1 ? {} : { delay: "30s" });
   });
   await sleep(20_000);
-  assert.deepEqual([done, attempts], [5, [1, 1]]);
+  assert.deepEqual(doneAtDelivery, [0, 5]);
+  assert.deepEqual(attempts, [1, 1]);
   await sleep(20_000);
   assert.deepEqual(attempts, [1, 1, 1]);
 });
