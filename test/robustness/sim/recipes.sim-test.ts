@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { runningWork } from "../../../sdk/internal/guarded-work.ts";
 import { iterations } from "../../support/iterations.ts";
 import { recipeProbes } from "./probes.ts";
 import { workloadNames } from "./recipes/workloads.ts";
@@ -20,6 +21,7 @@ test("the first seeds of the recipes pass, and reach the probes", async () => {
   for (let seed = 1; seed <= seeds || (seed <= maxSeeds && missing().length > 0); seed++) {
     const { failure, counts } = await runSeed(seed, { scenario: "recipes" });
     assert.equal(failure, undefined, `${failure}; again: npm run sim -- --scenario recipes --seed ${seed} --verbose`);
+    assert.deepEqual(runningWork(), [], "the callbacks of crashed clients would retain their runs");
     total.add(counts);
   }
   assert.deepEqual(missing(), []);

@@ -1,8 +1,10 @@
 // A simulated application process with one SDK client, and the interface of the workloads that run in it.
+import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
 import { systemClock } from "../../../../sdk/internal/clock.ts";
+import { sharedState } from "../../../../sdk/internal/copies.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import { Faults } from "../../../support/faults.ts";
 import type { Change } from "../../linearizability/operation.ts";
@@ -41,6 +43,12 @@ export async function runIsolated(
   scenario: () => Promise<void>,
   onWarning = cluster.trace.line.bind(cluster.trace),
 ) {
+  const storages = new Set<AsyncLocalStorage<unknown>>();
+  const { run } = AsyncLocalStorage.prototype;
+  function recordAndRun(this: AsyncLocalStorage<unknown>, ...args: Parameters<typeof run>): unknown {
+    storages.add(this);
+    return run.apply(this, args);
+  }
   const replacements = [
     // Recipes store these two, and their lengths affect when a member starts a new WAL segment.
     [process, "pid", 1],
@@ -48,6 +56,7 @@ export async function runIsolated(
     [process, "emitWarning", (warning: unknown, type: unknown) => onWarning(`${type}: ${warning}`)],
     // A crashed client would keep the real process alive forever.
     [systemClock, "setTimer", () => ({ cancel: () => undefined })],
+    [AsyncLocalStorage.prototype, "run", recordAndRun],
   ] as const;
   const originals = replacements.map(([object, name]) => [object, name, Reflect.get(object, name)] as const);
   const install = (values: typeof originals): void => {
@@ -55,7 +64,15 @@ export async function runIsolated(
     syncBuiltinESMExports();
   };
   install([...replacements]);
-  return cluster.run(scenario).finally(() => install(originals));
+  try {
+    return await cluster.run(scenario);
+  } finally {
+    install(originals);
+    // The callbacks of a crashed client never return. Their scopes would retain the whole run, and before Node.js 24 each
+    // storage that stays enabled slows down every promise of the later runs.
+    sharedState(globalThis, "running work", () => new Set()).clear();
+    for (const storage of storages) storage.disable();
+  }
 }
 
 /** Whether an outage explains the error. Any other error of a recipe is a violation. */
