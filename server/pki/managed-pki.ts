@@ -7,7 +7,6 @@ import { putSetting } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { MemberTable } from "../core/state/cluster/member-table.ts";
 import { recoverySetting } from "../core/state/cluster/settings-table.ts";
-import { StateError } from "../core/state/errors.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
@@ -280,14 +279,13 @@ export class ManagedPki {
     return undefined;
   }
 
-  /** Retries if the leader changes, or if another member enables auth between a proposal and its application. */
+  /** Retries if the leader changes. */
   async #initializeWithOthers(replica: Replica): Promise<void> {
     const { electionTimeoutMs, clock } = this.#options;
     for (;;) {
       try {
         return void (await initializeCluster(replica, undefined, clock.wallMs()));
       } catch (error) {
-        if (error instanceof StateError && error.code === "user-empty") continue;
         if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
         this.#logger.log("warn", "failed to enable RBAC; retrying", { error: error.code });
         await sleep(clock, electionTimeoutMs, this.#closed.signal);

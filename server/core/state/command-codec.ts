@@ -1,8 +1,8 @@
 // Encodes commands as Raft log entries. KV requests are logged in their original wire format behind a small envelope,
 // which avoids re-encoding them and guarantees that every member decodes the same request.
 //
-//     envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                  auth disabled
-//     envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body   auth enabled
+//     envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                  anonymous client
+//     envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body   user or server
 //     envelope := format 1 (= 3 or 4), kind 1, proposer 4, sequence 4, stamp, the rest of format 1 or 2
 //     stamp    := Unix milliseconds 6, address length 1, client address
 //

@@ -5,7 +5,7 @@ import { OrderedMap } from "../../../lib/collections/ordered-map.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import { type AuthPosition, initialAuthPosition, readAuthPosition, writeAuthPosition } from "../meta.ts";
-import type { Principal } from "./auth-command.ts";
+import { type Principal, systemUser } from "./auth-command.ts";
 import { GrantedRanges } from "./granted-ranges.ts";
 import { decodeRole, decodeUser, encodeRole, encodeUser, type Role, type User } from "./user-role-codec.ts";
 
@@ -56,9 +56,12 @@ export class AuthStore {
     return this.#position.revision;
   }
 
-  /** Returns the principal to record in a log entry. It is omitted while auth is disabled. */
+  /**
+   * Returns the principal to record in a log entry. A client's is omitted while auth is disabled. The server's own never
+   * is, because auth may be enabled before the entry is applied.
+   */
   principalToLog(principal: Principal): Principal {
-    return this.isEnabled ? principal : undefined;
+    return this.isEnabled || principal === systemUser ? principal : undefined;
   }
 
   /** Enables or disables auth. Does not increment the auth revision. */

@@ -97,7 +97,8 @@ export function authorize({ auth, leases }: AuthState, user: ByteString, request
 }
 
 /**
- * Whether only the server can issue this command. It must be applied even if it was proposed before auth was enabled.
+ * Whether only the server can issue this command. Earlier builds logged it without a principal while auth was disabled,
+ * and a replay must give the same result.
  */
 function isInternal(command: Command): boolean {
   switch (command.kind) {
