@@ -51,8 +51,8 @@ export interface LoginCommand {
 }
 
 /**
- * The identity that a command is authorized as: a user name, {@link systemUser}, or undefined if auth was disabled when
- * the command was proposed.
+ * The identity that a command is authorized as: a user name, {@link systemUser}, or undefined for a client's command
+ * that was proposed while auth was disabled.
  */
 export type Principal = ByteString | undefined;
 
