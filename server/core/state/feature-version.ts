@@ -6,6 +6,7 @@
 //   3  the `setting` entry and its rows in `meta`
 //      the `quota-set` and `quota-count` entries, their rows in `meta`, and the rejection of writes that exceed a quota
 //      stamped entries (formats 3 and 4 in command-codec.ts) and the revision log's rows in `meta`
+//   4  the owners of leases, and the revocation of credentials
 import type { Command } from "./command.ts";
 
 /** Inclusive range of feature versions. */
@@ -15,7 +16,7 @@ export interface FeatureVersionRange {
 }
 
 /** The feature versions that this build can run at. */
-export const supportedFeatureVersions: FeatureVersionRange = { min: 1, max: 3 };
+export const supportedFeatureVersions: FeatureVersionRange = { min: 1, max: 4 };
 
 /** The feature versions that a member accepts when it is started with `--max-feature-version`. */
 export function acceptedFeatureVersions({

@@ -27,7 +27,7 @@ test("a feature version never gains entry kinds", () => {
   const kindsByVersion = Array.from({ length: supportedFeatureVersions.max }, () => 0);
   for (const version of Object.values(requiredFeatureVersions)) kindsByVersion[version - 1]!++;
   // Append a count with each new feature version. Never change one: builds of that version cannot decode the new kind.
-  assert.deepEqual(kindsByVersion, [28, 0, 3]);
+  assert.deepEqual(kindsByVersion, [28, 0, 3, 0]);
 });
 
 test("a peer without feature versions is rejected", () => {

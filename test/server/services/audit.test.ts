@@ -50,7 +50,7 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   await plain.auth.users.grantRole("root", "root");
   await plain.auth.users.add("bob", "SECRET2");
   await plain.auth.enable();
-  assert.deepEqual(eventsIn(path).find(({ action }) => action === "feature-version.raise")?.details["version"], 3);
+  assert.deepEqual(eventsIn(path).find(({ action }) => action === "feature-version.raise")?.details["version"], 4);
   const earlier = eventsIn(path).length;
 
   await using root = await connect({ ...options, credentials: { username: "root", password: "SECRET1" } });
