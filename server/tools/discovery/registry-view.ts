@@ -12,6 +12,8 @@ export interface RegistryViewOptions {
   /** Only services with this name prefix are included. */
   readonly prefix: string;
   readonly losses: SelfPreservationOptions;
+  /** The age at which the list counts as stale. Default: 5,000, which exceeds a reconnect or an election. */
+  readonly staleAfterMs?: number | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -48,6 +50,9 @@ const accessAdvice =
   "Use a user with read permission on the registry: set --user, or QUORATECTL_USER=name:password in the environment of the " +
   "member that starts discovery.";
 
+/** A watch reports its age only on request, so the view polls it. */
+const stalenessIntervalMs = 250;
+
 /** Minimum interval between identical warnings. */
 const warningIntervalMs = 60_000;
 
@@ -57,6 +62,10 @@ export class RegistryView {
   readonly #preservation: SelfPreservation;
   readonly #ending = new AbortController();
   readonly #listeners = new Set<ViewListener>();
+  readonly #staleListeners = new Set<(isStale: boolean) => void>();
+  readonly #staleAfterMs: number;
+  #isStale = false;
+  #stalenessTimer: Timer | undefined;
   readonly #services = new Map<string, readonly Instance[]>();
   /** Like `#services`, but with the unhealthy instances. */
   readonly #all = new Map<string, readonly Instance[]>();
@@ -82,7 +91,8 @@ export class RegistryView {
   readonly prefix: string;
   readonly #servicePrefix: string;
 
-  constructor(client: Client, { prefix, losses, clock, logger }: RegistryViewOptions) {
+  constructor(client: Client, { prefix, losses, staleAfterMs = 5000, clock, logger }: RegistryViewOptions) {
+    this.#staleAfterMs = staleAfterMs;
     this.prefix = prefix;
     this.#servicePrefix = client.servicePrefix;
     this.#clock = clock;
@@ -91,6 +101,7 @@ export class RegistryView {
     this.#preservation = new SelfPreservation(losses);
     this.ready = this.#start(client, prefix);
     this.ready.catch(() => undefined);
+    this.#pollStaleness(client);
   }
 
   /**
@@ -99,6 +110,14 @@ export class RegistryView {
    */
   get isReady(): boolean {
     return this.#catalog !== undefined;
+  }
+
+  /**
+   * Whether the view serves a list that the cluster has not confirmed for `staleAfterMs`. Clients should then prefer
+   * another server. They must still be able to get this list, because all servers are stale while the cluster is down.
+   */
+  get isStale(): boolean {
+    return this.#isStale;
   }
 
   /** The permanent error that prevents loading the list, if any. */
@@ -179,8 +198,15 @@ export class RegistryView {
     return () => this.#listeners.delete(listener);
   }
 
+  /** Calls `listener` whenever {@link isStale} changes. Returns a function that unsubscribes. */
+  onStaleChange(listener: (isStale: boolean) => void): () => void {
+    this.#staleListeners.add(listener);
+    return () => this.#staleListeners.delete(listener);
+  }
+
   async close(): Promise<void> {
     this.#ending.abort();
+    this.#stalenessTimer?.cancel();
     this.#timer?.cancel();
     await this.#catalog?.close();
   }
@@ -212,6 +238,24 @@ export class RegistryView {
     // Changes were missed while access was denied, so the preserved instances may have been removed meanwhile.
     this.#preservation.forget(() => true);
     this.#show(catalog, names);
+  }
+
+  /** Uses the client's clock, which is the one that measures the age. */
+  #pollStaleness(client: Client): void {
+    this.#stalenessTimer = client.clock.setTimer(stalenessIntervalMs, () => this.#pollStaleness(client));
+    const ageMs = Math.round(this.staleForMs());
+    const isStale = this.isReady && ageMs >= this.#staleAfterMs;
+    if (isStale === this.#isStale) return;
+    this.#isStale = isStale;
+    if (isStale) {
+      this.#logger.log("warn", "the registry is stale; serving the last list and moving clients to other servers", {
+        "age-ms": ageMs,
+        advice: "Check that this server can reach a member, and that the member has a leader.",
+      });
+    } else if (this.isReady) {
+      this.#logger.log("info", "the registry is current again");
+    }
+    for (const listener of this.#staleListeners) listener(isStale);
   }
 
   /** The list is served until a new attempt confirms the denial. Repeated denials wait for the retry interval. */

@@ -29,8 +29,9 @@ export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readon
       path: "/ready",
       handle: () => {
         recent.assertReady();
-        const staleSeconds = Math.round(view.staleForMs() / 1000);
-        return text(staleSeconds === 0 ? "ready\n" : `ready; the cluster has been unavailable for ${staleSeconds} s\n`);
+        if (!view.isStale) return text("ready\n");
+        const ageSeconds = Math.round(view.staleForMs() / 1000);
+        return text(`stale: the cluster has been unavailable for ${ageSeconds} s; serving the last list\n`, 503);
       },
     },
     {

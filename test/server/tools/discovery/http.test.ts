@@ -251,7 +251,6 @@ testEachStore("serves the last state during an outage and resumes updates afterw
   assert.deepEqual(await ask(), before);
   assert.equal((await get(paths[0]!)).headers.get("x-consul-knownleader"), "false");
   assert.equal((await get(`${paths[1]}?consistent`)).status, 500, "who wants to be sure is told");
-  assert.match((await get("/ready")).text, /^ready/);
   store.heal();
   await world.client.kv.put("services/web/more", goValue("10.0.0.2:80"));
   assert.equal((await next).json.length, 2);

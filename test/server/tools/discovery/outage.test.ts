@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { Registry } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
+import type { Logger } from "../../../../server/lib/logger.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";
 import { type Store, testEachStore } from "../../../support/each-store.ts";
 import { outage } from "../../../support/outage.ts";
@@ -80,4 +81,22 @@ testEachStore("self-preservation covers expired TTLs, but not a failed check or 
   assert.deepEqual(await world.hosts("web"), ["bc"]);
   await persistent.heartbeat({ service: "web", id: "b" }, { status: "critical" });
   assert.deepEqual(await world.hosts("web"), ["c"]);
+});
+
+testEachStore("a server that is cut off fails /ready and logs it, but serves the last list", async ({ endpoint }) => {
+  await using cut = await connectWithProxy(endpoint);
+  await cut.client.kv.put("services/web/a", goValue("10.0.0.1:80"));
+  const logged: string[] = [];
+  const logger: Logger = { log: (level, message) => logged.push(`${level} ${message}`), child: () => logger };
+  await using discovery = await startDiscovery(cut.client, { staleAfterMs: 300, logger });
+  const statusOf = async (path: string): Promise<number> => (await discovery.get(path)).status;
+  await waitFor("it is ready", async () => (await statusOf("/ready")) === 200);
+  await cut.proxy.refuse();
+  await waitFor("it is not ready", async () => (await statusOf("/ready")) === 503);
+  assert.match(logged.at(-1)!, /^warn the registry is stale/);
+  assert.equal(await statusOf("/health"), 200);
+  assert.match((await discovery.get("/prometheus/targets")).text, /10\.0\.0\.1/);
+  await cut.proxy.accept();
+  await waitFor("it is ready again", async () => (await statusOf("/ready")) === 200);
+  assert.equal(logged.at(-1), "info the registry is current again");
 });
