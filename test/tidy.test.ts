@@ -39,6 +39,10 @@ const rules: readonly Rule[] = [
     prefix: "server/backup/s3-store.ts",
     may: ["server/backup/", "node:", "package:@aws-sdk/client-s3", "package:@aws-sdk/lib-storage"],
   },
+  {
+    prefix: "server/backup/s3-agents.ts",
+    may: ["node:", "package:agent-base", "package:http-proxy-agent", "package:https-proxy-agent"],
+  },
   { prefix: "server/core/wal/", may: ["server/core/raft/", "server/lib/", "node:"] },
   { prefix: "server/core/state/command-codec.ts", may: ["server/core/storage/", "server/lib/", "proto/gen/"] },
   { prefix: "server/core/state/cluster/member-codec.ts", may: ["proto/gen/"] },

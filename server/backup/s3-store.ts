@@ -1,5 +1,6 @@
 // Stores backups in an S3 bucket. Credentials come from the AWS SDK's default chain: environment variables, shared
 // files, web identity tokens and instance roles.
+
 import { Readable } from "node:stream";
 import {
   AbortMultipartUploadCommand,
@@ -20,6 +21,7 @@ import {
   type S3Address,
   type Verify,
 } from "./object-store.ts";
+import { createAgents } from "./s3-agents.ts";
 
 const connectionTimeoutMs = 10_000;
 const idleTimeoutMs = 60_000;
@@ -39,6 +41,7 @@ export class S3Store implements ObjectStore {
   readonly #address: S3Address;
   readonly #client: S3Client;
 
+  /** @throws Error if a proxy variable or AWS_CA_BUNDLE is unusable. */
   constructor(address: S3Address) {
     this.#address = address;
     const { env } = process;
@@ -48,6 +51,14 @@ export class S3Store implements ObjectStore {
     const region = address.region ?? (env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || "us-east-1");
     // Self-hosted S3 servers rarely have a DNS name per bucket.
     const forcePathStyle = address.isPathStyle ?? endpoint !== undefined;
+    const requestHandler = {
+      connectionTimeout: connectionTimeoutMs,
+      socketTimeout: idleTimeoutMs,
+      ...createAgents(env, idleTimeoutMs),
+    };
+    // The credential providers receive the client's options. The one for STS uses its handler, but the one for SSO
+    // reads only `clientConfig`.
+    const forProviders = { clientConfig: { requestHandler } };
     this.#client = new S3Client({
       region,
       forcePathStyle,
@@ -56,7 +67,8 @@ export class S3Store implements ObjectStore {
       ...(endpoint === undefined
         ? {}
         : { endpoint, requestChecksumCalculation: "WHEN_REQUIRED", responseChecksumValidation: "WHEN_REQUIRED" }),
-      requestHandler: { connectionTimeout: connectionTimeoutMs, socketTimeout: idleTimeoutMs },
+      requestHandler,
+      ...forProviders,
     });
     this.#client.middlewareStack.add(
       (next) => (request) =>

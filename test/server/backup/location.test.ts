@@ -1,11 +1,14 @@
 // Backup locations, in a real directory and on a real S3 server.
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import dns from "node:dns";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, request } from "node:http";
+import { createServer as createHttpsServer } from "node:https";
 import type { AddressInfo } from "node:net";
+import { connect } from "node:net";
 import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
@@ -17,7 +20,10 @@ import {
   parseBackupName,
   parseLocation,
   splitBackupUrl,
+  withLocation,
 } from "../../../server/backup/location.ts";
+import { isExcluded } from "../../../server/backup/s3-agents.ts";
+import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { type SeaweedFs, startSeaweedFs } from "../../support/seaweedfs.ts";
@@ -219,6 +225,99 @@ test("path-style=false names the bucket in the host, and errors say which parame
   assert.match((await list("&path-style=false")).stderr, /signed for the region [\w-]+; add region=NAME/);
   const query = "&region=garage&path-style=false";
   assert.equal(JSON.parse((await list(query)).stdout.toString())[0].url, `s3://backups/${name}?${endpoint}${query}`);
+});
+
+/** Sets or deletes variables until the test ends. */
+function withEnvironment(t: TestContext): (variables: NodeJS.ProcessEnv) => void {
+  const original = process.env;
+  t.after(() => {
+    process.env = original;
+  });
+  const clean = Object.fromEntries(Object.entries(original).filter(([name]) => !/^AWS_|_proxy$/i.test(name)));
+  return (variables) => {
+    process.env = { ...clean, AWS_MAX_ATTEMPTS: "1", ...variables };
+  };
+}
+
+test("S3 and STS are reached through HTTPS_PROXY unless NO_PROXY lists them, and trust AWS_CA_BUNDLE", async (t) => {
+  const setEnvironment = withEnvironment(t);
+  const dir = tempDir(t);
+  const hosts = ["s3.test", "sts.test", "127.0.0.1"];
+  const { keyPem: key, certificatePem: cert } = await createSelfSigned({ hosts, validYears: 1, nowMs: Date.now() });
+  writeFileSync(join(dir, "ca.pem"), cert);
+  writeFileSync(join(dir, "token"), "token");
+  const credentials = "<AccessKeyId>key</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>";
+  const result = `<AssumeRoleWithWebIdentityResult><Credentials>${credentials}</Credentials></AssumeRoleWithWebIdentityResult>`;
+  const origin = createHttpsServer({ key, cert }, ({ method }, response) =>
+    response.end(method === "POST" ? `<Response>${result}</Response>` : "<ListBucketResult></ListBucketResult>"),
+  );
+  const tunnels: string[] = [];
+  const proxy = createServer().on("connect", ({ url, headers }, socket) => {
+    tunnels.push(`${url} ${headers["proxy-authorization"]}`);
+    socket.write("HTTP/1.1 200 OK\r\n\r\n");
+    const upstream = connect(portOf(origin), "127.0.0.1").on("error", () => socket.destroy());
+    socket
+      .on("error", () => upstream.destroy())
+      .pipe(upstream)
+      .pipe(socket);
+  });
+  const portOf = (server: { address(): unknown }): number => (server.address() as AddressInfo).port;
+  for (const server of [origin, proxy]) {
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close().closeAllConnections());
+  }
+  const variables = {
+    HTTPS_PROXY: `http://a:b@127.0.0.1:${portOf(proxy)}`,
+    AWS_CA_BUNDLE: join(dir, "ca.pem"),
+    AWS_ENDPOINT_URL_STS: "https://sts.test",
+    AWS_ROLE_ARN: "arn:aws:iam::1:role/backup",
+    AWS_WEB_IDENTITY_TOKEN_FILE: join(dir, "token"),
+  };
+  const list = (endpoint: string, more: NodeJS.ProcessEnv = {}) => {
+    setEnvironment({ ...variables, ...more });
+    return withLocation(`s3://backups?endpoint=${endpoint}`, (location) => location.list(t.signal));
+  };
+  assert.deepEqual(await list("https://s3.test"), []);
+  assert.deepEqual(tunnels.splice(0), ["sts.test:443 Basic YTpi", "s3.test:443 Basic YTpi"]);
+  const direct = `https://127.0.0.1:${portOf(origin)}`;
+  assert.deepEqual(await list(direct, { NO_PROXY: "127.0.0.0/8" }), []);
+  assert.deepEqual(tunnels.splice(0), ["sts.test:443 Basic YTpi"]);
+  assert.deepEqual(await list(direct, { HTTPS_PROXY: "", AWS_ENDPOINT_URL_STS: direct }), []);
+  await assert.rejects(list("https://other.test"), /does not match/);
+  await assert.rejects(list("https://s3.test", { AWS_CA_BUNDLE: "" }), /self.signed/);
+  await assert.rejects(list(direct, { AWS_CA_BUNDLE: join(dir, "token") }), /AWS_CA_BUNDLE has no PEM certificate/);
+  await assert.rejects(list(direct, { HTTPS_PROXY: "socks5://a:b@c" }), /: HTTPS_PROXY is not an http or https URL$/);
+});
+
+test("a plaintext S3 endpoint is reached through HTTP_PROXY", async (t) => {
+  const targets: string[] = [];
+  const port = await startFront(t, (_url, { url }) => {
+    targets.push(url!.replace(/\?.*/, ""));
+    return [200, "<ListBucketResult></ListBucketResult>"];
+  });
+  withEnvironment(t)({ http_proxy: `127.0.0.1:${port}`, AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "secret" });
+  await withLocation("s3://backups?endpoint=http://s3.test:9000", (location) => location.list(t.signal));
+  assert.deepEqual(targets, ["http://s3.test:9000/backups/"]);
+});
+
+test("NO_PROXY matches domains with their subdomains, addresses, networks and ports", () => {
+  const noProxy = "Example.com, .svc,*.corp,minio:9000,10.0.0.0/8,192.168.0.1,fd00::/8,[::1]:443,1.2.3.4/99,";
+  const excluded = [
+    "example.com",
+    "s3.example.com",
+    "s3.ns.svc",
+    "a.corp",
+    "10.1.2.3",
+    "192.168.0.1",
+    "fd00::2",
+    "::1",
+  ];
+  const proxied = ["badexample.com", "minio", "11.0.0.1", "192.168.0.10", "fe80::1", "1.2.3.4"];
+  assert.deepEqual(
+    [...excluded, ...proxied].filter((host) => isExcluded(noProxy, host, 443)),
+    excluded,
+  );
+  assert(isExcluded(noProxy, "minio", 9000) && isExcluded("*", "any", 80) && !isExcluded("", "any.", 80));
 });
 
 test("an S3 prefix lists only complete, verified backups", async (t) => {

@@ -1,0 +1,107 @@
+// The AWS SDK for JavaScript ignores the proxy variables and AWS_CA_BUNDLE. These agents apply them, as the AWS CLI does.
+import { readFileSync } from "node:fs";
+import { type ClientRequest, Agent as HttpAgent } from "node:http";
+import { Agent as HttpsAgent } from "node:https";
+import { BlockList, isIP, isIPv6 } from "node:net";
+import { Agent, type AgentConnectOpts } from "agent-base";
+import { HttpProxyAgent } from "http-proxy-agent";
+import { HttpsProxyAgent } from "https-proxy-agent";
+
+/**
+ * @param timeoutMs How long a connection to a proxy may be idle.
+ * @throws Error if a variable is unusable. The message does not repeat a proxy's URL, which may contain a password.
+ */
+export function createAgents(
+  env: NodeJS.ProcessEnv,
+  timeoutMs: number,
+): { readonly httpAgent: HttpAgent; readonly httpsAgent: HttpAgent } {
+  const trust = readCaBundle(env["AWS_CA_BUNDLE"]);
+  const [httpProxy, httpsProxy] = [readProxy(env, "HTTP_PROXY"), readProxy(env, "HTTPS_PROXY")];
+  const noProxy = env["no_proxy"] || env["NO_PROXY"] || "";
+  const plain = new HttpAgent({ keepAlive: true });
+  const secure = new HttpsAgent({ keepAlive: true, ...trust });
+  const options = { timeout: timeoutMs, ...trust };
+  return {
+    httpAgent: httpProxy ? new RoutingAgent(plain, new HttpProxyAgent(httpProxy, options), noProxy, {}) : plain,
+    httpsAgent: httpsProxy
+      ? new RoutingAgent(secure, new HttpsProxyAgent(httpsProxy, options), noProxy, trust)
+      : secure,
+  };
+}
+
+interface Trust {
+  readonly ca?: string;
+}
+
+function readCaBundle(path: string | undefined): Trust {
+  if (!path) return {};
+  let ca: string;
+  try {
+    ca = readFileSync(path, "utf8");
+  } catch (cause) {
+    throw new Error(`AWS_CA_BUNDLE is unreadable: ${(cause as Error).message}`, { cause });
+  }
+  if (!ca.includes("-----BEGIN CERTIFICATE-----")) throw new Error(`AWS_CA_BUNDLE has no PEM certificate: ${path}`);
+  return { ca };
+}
+
+function readProxy(env: NodeJS.ProcessEnv, name: string): URL | undefined {
+  const value = env[name.toLowerCase()] || env[name];
+  if (!value) return undefined;
+  const url = value.includes("://") ? value : `http://${value}`;
+  if (!/^https?:\/\//i.test(url) || !URL.canParse(url)) throw new Error(`${name} is not an http or https URL`);
+  return new URL(url);
+}
+
+/** Chooses for each request, because the bucket and the credential endpoints have different hosts. */
+class RoutingAgent extends Agent {
+  readonly #direct: HttpAgent;
+  readonly #proxied: HttpAgent;
+  readonly #noProxy: string;
+  readonly #trust: Trust;
+
+  constructor(direct: HttpAgent, proxied: HttpAgent, noProxy: string, trust: Trust) {
+    super({ keepAlive: true });
+    this.#direct = direct;
+    this.#proxied = proxied;
+    this.#noProxy = noProxy;
+    this.#trust = trust;
+  }
+
+  connect(_request: ClientRequest, options: AgentConnectOpts): HttpAgent {
+    // A proxy agent applies its own options only to the proxy. The server behind it is verified with the request's.
+    Object.assign(options, this.#trust);
+    return isExcluded(this.#noProxy, options.host ?? "", Number(options.port)) ? this.#direct : this.#proxied;
+  }
+
+  override destroy(): void {
+    this.#direct.destroy();
+    this.#proxied.destroy();
+  }
+}
+
+/** Whether NO_PROXY lists the host. An entry is `*`, a network, or an address or a domain with an optional port. */
+export function isExcluded(noProxy: string, host: string, port: number): boolean {
+  const entries = noProxy.toLowerCase().split(/[\s,]+/);
+  return entries.some((entry) => {
+    if (entry === "*") return true;
+    const [, bracketed, bare, entryPort] = /^(?:\[(.+)\]|([^:]+))(?::(\d+))?$/.exec(entry) ?? [];
+    if (entryPort !== undefined && Number(entryPort) !== port) return false;
+    const name = bracketed ?? bare ?? entry;
+    if (isIP(host) !== 0) return isInNetwork(host, name);
+    const domain = name.replace(/^\*?\./, "");
+    return domain !== "" && `.${host.toLowerCase()}`.endsWith(`.${domain}`);
+  });
+}
+
+const familyOf = (address: string) => (isIPv6(address) ? "ipv6" : "ipv4");
+
+function isInNetwork(address: string, network: string): boolean {
+  const [, base = "", bits] = /^([^/]+)(?:\/(\d+))?$/.exec(network) ?? [];
+  const maxBits = isIPv6(base) ? 128 : 32;
+  const prefixBits = Number(bits ?? maxBits);
+  if (isIP(base) === 0 || prefixBits > maxBits) return false;
+  const list = new BlockList();
+  list.addSubnet(base, prefixBits, familyOf(base));
+  return list.check(address, familyOf(address));
+}
