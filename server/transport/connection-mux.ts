@@ -9,6 +9,7 @@ import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { systemClock } from "../lib/system/system-clock.ts";
+import { unmapped } from "../lib/system/system-dual-stack.ts";
 import { addressOf, type ClientCertificate, type ConnectionInfo } from "./call-context.ts";
 import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
@@ -357,5 +358,6 @@ function isListening(path: string): Promise<boolean> {
 }
 
 function infoOf(socket: Socket, isTls: boolean, clientCertificate: ClientCertificate | undefined): ConnectionInfo {
-  return { peer: peerOf(socket), localAddress: socket.localAddress, isTls, clientCertificate };
+  const localAddress = socket.localAddress && unmapped(socket.localAddress);
+  return { peer: peerOf(socket), localAddress, isTls, clientCertificate };
 }

@@ -1,6 +1,8 @@
 // Parses listen URLs in the format of etcd's --listen-client-urls. The schemes are http, https, unix and unixs.
+
 import { lookup } from "node:dns/promises";
 import type { Server, Socket } from "node:net";
+import { bindHostOf, unmapped } from "../lib/system/system-dual-stack.ts";
 
 export interface ListenAddress {
   readonly isTls: boolean;
@@ -47,9 +49,7 @@ export function canReusePorts(version: string = process.versions.node): boolean 
 
 /** Resolves a host name to the address to bind. Prefers IPv4, because local clients usually connect to 127.0.0.1. */
 export async function resolveListenHost(host: string): Promise<string> {
-  if (host === "") return "::";
-  const { address } = await lookup(host, { verbatim: false });
-  return address;
+  return bindHostOf(host === "" ? host : (await lookup(host, { verbatim: false })).address);
 }
 
 /** Formats `address:port`, with brackets around an IPv6 address. */
@@ -58,7 +58,8 @@ export function hostPort(address: string, port: number): string {
 }
 
 export function peerOf({ remoteAddress, remotePort }: Socket): string {
-  return remoteAddress === undefined || remotePort === undefined ? "unknown" : hostPort(remoteAddress, remotePort);
+  if (remoteAddress === undefined || remotePort === undefined) return "unknown";
+  return hostPort(unmapped(remoteAddress), remotePort);
 }
 
 /** Returns the bound port, or undefined for a Unix socket. */

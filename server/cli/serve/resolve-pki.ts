@@ -201,5 +201,7 @@ async function detectAddress(peerHost: string | undefined): Promise<string> {
     }
   }
   const addresses = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
-  return addresses.find(({ internal, family }) => !internal && family === "IPv4")?.address ?? "127.0.0.1";
+  // A link-local IPv6 address has a scope ID, and means nothing to other hosts without it.
+  const external = addresses.filter(({ internal, scopeid }) => !internal && !scopeid);
+  return (external.find(({ family }) => family === "IPv4") ?? external[0])?.address ?? "127.0.0.1";
 }

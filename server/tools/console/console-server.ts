@@ -10,6 +10,7 @@ import type { Client } from "../../../sdk/index.ts";
 import type { TlsSource } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { bindHostOf } from "../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/system/system-https.ts";
 import { Authenticator, type Identity } from "./auth.ts";
 import { HealthMonitor } from "./health/health-monitor.ts";
@@ -112,7 +113,7 @@ export class ConsoleServer {
     const assets = new Assets(options.assetsDir);
     const server = tls === undefined ? createServer({ maxHeaderSize }) : createHttpsServer(tls, { maxHeaderSize });
     server.maxConnections = maxConnections;
-    await once(server.listen(port, host), "listening");
+    await once(server.listen(port, await bindHostOf(host)), "listening");
     return new ConsoleServer(server, assets, options);
   }
 

@@ -1,6 +1,8 @@
 // Limits concurrent TLS handshakes, in total and per remote address, so that half-open connections cannot exhaust
 // memory or file descriptors.
+
 import type { Socket } from "node:net";
+import { unmapped } from "../../lib/system/system-dual-stack.ts";
 
 export class HandshakeLimiter {
   readonly #maxTotal: number;
@@ -20,7 +22,7 @@ export class HandshakeLimiter {
 
   /** Tracks a connection until its handshake completes or it closes. Returns false if a limit is reached. */
   enter(socket: Socket): boolean {
-    const address = socket.remoteAddress ?? "";
+    const address = unmapped(socket.remoteAddress ?? "");
     const ofAddress = this.#byAddress.get(address) ?? new Set();
     if (this.#total >= this.#maxTotal || ofAddress.size >= this.#maxPerAddress) return false;
     this.#byAddress.set(address, ofAddress.add(socket));
@@ -31,7 +33,7 @@ export class HandshakeLimiter {
 
   /** Stops tracking the connection from this address and port. */
   leave(remoteAddress: string | undefined, remotePort: number | undefined): void {
-    const address = remoteAddress ?? "";
+    const address = unmapped(remoteAddress ?? "");
     for (const socket of this.#byAddress.get(address) ?? []) {
       // Unix sockets have no port, so the first one matches. Only the count matters.
       if (socket.remotePort !== remotePort) continue;

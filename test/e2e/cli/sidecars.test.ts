@@ -1,12 +1,20 @@
 // The console and discovery sidecars start and stop with their member.
+
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
+import { networkInterfaces } from "node:os";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { SessionState } from "../../../server/tools/console/shared/session.ts";
+import { listenOptionsOf, parseListenUrl, peerOf, portOf } from "../../../server/transport/listen-url.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
 test("requested sidecars start with the member and exit when it is killed", async () => {
@@ -60,6 +68,47 @@ test("requested sidecars start with the member and exit when it is killed", asyn
   } finally {
     await server.dispose();
   }
+});
+
+const hasIpv6 = Object.values(networkInterfaces()).some((list) => list?.some(({ address }) => address === "::1"));
+
+test("every listener on 0.0.0.0 accepts IPv4 and IPv6", { skip: !hasIpv6 && "requires IPv6" }, async (t) => {
+  const ports = await freePorts(8);
+  const [client, peer, metrics, web, dns, http, xds, gateway] = ports.map((port) => `0.0.0.0:${port}`);
+  await using _member = launchNode([
+    ...[quorateProgram, `--data-dir=${tempDir(t)}`, "--console", `--console-addr=${web}`, "--console-plaintext"],
+    ...[`--listen-client-urls=http://${client}`, `--advertise-client-urls=http://localhost:${ports[0]}`],
+    ...[`--listen-peer-urls=http://${peer}`, `--listen-metrics-urls=http://${metrics}`],
+    ...[`--registry-dns-addr=${dns}`, `--registry-http-addr=${http}`, `--registry-xds-addr=${xds}`],
+  ]);
+  const flags = [`--listen-addr=${gateway}`, `--endpoints=127.0.0.1:${ports[0]}`];
+  await using _gateway = launchNode([quorateProgram, "gateway", "start", ...flags]);
+  const connects = (host: string, port: number): Promise<boolean> => {
+    const socket = connect(port, host);
+    return once(socket, "connect")
+      .then(
+        () => true,
+        () => false,
+      )
+      .finally(() => socket.destroy());
+  };
+  for (const port of ports) await waitFor(`port ${port} is open`, () => connects("127.0.0.1", port));
+  for (const port of ports) assert(await connects("::1", port), `listener ${ports.indexOf(port)} rejects IPv6`);
+  for (const host of ["127.0.0.1", "[::1]"]) {
+    const resolver = new Resolver({ timeout: 500, tries: 1 });
+    resolver.setServers([`${host}:${ports[4]}`]);
+    await waitFor(`DNS responds at ${host}`, () => resolver.resolveSoa("quorate").then(Boolean, () => false));
+  }
+});
+
+test("an IPv4 client of a listener for both families has its IPv4 address", async (t) => {
+  const server = createServer().listen(await listenOptionsOf(parseListenUrl("http://:0"), false));
+  t.after(() => server.close());
+  await once(server, "listening");
+  const client = connect(portOf(server)!, "127.0.0.1");
+  const [[socket]] = await Promise.all([once(server, "connection"), once(client, "connect")]);
+  t.after(() => client.destroy());
+  assert.equal(peerOf(socket), `127.0.0.1:${client.localPort}`);
 });
 
 test("Consul registration requires an HTTP address and a valid allow list", async () => {

@@ -1,4 +1,5 @@
 // The console's JSON API as a Hono app: CSRF check, login, read-only mode, body limits and response encoding.
+
 import type { HttpBindings } from "@hono/node-server";
 import { type Context, Hono, type MiddlewareHandler } from "hono";
 import { bodyLimit } from "hono/body-limit";
@@ -9,6 +10,7 @@ import type { StreamingApi } from "hono/utils/stream";
 import { z } from "zod";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
+import { unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { routes } from "../api/index.ts";
 import type { Authenticator, Principal } from "../auth.ts";
 import type { HealthMonitor } from "../health/health-monitor.ts";
@@ -78,7 +80,7 @@ export class ConsoleApi {
     });
     app.post("/login", checkCsrf(), limitBody(maxLoginBytes), async (c) => {
       const { name: username, password } = validate(loginSchema, await readJson(c));
-      const address = c.env.incoming.socket.remoteAddress ?? "";
+      const address = unmapped(c.env.incoming.socket.remoteAddress ?? "");
       const sessionId = await authenticator.logIn({ username, password }, address, getCookie(c, cookieName));
       if (sessionId === undefined) deleteCookie(c, cookieName, cookie);
       else setCookie(c, cookieName, sessionId, cookie);

@@ -1,10 +1,12 @@
 // Serves DNS over UDP and TCP on the same port.
+
 import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
-import { createServer, isIPv6, type Server, type Socket } from "node:net";
+import { type AddressInfo, createServer, isIPv6, type Server, type Socket } from "node:net";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
+import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
 import type { Responder } from "./responder.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 
@@ -24,32 +26,35 @@ const bindAttempts = 10;
 
 export class DnsServer {
   readonly port: number;
-  readonly #udp: UdpSocket;
+  readonly #udp: readonly UdpSocket[];
   readonly #tcp: Server;
   readonly #connections = new Set<Socket>();
   readonly #options: DnsServerOptions;
 
-  private constructor(udp: UdpSocket, tcp: Server, options: DnsServerOptions) {
+  private constructor(udp: readonly UdpSocket[], tcp: Server, options: DnsServerOptions) {
     this.#udp = udp;
     this.#tcp = tcp;
     this.#options = options;
-    this.port = udp.address().port;
-    udp.on("error", this.#onFault);
+    this.port = (tcp.address() as AddressInfo).port;
     tcp.on("error", this.#onFault);
-    this.#serveUdp();
+    for (const socket of udp) this.#serveUdp(socket);
     tcp.on("connection", (socket) => this.#serveTcp(socket));
   }
 
   static async start(options: DnsServerOptions): Promise<DnsServer> {
     const { port } = options;
     // Resolve once, so that UDP and TCP bind to the same address.
-    const { address: host } = await lookup(options.host);
+    const host = await bindHostOf((await lookup(options.host)).address);
+    // Whether a UDP socket on `::` also receives IPv4 depends on a sysctl, so each family gets its own.
+    const udpHosts = host === "::" ? ["0.0.0.0", "::"] : [host];
     for (let attempt = 1; ; attempt++) {
-      const udp = await bindUdp(host, port);
+      const udp: UdpSocket[] = [];
+      const boundPort = (): number => udp[0]?.address().port ?? port;
       try {
-        return new DnsServer(udp, await bindTcp(host, udp.address().port), options);
+        for (const udpHost of udpHosts) udp.push(await bindUdp(udpHost, boundPort()));
+        return new DnsServer(udp, await bindTcp(host, boundPort()), options);
       } catch (error) {
-        udp.close();
+        for (const socket of udp) socket.close();
         // A free UDP port may be in use for TCP. Retry only if the port was chosen automatically.
         if (port !== 0 || attempt === bindAttempts) throw error;
       }
@@ -59,7 +64,7 @@ export class DnsServer {
   async close(): Promise<void> {
     for (const socket of this.#connections) socket.destroy();
     await Promise.all([
-      new Promise<void>((resolve) => this.#udp.close(resolve)),
+      ...this.#udp.map((socket) => new Promise<void>((resolve) => socket.close(resolve))),
       new Promise<void>((resolve) => this.#tcp.close(() => resolve())),
     ]);
   }
@@ -77,12 +82,13 @@ export class DnsServer {
     }
   }
 
-  #serveUdp(): void {
+  #serveUdp(socket: UdpSocket): void {
     const questions = this.#options.metrics.counter("quorate_registry_dns_queries_total", { transport: "udp" });
-    this.#udp.on("message", (packet, { port, address }) => {
+    socket.on("error", this.#onFault);
+    socket.on("message", (packet, { port, address }) => {
       questions.add(1);
       // Send errors are ignored: UDP clients retry lost responses.
-      this.#respond(packet, false, (answer) => answer && this.#udp.send(answer, port, address, ignore));
+      this.#respond(packet, false, (answer) => answer && socket.send(answer, port, address, ignore));
     });
   }
 
@@ -117,6 +123,7 @@ async function bindUdp(host: string, port: number): Promise<UdpSocket> {
   const family = isIPv6(host) ? 6 : 4;
   const udp = createSocket({
     type: family === 6 ? "udp6" : "udp4",
+    ipv6Only: family === 6,
     recvBufferSize: receiveBufferBytes,
     // Responses go to IP addresses. Node's default lookup would defer every send by one event loop iteration.
     lookup: (address, _, done) => done(null, address, family),
@@ -124,7 +131,10 @@ async function bindUdp(host: string, port: number): Promise<UdpSocket> {
   // With this lookup, `bind` emits its event synchronously, so subscribe first.
   const listening = once(udp, "listening");
   udp.bind(port, host);
-  await listening;
+  await listening.catch((error: unknown) => {
+    udp.close();
+    throw error;
+  });
   return udp;
 }
 

@@ -1,4 +1,5 @@
 // The HTTP server for the Consul API and Prometheus service discovery.
+
 import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -13,6 +14,7 @@ import {
 } from "../../../lib/foreign-requests.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { createRandom } from "../../../lib/random.ts";
+import { bindHostOf, unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../../lib/system/system-https.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";
@@ -112,7 +114,8 @@ export class DiscoveryHttp {
 
   /** @throws The Node.js error if listening fails. */
   static async start(options: DiscoveryHttpOptions): Promise<DiscoveryHttp> {
-    const { host, port } = options.address;
+    const { port } = options.address;
+    const host = await bindHostOf(options.address.host);
     const http = new DiscoveryHttp(options);
     const server = http.#server;
     try {
@@ -203,16 +206,13 @@ export class DiscoveryHttp {
 
 function toHttpRequest(request: IncomingMessage, query: URLSearchParams, signal: AbortSignal): HttpRequest {
   const { headers, socket } = request;
-  const local = unmapped(socket.localAddress);
+  const local = unmapped(socket.localAddress ?? "");
   return {
     query,
     headers,
     signal,
-    remoteAddress: unmapped(socket.remoteAddress),
+    remoteAddress: unmapped(socket.remoteAddress ?? ""),
     localAddress: `${isIPv6(local) ? `[${local}]` : local}:${socket.localPort}`,
     readJson: () => readJson(request),
   };
 }
-
-/** A dual-stack listener reports IPv4 addresses in their IPv6 form. */
-const unmapped = (address = ""): string => address.replace(/^::ffff:(?=\d+\.)/, "");

@@ -1,10 +1,12 @@
 // The gRPC server for xDS clients.
+
 import { ServerCredentials } from "@grpc/grpc-js";
 import { type CallContext, createServer, type Server, ServerError, Status } from "nice-grpc";
 import { formatDestination } from "../../../../recipes/registry/calls/destination.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { LogFields, Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
+import { bindHostOf, unmapped } from "../../../lib/system/system-dual-stack.ts";
 import type { KeyPair, KeyPairSource } from "../../../lib/system/system-https.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { AdsStream } from "./ads-stream.ts";
@@ -129,7 +131,11 @@ export class XdsServer {
   }
 
   async #listen(): Promise<void> {
-    this.#port = await this.#server.listen(formatDestination(this.#options.address), this.#credentials);
+    const { host, port } = this.#options.address;
+    this.#port = await this.#server.listen(
+      formatDestination({ host: await bindHostOf(host), port }),
+      this.#credentials,
+    );
   }
 
   async *#serve(requests: AsyncIterable<DiscoveryRequest>, { signal, peer }: CallContext): AsyncGenerator<Uint8Array> {
@@ -142,7 +148,7 @@ export class XdsServer {
       onResponse: (type) => metrics.counter("quorate_registry_xds_responses_total", { type }).add(1),
       onNack: (type, reason, node) => {
         metrics.counter("quorate_registry_xds_nacks_total", { type }).add(1);
-        const fields = { type, node: node?.id, "user-agent": node?.userAgentName, peer };
+        const fields = { type, node: node?.id, "user-agent": node?.userAgentName, peer: unmapped(peer) };
         this.#warnOnce("an xDS client rejected an update and keeps its previous state", reason, fields);
       },
     });
@@ -158,7 +164,7 @@ export class XdsServer {
     } catch (error) {
       // The client keeps its endpoints, so nobody would otherwise notice that it gets no updates.
       if (!signal.aborted && (error as ServerError).code !== Status.UNAVAILABLE) {
-        this.#warnOnce("an xDS stream failed", (error as Error).message, { peer });
+        this.#warnOnce("an xDS stream failed", (error as Error).message, { peer: unmapped(peer) });
       }
       throw error;
     } finally {

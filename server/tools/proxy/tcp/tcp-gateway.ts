@@ -5,6 +5,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { raceTimeout } from "../../../lib/sleep.ts";
+import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
 import { portOf } from "../../../transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
 import { type Link, linkSockets, resetConnection } from "./link.ts";
@@ -71,7 +72,8 @@ export class TcpGateway implements AsyncDisposable {
   /** Resolves when the gateway is listening. */
   static async start(options: TcpGatewayOptions): Promise<TcpGateway> {
     const gateway = new TcpGateway(options);
-    await once(gateway.#server.listen({ ...options.listen, backlog: 4096 }), "listening");
+    const host = await bindHostOf(options.listen.host);
+    await once(gateway.#server.listen({ host, port: options.listen.port, backlog: 4096 }), "listening");
     return gateway;
   }
 
