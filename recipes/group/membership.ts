@@ -3,9 +3,10 @@
 import { EventEmitter } from "node:events";
 import { type CallOptions, type Client, ClosedError } from "../../sdk/index.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
-import { withOutcome } from "../errors.ts";
+import { reasonOf, withOutcome } from "../errors.ts";
 import type { Authorship } from "../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../internal/leased-key/presence.ts";
+import { warnOfRegistry } from "../internal/registry-warnings.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { waitForCluster } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
@@ -84,17 +85,21 @@ export class Membership<T = unknown>
       tombstone: (epoch, version) => encodeMember(undefined, { ...this.#authorAt(epoch, version), isLeaving: true }),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onChange: (error) => this.#report(error),
+      onBlocked: (error) => {
+        if (this.listenerCount("warning") > 0) return;
+        warnOfRegistry(`failed to update membership ${this.id} in group ${group}: ${reasonOf(error)}; retrying`);
+      },
       onError: (error) => safeEmit(() => this.emit("warning", error)),
     });
   }
 
   /**
    * The current state.
-   * - `joining`: not yet a member, or rejoining after an outage.
+   * - `joining`: not yet a member, or rejoining after an outage or a denied write.
    * - `joined`: a member.
    * - `suspended`: a member, but keepalives are failing. The membership expires if this continues.
    * - `replaced`: another process joined with the same ID. Final.
-   * - `failed`: a permanent error occurred, such as permission denied. Final.
+   * - `failed`: its fixed session was lost, or the store was replaced and the client rejects it. Final.
    * - `closed`: {@link Membership.close} was called. Final.
    */
   get state(): "joining" | "joined" | "suspended" | "replaced" | "failed" | "closed" {

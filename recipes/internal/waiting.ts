@@ -6,6 +6,7 @@ import {
   type Client,
   type Duration,
   QuorateError,
+  StoreMismatchError,
   type TimeoutError,
 } from "../../sdk/index.ts";
 import { onAbort, raceAbort } from "../../sdk/internal/abort.ts";
@@ -71,6 +72,16 @@ export const maxConflictBackoffMs = 50;
  */
 export const isRetryable = (error: unknown): error is QuorateError =>
   error instanceof QuorateError && (error.retryable || error.outcome === "unknown" || error.code === "COMPACTED");
+
+/**
+ * Returns whether the cause of an error can go away while the client runs, by itself or because an operator grants a
+ * permission, resets a password, raises a limit or disarms an alarm. Background work has no caller that could start it
+ * again, so it keeps retrying after these errors.
+ */
+export const isRepairable = (error: unknown): error is QuorateError =>
+  error instanceof QuorateError &&
+  !(error instanceof StoreMismatchError) &&
+  !["CLOSED", "CONFLICT"].includes(error.code);
 
 /** Returns whether a write was rejected because the store or a prefix is full. Deletes still succeed then. */
 export const isFull = (error: unknown): boolean =>

@@ -5,10 +5,11 @@
 // all instances agree even if they run different schedules. Any other leader resigns between two runs and campaigns again,
 // until that candidate is at the head of the queue.
 
-import type { Client } from "../../sdk/index.ts";
+import type { Client, WatchBatch } from "../../sdk/index.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { Leadership } from "../election/election.ts";
+import { ListWatch } from "../internal/list-watch.ts";
 import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
 import { type CandidateRecord, decodeCandidate } from "./schedule-record.ts";
 
@@ -50,17 +51,21 @@ export class Placement {
   readonly #leadership: Leadership;
   readonly #pattern: string;
   readonly #candidates = new Map<string, Candidate>();
-  readonly #closed = new AbortController();
+  readonly #watch: ListWatch<string>;
   #misplaced = new AbortController();
   #timer: Timer | undefined;
 
-  /** `onError` receives a permanent error of the watch. The schedule then stays on this instance. */
+  /** `onError` receives each failure of the watch. The schedule stays on this instance until a retry succeeds. */
   constructor(client: Client, leadership: Leadership, pattern: string, onError: (error: unknown) => void) {
     this.#client = client;
     this.#leadership = leadership;
     this.#pattern = pattern;
-    this.#watch().catch((error: unknown) => {
-      if (!this.#closed.signal.aborted && !client.isClosing) onError(error);
+    this.#watch = new ListWatch(client, {
+      range: { prefix: queuePrefix(leadership.name) },
+      codec: lenientText,
+      onBatch: (batch) => this.#onBatch(batch),
+      onError,
+      onEnd: () => undefined,
     });
   }
 
@@ -70,24 +75,20 @@ export class Placement {
   }
 
   close(): void {
-    this.#closed.abort();
+    void this.#watch.close();
     this.#timer?.cancel();
   }
 
-  async #watch(): Promise<void> {
-    const { name } = this.#leadership;
-    const options = { snapshot: true, codec: lenientText, signal: this.#closed.signal, ref: false } as const;
-    for await (const { events, isFullState } of this.#client.watch({ prefix: queuePrefix(name) }, options)) {
-      if (isFullState) this.#candidates.clear();
-      let hasChanged = false;
-      for (const event of events) {
-        if (event.type === "put" && isContender(name, event.kv)) {
-          this.#candidates.set(event.key, { leaseId: event.kv.leaseId, record: decodeCandidate(event.kv.value) });
-          hasChanged = true;
-        } else if (this.#candidates.delete(event.key)) hasChanged = true;
-      }
-      if (hasChanged) this.#decideLater();
+  #onBatch({ events, isFullState }: WatchBatch<string>): void {
+    if (isFullState) this.#candidates.clear();
+    let hasChanged = false;
+    for (const event of events) {
+      if (event.type === "put" && isContender(this.#leadership.name, event.kv)) {
+        this.#candidates.set(event.key, { leaseId: event.kv.leaseId, record: decodeCandidate(event.kv.value) });
+        hasChanged = true;
+      } else if (this.#candidates.delete(event.key)) hasChanged = true;
     }
+    if (hasChanged) this.#decideLater();
   }
 
   #decideLater(): void {

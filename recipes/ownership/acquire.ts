@@ -5,6 +5,7 @@ import type { CallOptions } from "../../sdk/index.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import type { OwnershipKind } from "../errors.ts";
+import { isDenied, isLeaseDenied } from "../internal/denied-lease.ts";
 import { anySignal, connectionError, noResponseError, WaitDeadline, withDefaultTimeout } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
@@ -58,8 +59,7 @@ async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
     return isQueued ? (explain?.() ?? connectionError(client)) : noResponseError(client)();
   };
   const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, causeOfDelay);
-  try {
-    const session = await (claim.sessions.current ?? claim.sessions.get(deadline.signal, deadline.onError));
+  const attempt = async (session: Session): Promise<Acquired> => {
     explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
     const place = claim.place(session.id);
     const mustWait = isLocalLockTaken(session, place.key, claim.localLimit);
@@ -72,6 +72,9 @@ async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
     if (claim.complete !== undefined) revision = await completed(claim.complete, entry, deadline);
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
+  };
+  try {
+    return await withSession(claim, deadline, attempt);
   } catch (error) {
     publish(claim, "failed", entry?.token ?? 0n, startMs, error);
     throw error;
@@ -109,8 +112,7 @@ export function tryAcquire(claim: Claim, options: CallOptions): Promise<Acquired
 async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired | undefined> {
   const startMs = claim.sessions.client.clock.nowMs();
   const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
-  try {
-    const session = await claim.sessions.get(deadline.signal, deadline.onError);
+  const attempt = async (session: Session): Promise<Acquired | undefined> => {
     const place = claim.place(session.id);
     const localLock = await tryAcquireLocalLock(session, place.key, claim.localLimit);
     if (localLock === undefined) return undefined;
@@ -120,8 +122,31 @@ async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired 
     if (revision === undefined) return undefined;
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
+  };
+  try {
+    return await withSession(claim, deadline, attempt);
   } finally {
     deadline.dispose();
+  }
+}
+
+/**
+ * Runs `attempt` with the claim's session. If the server denies that session's lease because of another of its keys, the
+ * session is about to expire, so `attempt` runs once more with a new one.
+ */
+async function withSession<T>(
+  { sessions, place }: Claim,
+  deadline: WaitDeadline,
+  attempt: (session: Session) => Promise<T>,
+): Promise<T> {
+  const session = await (sessions.current ?? sessions.get(deadline.signal, deadline.onError));
+  try {
+    return await attempt(session);
+  } catch (error) {
+    if (!isDenied(error) || deadline.isOver || sessions.retire === undefined) throw error;
+    if (!(await isLeaseDenied(session.client, session.id, place(session.id).key, deadline))) throw error;
+    sessions.retire(session);
+    return attempt(await sessions.get(deadline.signal, deadline.onError));
   }
 }
 

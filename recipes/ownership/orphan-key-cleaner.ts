@@ -1,7 +1,9 @@
 // A write with an unknown outcome can be applied after its caller has given up and cleaned up. The resulting key has
 // no lease or that of a live session, so nothing else would ever delete it.
 
-import { type Client, compare, type KeyValue, op, type Watch } from "../../sdk/index.ts";
+import { type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
+import { ListWatch } from "../internal/list-watch.ts";
 import { backoff, isRetryable } from "../internal/waiting.ts";
 import { lenientText } from "./contenders.ts";
 
@@ -10,33 +12,32 @@ export class OrphanKeyCleaner {
   readonly #client: Client;
   readonly #signal: AbortSignal;
   readonly #key: string;
-  readonly #watch: Watch;
-  readonly #done: Promise<void>;
+  readonly #watch: ListWatch<string>;
 
   constructor(client: Client, key: string, signal: AbortSignal, isOrphan: (kv: KeyValue) => boolean) {
     this.#client = client;
     this.#signal = signal;
     this.#key = key;
-    this.#watch = client.watch(key, { snapshot: true, signal, ref: false, codec: lenientText });
-    this.#done = this.#run(isOrphan);
+    this.#watch = new ListWatch(client, {
+      range: key,
+      codec: lenientText,
+      onBatch: async ({ events }) => {
+        for (const event of events) {
+          if (event.type === "put" && isOrphan(event.kv)) await this.#remove(event.kv.createRevision);
+        }
+      },
+      // After a denied watch or delete, the key is read again. Its owner has already received the denial.
+      onError: () => undefined,
+      onEnd: () => undefined,
+    });
+    const stopListening = onAbort(signal, () => void this.#watch.close());
+    void this.#watch.done.then(stopListening);
   }
 
   /** Stops watching and waits for any delete in flight. */
   async stop(): Promise<void> {
     await this.#watch.close();
-    await this.#done;
-  }
-
-  async #run(isOrphan: (kv: KeyValue) => boolean): Promise<void> {
-    try {
-      for await (const { events } of this.#watch) {
-        for (const event of events) {
-          if (event.type === "put" && isOrphan(event.kv)) await this.#remove(event.kv.createRevision);
-        }
-      }
-    } catch {
-      // The signal has aborted or the client is closed. A key of a session is then deleted with that session.
-    }
+    await this.#watch.done;
   }
 
   async #remove(createRevision: bigint): Promise<void> {

@@ -253,7 +253,8 @@ export class QueueEntry {
   /** Leaves the queue after a failed acquisition and returns the error to report to the caller. */
   async abandon(error: unknown, deadline: WaitDeadline): Promise<unknown> {
     const isOver = deadline.signal.aborted;
-    deadline.end();
+    // Without a key there is no cleanup to limit, and the caller may use its deadline for another attempt.
+    if (this.#mayExist) deadline.end();
     try {
       await this.leave(deadline.cleanupSignal);
     } catch (failure) {
@@ -261,6 +262,11 @@ export class QueueEntry {
       return isUnconfirmed(failure) ? unconfirmedError(isOver ? deadline.error : error, failure.message) : failure;
     }
     return this.session.lost ?? (isOver ? deadline.error : error);
+  }
+
+  /** False if the key was certainly never created. */
+  get #mayExist(): boolean {
+    return this.#token !== 0n || this.#localLock.hasUnknownWrite;
   }
 
   async #leave(): Promise<RemovalOutcome> {
@@ -275,7 +281,7 @@ export class QueueEntry {
    * Deletes the key if it is ours. The delete is conditional on the create revision or lease, so it is safe to retry.
    */
   async #delete(): Promise<RemovalOutcome> {
-    if (this.#token === 0n && !this.#localLock.hasUnknownWrite) return "absent"; // The key was never created.
+    if (!this.#mayExist) return "absent";
     const { client, id, signal } = this.session;
     const isOurs = this.#token === 0n ? compare(this.key).leaseId("==", id) : this.isOwn();
     const removal = client.txn().if(isOurs).then(op.delete(this.key));
@@ -287,7 +293,11 @@ export class QueueEntry {
         return succeeded || isUnanswered ? "deleted" : "absent";
       } catch (error) {
         if (this.session.lost !== undefined) break;
-        if (!isRetryable(error)) throw error;
+        if (!isRetryable(error)) {
+          // The session survives if a permission returns in time. The orphan key cleaner then deletes the key.
+          this.#localLock.markUnknownWrite();
+          throw error;
+        }
         isUnanswered ||= error.outcome === "unknown";
         await backoff(this.session.client, attempt, signal, { ref: false });
       }

@@ -1,7 +1,8 @@
 // Selects the key layout of a queue. A process writes to one layout and reads every layout that its role permits, so
 // processes that disagree, as in a rolling deploy, still deliver each other's items and nothing has to be migrated.
-import { type Client, op, QuorateError } from "../../sdk/index.ts";
+import { type Client, op } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { isDenied } from "../internal/denied-lease.ts";
 import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
@@ -21,8 +22,6 @@ interface Selection extends Layouts {
 /** How soon a process that can use both layouts notices that the queue was switched. */
 const maxAgeMs = 60_000;
 const maxCachedQueues = 1000;
-
-const isDenied = (error: unknown): boolean => error instanceof QuorateError && error.code === "PERMISSION_DENIED";
 
 export class LayoutSelector {
   readonly #client: Client;

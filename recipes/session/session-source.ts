@@ -24,6 +24,8 @@ export interface Sessions {
    * `onError`.
    */
   get(signal?: AbortSignal, onError?: OnError): Promise<Session>;
+  /** Makes `get` return another session from now on. What uses `session` continues. Absent for a fixed session. */
+  retire?(session: Session): void;
 }
 
 /**
@@ -68,6 +70,10 @@ export class SessionSource implements Sessions {
     } finally {
       this.#waiting.delete(waiter);
     }
+  }
+
+  retire(session: Session): void {
+    if (this.#current === session) this.#current = undefined;
   }
 
   async #open(): Promise<Session> {

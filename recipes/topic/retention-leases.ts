@@ -1,11 +1,12 @@
 // The leases that expire topic messages and the IDs of finished queue items. They are never renewed. Each lease is reused for a quarter of the retention
 // period, across topics, so messages are retained up to 25% longer than requested.
 
-import type { Client, DurationString, Op } from "../../sdk/index.ts";
-import { InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
+import type { Client, DurationString } from "../../sdk/index.ts";
+import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
+import { isDenied, isLeaseDenied } from "../internal/denied-lease.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {
@@ -63,24 +64,8 @@ export class RetentionLeases {
    * key of the lease, in which case the server denies every put with that lease.
    */
   async isCauseOf(error: unknown, leaseId: bigint, key: string, deadline: WaitDeadline): Promise<boolean> {
-    if (!(error instanceof QuorateError)) return false;
-    if (error.code !== "PERMISSION_DENIED") return error.code === "LEASE_NOT_FOUND";
-    return (
-      (await this.#isAllowed(op.put(key, ""), deadline)) &&
-      !(await this.#isAllowed(op.put(key, "", { leaseId }), deadline))
-    );
-  }
-
-  /** Writes nothing: the server authorizes both branches of a transaction, but without conditions never runs `else`. */
-  async #isAllowed(put: Op<unknown>, deadline: WaitDeadline): Promise<boolean> {
-    const probe = this.#client.txn().else(put);
-    try {
-      await retryRead(deadline, (signal) => probe.commit({ signal }));
-      return true;
-    } catch (error) {
-      if (error instanceof QuorateError && error.code === "PERMISSION_DENIED") return false;
-      throw deadline.signal.aborted ? deadline.error : error;
-    }
+    if (isDenied(error)) return isLeaseDenied(this.#client, leaseId, key, deadline);
+    return error instanceof QuorateError && error.code === "LEASE_NOT_FOUND";
   }
 
   /** Drops a lease that can no longer be used. */

@@ -367,7 +367,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       .commit({ signal });
   }
 
-  /** Receives the next page or watch batch. After a retryable watch error, the next call lists again. */
+  /** Receives the next page or watch batch. After a watch error, the next call lists again. */
   async #receive(): Promise<void> {
     if (this.#listed.length > 0) return this.#readListed();
     if (this.#watch === undefined) return this.#list();
@@ -379,7 +379,11 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       }
       this.#ending.abort();
     } catch (error) {
-      if (this.#ending.signal.aborted || !isRetryable(error)) throw error;
+      if (this.#ending.signal.aborted) throw error;
+      // A watch that has failed reports its end next, which would close the reader.
+      await this.#watch.close();
+      this.#watch = undefined;
+      if (!isRetryable(error)) throw error;
       await backoff(this.#client, 1, this.#ending.signal);
     }
     await this.#watch?.close();

@@ -5,6 +5,9 @@
 // An HTTP/2 proxy chooses a member for each stream, and may choose the hung one again. After a timeout, further streams
 // are therefore opened at short intervals until one of them responds.
 //
+// A member ends the stream when it denies one keepalive. Leases that may be the cause stay off the stream until a
+// keepalive of their own has succeeded, so that they cannot take the other leases with them.
+//
 // To scale to thousands of leases, they share one timer and each response touches only its own lease. All leases are
 // visited only when a stream opens or fails, or the wall clock jumps.
 
@@ -22,6 +25,7 @@ import { type Clock, sleep, type Timer } from "../internal/clock.ts";
 import { Heap } from "../internal/heap.ts";
 import type { Logger } from "../logger.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
+import { renewOnce } from "./renew-once.ts";
 
 interface LeaseEntry {
   readonly lease: LeaseHandle;
@@ -31,6 +35,8 @@ interface LeaseEntry {
   nextMs: number;
   /** When the keepalive in flight was sent. */
   sentMs: number | undefined;
+  /** Whether the lease is kept off the stream, because its keepalive may be denied. */
+  isIsolated: boolean;
 }
 
 interface OpenStream {
@@ -51,6 +57,7 @@ interface DrainingStream {
 }
 
 const reopenBackoff = { initialMs: 50, maxMs: 500 };
+const deniedBackoff = { initialMs: 250, maxMs: 1000 };
 const reachTimeoutMs = 1000;
 /** How long a new stream gets to respond while no stream has responded since a timeout. */
 const hedgeDelayMs = 400;
@@ -107,6 +114,7 @@ export class KeepAlive {
       request,
       nextMs: nextDueMs(lease, sentMs, this.#invoker.random.next()),
       sentMs: undefined,
+      isIsolated: false,
     };
     const before = this.#entries.get(lease.id);
     if (before !== undefined) this.#timers.delete(before);
@@ -125,7 +133,7 @@ export class KeepAlive {
 
   renewSoon(lease: LeaseHandle): void {
     const entry = this.#entries.get(lease.id);
-    if (entry === undefined) return;
+    if (entry === undefined || entry.isIsolated) return;
     entry.nextMs = 0;
     this.#schedule(entry);
     this.#arm();
@@ -353,7 +361,32 @@ export class KeepAlive {
     this.#logger.warn({ endpoint: endpoint.address.url, reason: failure.message }, "keepalive stream failed");
     if (isTokenRejected(failure)) this.#invoker.invalidateToken(stream.token);
     else if (endpoint.connection === connection && isTransient(failure)) this.#invoker.pool.fail(endpoint, failure);
+    else if (failure.status === grpcStatus.permissionDenied) {
+      for (const entry of [...this.#entries.values()]) if (entry.sentMs !== undefined) void this.#isolate(entry);
+    }
     this.#resendPending();
+  }
+
+  /** Keeps a lease off the stream for as long as its own keepalive is denied. Its deadline still applies. */
+  async #isolate(entry: LeaseEntry): Promise<void> {
+    const { lease } = entry;
+    entry.isIsolated = true;
+    entry.sentMs = undefined;
+    entry.nextMs = Number.POSITIVE_INFINITY;
+    lease.markLate();
+    for (let attempt = 1; this.#isTracked(entry) && (await this.#isDenied(lease)); attempt++) {
+      await sleep(this.#clock, backoffMs(deniedBackoff, attempt, this.#invoker.random), lease.signal, { ref: false });
+    }
+    entry.isIsolated = false;
+    this.renewSoon(lease);
+  }
+
+  /** Any other failure counts as `false`, because the stream handles those. */
+  #isDenied(lease: LeaseHandle): Promise<boolean> {
+    return renewOnce(this.#invoker, lease.id, { signal: lease.signal, timeout: responseTimeoutMs(lease) }).then(
+      () => false,
+      (error: unknown) => error instanceof QuorateError && error.code === "PERMISSION_DENIED",
+    );
   }
 
   #resendPending(): void {

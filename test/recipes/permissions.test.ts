@@ -9,8 +9,10 @@ import {
   Election,
   Group,
   Mutex,
+  openSession,
   Queue,
   ReadWriteLock,
+  Registry,
   runOnce,
   Semaphore,
   SharedValue,
@@ -18,6 +20,8 @@ import {
   Topic,
 } from "../../recipes/index.ts";
 import { type Client, compare, op } from "../../sdk/index.ts";
+import { type Simulation, simulate } from "../support/simulation.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
 
 type Range = "key" | "prefix";
@@ -126,4 +130,99 @@ eachTarget((world) => {
     );
     await assert.rejects(new Mutex(client, "other").acquire(), /read permission on prefix "other\/"/);
   });
+});
+
+/** Enables auth, and connects a user with write access to `prefixes`. */
+async function startWithAuth(world: Simulation, ...prefixes: string[]) {
+  const { auth } = await world.connect();
+  await auth.roles.add("app");
+  for (const prefix of prefixes) await auth.roles.grantPermission("app", "readwrite", { prefix });
+  for (const user of ["root", "app"]) {
+    await auth.users.add(user, "secret");
+    await auth.users.grantRole(user, user);
+  }
+  await auth.enable();
+  const root = await world.connect({ credentials: { username: "root", password: "secret" } });
+  return {
+    root,
+    client: await world.connect({ credentials: { username: "app", password: "secret" } }),
+    revoke: (prefix: string) => root.auth.roles.revokePermission("app", { prefix }),
+    grant: (prefix: string) => root.auth.roles.grantPermission("app", "readwrite", { prefix }),
+  };
+}
+
+simulate("registrations, status keys and memberships return with their permission", async (world) => {
+  const { root, client, revoke, grant } = await startWithAuth(world, "");
+  const registry = new Registry(client);
+  const registration = await registry.register({ service: "s", address: "a:1" });
+  const closed = (await registry.register({ service: "s", address: "b:1" })).on("warning", () => undefined);
+  let isHealthy = true;
+  const check = { run: () => assert(isHealthy), interval: "1s" } as const;
+  (await registry.register({ service: "sick", address: "c:1", check })).on("warning", () => undefined);
+  const membership = await new Group(client, "g").join({ id: "m" });
+
+  await revoke("");
+  isHealthy = false;
+  await sleep(60_000);
+  assert.deepEqual([registration.state, membership.state], ["registering", "joining"]);
+  assert.equal(await root.kv.count({ prefix: "" }), 0);
+  await closed.close();
+
+  await grant("");
+  await sleep(6000);
+  assert.deepEqual([registration.state, registration.epoch, membership.state], ["registered", 2, "joined"]);
+  await using catalog = await new Registry(root).openCatalog();
+  const instances = ["s", "sick"].flatMap((service) => catalog.instances(service));
+  assert.deepEqual(
+    instances.map(({ address, state }) => `${address} ${state}`),
+    ["a:1 listed", "c:1 unhealthy"],
+  );
+  assert.deepEqual(world.warnings.map((warning) => warning.split(": ")[1]).sort(), [
+    "failed to update membership m in group g",
+    "failed to update the registration of s",
+  ]);
+});
+
+simulate("a registration returns after its user was deleted and created again", async (world) => {
+  const { root, client } = await startWithAuth(world, "");
+  const registration = await new Registry(client).register({ service: "s", address: "a:1" });
+  await root.auth.users.delete("app");
+  await sleep(60_000);
+  await root.auth.users.add("app", "secret");
+  await root.auth.users.grantRole("app", "app");
+  await waitFor("it is registered", () => registration.state === "registered");
+});
+
+simulate("a lock whose release was denied is released when the permission returns", async (world) => {
+  const { root, client, revoke, grant } = await startWithAuth(world, "");
+  const lock = await new Mutex(client, "a").acquire();
+  await revoke("");
+  await assert.rejects(lock.release(), { code: "PERMISSION_DENIED" });
+  await sleep(1000);
+  await grant("");
+  await new Mutex(root, "a").acquire({ timeout: "1m" });
+  assert.equal(lock.session.state, "held");
+});
+
+simulate("a lock that has lost its permission affects neither new locks nor other sessions", async (world) => {
+  const { client, revoke } = await startWithAuth(world, "revoked/", "kept/");
+  const doomed = await new Mutex(client, "revoked", { session: { ttl: "60s" } }).acquire();
+  const other = await openSession(client, { ttl: "5s" });
+  await revoke("revoked/");
+  const kept = await new Mutex(client, "kept", { session: { ttl: "60s" } }).acquire();
+  await assert.rejects(new Mutex(client, "revoked/other").acquire(), { code: "PERMISSION_DENIED" });
+  await sleep(90_000);
+  assert.deepEqual([doomed.state, kept.state, other.state], ["lost", "held", "held"]);
+});
+
+simulate("a topic reader continues after a denied read", async (world) => {
+  const { root, client, revoke, grant } = await startWithAuth(world, "");
+  await using reader = new Topic(client, "t").read();
+  const denied = assert.rejects(reader.next(), { code: "PERMISSION_DENIED" });
+  await sleep(1000);
+  await revoke("");
+  await new Topic(root, "t").publish("a");
+  await denied;
+  await grant("");
+  assert.equal((await reader.next()).value?.value, "a");
 });

@@ -7,7 +7,7 @@ import { type Client, ClosedError, type Compare, compare, type Op, op, QuorateEr
 import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";
-import { anySignal, backoff, cleanupTimeoutMs, isRetryable, timeLimit } from "../../internal/waiting.ts";
+import { anySignal, backoff, cleanupTimeoutMs, isRepairable, isRetryable, timeLimit } from "../../internal/waiting.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import { type HealthCheck, HealthProbe } from "../../registry/registration/health-probe.ts";
 import type { Session } from "../../session/session.ts";
@@ -270,10 +270,15 @@ export class Reporter {
         // A write cannot arrive for a lease that has expired, so it needs no fence.
         if (fence.length > 0 && error instanceof QuorateError && error.code === "LEASE_NOT_FOUND")
           this.#unconfirmed = undefined;
-        else if (!isRetryable(error) || !isLive(this.#session)) return;
+        else if (!isLive(this.#session) || !(isRetryable(error) || this.#blocksDeletion(error))) return;
         await backoff(this.#client, attempt, undefined, { ref: false });
       }
     }
+  }
+
+  /** Whether the report would outlive an error such as permission denied, if an operator repairs that in time. */
+  #blocksDeletion(error: unknown): boolean {
+    return isRepairable(error) && this.#written?.session === this.#session;
   }
 
   get #isOpen(): Compare {

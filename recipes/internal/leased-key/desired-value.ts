@@ -73,8 +73,8 @@ export class DesiredValue<C> {
 /** Errors that are also transient here: the lease expired, space may be freed, or a lost session aborted the call. */
 const transientCodes: ReadonlySet<ErrorCode> = new Set(["LEASE_NOT_FOUND", "NO_SPACE", "QUOTA_EXCEEDED", "ABORTED"]);
 
-/** Returns whether retrying cannot help. A lost session is not permanent, because a new one is opened. */
-export function isPermanent(error: unknown): boolean {
+/** Returns whether retrying alone cannot help. That excludes a lost session, because a new one is opened. */
+export function isRejection(error: unknown): boolean {
   if (error instanceof SessionLostError) return false;
   if (!(error instanceof QuorateError)) return true;
   return !transientCodes.has(error.code) && !isRetryable(error);

@@ -20,8 +20,8 @@ import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { Condition } from "../condition.ts";
-import { anySignal, backoff, isFull, isRetryable } from "../waiting.ts";
-import { DesiredValue, isPermanent } from "./desired-value.ts";
+import { anySignal, backoff, isFull, isRepairable, isRetryable } from "../waiting.ts";
+import { DesiredValue, isRejection } from "./desired-value.ts";
 
 /** Whether a stored value is our current write, an earlier write of ours, or another process's. */
 export type Authorship = "this" | "earlier" | "foreign";
@@ -51,7 +51,11 @@ export interface ReconcilerOptions<C> {
   readonly onReplaced: () => void;
   /** Called on an error that will be retried. */
   readonly onError: (error: unknown) => void;
-  /** Called on a permanent error. Final. */
+  /** Whether a caller waits for the first write. An error that needs an operator is then final until that write. */
+  readonly isFirstWriteAwaited: boolean;
+  /** Called, before `onError`, on the first of a series of errors that last until an operator acts. */
+  readonly onBlocked: (error: unknown) => void;
+  /** Called on an error that is not retried. Final. */
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -68,13 +72,16 @@ type KeyState =
 /**
  * What the reconciler is working towards. `publish` and `unpublish` switch between the first two states.
  * - `closing`: like `unpublished`, but the key cannot be published again.
- * - `stopped`: a permanent error occurred or another process took over the key. Final.
+ * - `stopped`: an error that is not retried occurred, or another process took over the key. Final.
  */
 type State =
   | { readonly kind: "published" }
   | { readonly kind: "unpublished" }
   | { readonly kind: "closing" }
   | { readonly kind: "stopped"; readonly error: unknown; readonly isClosed: boolean };
+
+/** Longest backoff while the cluster rejects the key. Each attempt may cost a login. */
+const maxBlockedBackoffMs = 5000;
 
 export class LeasedKeyReconciler<C> {
   readonly #options: ReconcilerOptions<C>;
@@ -246,24 +253,36 @@ export class LeasedKeyReconciler<C> {
 
   async #run(): Promise<void> {
     const { signal } = this.#ending;
+    let isBlocked = false;
     for (let attempt = 1; !signal.aborted; ) {
       try {
         this.#isChanged = false;
         await this.#reconcile();
         attempt = 1;
+        isBlocked = false;
         this.#changed.notifyAll();
         await this.#untilChanged();
       } catch (error) {
         if (signal.aborted) return;
-        if (this.#isOutOfSessions || isPermanent(error)) {
+        if (this.#isFinal(error)) {
           this.#fail(error);
           this.#options.onFailed(error);
         }
         if (this.#failure !== undefined) return;
+        if (!isBlocked && isRejection(error)) {
+          isBlocked = true;
+          this.#options.onBlocked(error);
+        }
         this.#options.onError(error);
-        await this.#pause(attempt++);
+        await this.#pause(attempt++, isBlocked ? { maxMs: maxBlockedBackoffMs } : {});
       }
     }
+  }
+
+  #isFinal(error: unknown): boolean {
+    if (this.#isOutOfSessions) return true;
+    if (!isRejection(error)) return false;
+    return !isRepairable(error) || (this.#options.isFirstWriteAwaited && !this.hasBeenWritten);
   }
 
   #retain(session: Session | undefined): void {
@@ -298,7 +317,9 @@ export class LeasedKeyReconciler<C> {
     try {
       await this.#write(session, content, version);
     } catch (error) {
-      const instead = isPermanent(error) ? this.#desired.withdraw(content) : "none";
+      // The key expires with its lost session, so a removal need not wait until the cluster accepts writes again.
+      if (isRejection(error) && this.#written?.session.lost !== undefined) this.#markKey("unknown");
+      const instead = isRejection(error) ? this.#desired.withdraw(content) : "none";
       if (instead === "none") throw error;
       this.#rejected = { version, error };
       this.#options.onError(error);
@@ -529,11 +550,11 @@ export class LeasedKeyReconciler<C> {
     }
   }
 
-  async #pause(attempt: number): Promise<void> {
+  async #pause(attempt: number, limit: { readonly maxMs?: number }): Promise<void> {
     const woken = new AbortController();
     this.#wake = () => woken.abort();
     const scope = anySignal(woken.signal, this.#ending.signal);
-    await backoff(this.#options.sessions.client, attempt, scope.signal, { ref: false });
+    await backoff(this.#options.sessions.client, attempt, scope.signal, { ...limit, ref: false });
     scope.stop();
     this.#wake = undefined;
   }

@@ -12,14 +12,14 @@ import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconc
 /**
  * Why a presence ended.
  * - `replaced`: another process overwrote the key.
- * - `failed`: a permanent error occurred.
+ * - `failed`: its fixed session was lost, or its client can no longer be used.
  * - `closed`: its owner closed it.
  */
 export type PresenceEnd = "replaced" | "failed" | "closed";
 
 type Layout<C> = Pick<
   ReconcilerOptions<C>,
-  "sessions" | "key" | "others" | "content" | "value" | "tombstone" | "authorOf"
+  "sessions" | "key" | "others" | "content" | "value" | "tombstone" | "authorOf" | "onBlocked"
 >;
 
 export interface PresenceOptions<C> extends Layout<C> {
@@ -45,10 +45,11 @@ export class Presence<C> {
   readonly #onSession = (): void => this.#options.onChange(undefined);
 
   constructor(options: PresenceOptions<C>) {
-    const { sessions, key, others, content, value, tombstone, authorOf } = options;
+    const { sessions, key, others, content, value, tombstone, authorOf, onBlocked } = options;
     this.#options = options;
     this.reconciler = new LeasedKeyReconciler({
-      ...{ sessions, key, others, content, value, tombstone, authorOf },
+      ...{ sessions, key, others, content, value, tombstone, authorOf, onBlocked },
+      isFirstWriteAwaited: true,
       onWritten: (session) => this.#onWritten(session),
       // Not reported unless the rewrite fails: this happens whenever another process starts at the same address.
       onVanished: () => {

@@ -8,7 +8,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
-import { toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
+import { reasonOf, toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../../internal/leased-key/presence.ts";
 import { warnOfRegistry } from "../../internal/registry-warnings.ts";
@@ -72,13 +72,13 @@ export interface RegisterOptions extends CallOptions {
 
 /**
  * State of a {@link Registration}.
- * - `registering`: not yet registered, or registering again after an outage.
+ * - `registering`: not yet registered, or registering again after an outage or a denied write.
  * - `registered`: visible to resolvers.
  * - `suspended`: registered, but keepalives are failing. The registration expires if this continues.
  * - `unhealthy`: hidden from resolvers because the health check failed.
  * - `drained`: hidden from resolvers by {@link Registration.drain} or {@link Registry.drain}.
  * - `replaced`: another process registered the same ID. Final.
- * - `failed`: a permanent error occurred, such as permission denied. Final.
+ * - `failed`: its fixed session was lost, or the store was replaced and the client rejects it. Final.
  * - `closed`: {@link Registration.close} was called. Final.
  */
 export type RegistrationState =
@@ -113,7 +113,10 @@ export class Registration
   extends EventEmitter<{
     /** Emitted on every state transition. */
     state: [state: RegistrationState, previous: RegistrationState];
-    /** An operation failed and is being retried, or an update was rejected. */
+    /**
+     * An operation failed and is being retried, or an update was rejected. Without a listener, a failure that needs an
+     * operator, such as permission denied, becomes a process warning.
+     */
     warning: [error: QuorateError];
     /**
      * Emitted once, on the first final state. `error` is set for `failed`, and has the code `REPLACED` for `replaced`.
@@ -180,6 +183,10 @@ export class Registration
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),
       onChange: (error) => this.#report(error),
+      onBlocked: (error) => {
+        if (this.listenerCount("warning") > 0) return;
+        warnOfRegistry(`failed to update the registration of ${this.service}: ${reasonOf(error)}; retrying`);
+      },
       onError: (error) => safeEmit(() => this.emit("warning", toQuorateError(error))),
     });
     this.#statusKey = new StatusKey({

@@ -48,7 +48,7 @@ export class StatusKey {
     const { sessions, key, onRequest, onError } = this.#options;
     const ignore = (): void => undefined;
     return new LeasedKeyReconciler({
-      ...{ sessions, key, others: [], content: undefined, tombstone: undefined },
+      ...{ sessions, key, others: [], content: undefined, tombstone: undefined, isFirstWriteAwaited: false },
       value: (_, epoch, version) => encodeState({ ...this.#status, write: `${epoch}/${version}` }),
       // The key is named after a random ID, so it has no other owner.
       authorOf: (value, epoch, version) => (readStatus(value)?.write === `${epoch}/${version}` ? "this" : "earlier"),
@@ -56,7 +56,7 @@ export class StatusKey {
         const record = readStatus(value);
         if (record?.ask !== undefined) onRequest(record);
       },
-      ...{ onWritten: ignore, onVanished: ignore, onReplaced: ignore, onError, onFailed: onError },
+      ...{ onWritten: ignore, onVanished: ignore, onReplaced: ignore, onBlocked: ignore, onError, onFailed: onError },
     });
   }
 }

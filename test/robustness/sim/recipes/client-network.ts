@@ -19,6 +19,7 @@ import { silentLogger as logger } from "../../../../server/lib/logger.ts";
 import { noMetrics as metrics } from "../../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
+import { Passwords } from "../../../../server/services/auth/passwords.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";
 import { ServingState } from "../../../../server/services/grpc/health-service.ts";
 import { createServices, pipelinedPaths } from "../../../../server/services/grpc/register.ts";
@@ -41,6 +42,17 @@ interface MemberServices {
   readonly pipelined: readonly GrpcMethod[];
 }
 
+/** Stores passwords unhashed, because virtual time does not wait for bcrypt's thread. */
+class PlainPasswords extends Passwords {
+  override async hash(_user: string, password: string): Promise<string> {
+    return password;
+  }
+
+  override async verify(_user: string, password: string, stored: string | undefined): Promise<boolean> {
+    return password === stored;
+  }
+}
+
 export class ClientNetwork {
   readonly cluster: SimCluster;
   readonly random: Random;
@@ -61,12 +73,13 @@ export class ClientNetwork {
     const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
     const start = async (): Promise<void> => {
       await beginHistory(replica, 0, { randomId: () => BigInt(this.random.below(2 ** 32)) + 1n, clock, logger });
-      const auth = { replica, clock, electionTimeoutMs, authToken: { kind: "none" }, bcryptCost: 4 } as const;
+      const auth = { replica, clock, electionTimeoutMs, authToken: { kind: "simple" }, bcryptCost: 4 } as const;
+      const passwords = new PlainPasswords({ clock, cost: 4, timeoutMs: 0 });
       const services = createServices({
         ...{ replica, hub, clock, logger, metrics, quotaMonitor, clusterId: 1n },
         config: { ...memberConfigOf("", {}), electionTimeoutMs, quotaBytes: 0 },
         random: this.random,
-        authComponents: await createAuthComponents(auth),
+        authComponents: { ...(await createAuthComponents(auth)), passwords },
         snapshots: new Snapshots({
           openDump: () => Promise.reject(new Error("not simulated")),
           dir: "",
