@@ -73,7 +73,7 @@ export type ErrorCode =
   | "NO_SPACE"
   /** The user lacks the required permission. */
   | "PERMISSION_DENIED"
-  /** The write would exceed the quota of a key prefix. */
+  /** The write would exceed the quota of a key prefix, or the user may own no more leases. */
   | "QUOTA_EXCEEDED"
   /** The user has exceeded its rate limit. */
   | "RATE_LIMITED"

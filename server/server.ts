@@ -501,6 +501,7 @@ async function openServices(
   const serving = new ServingState();
   const cleanup = new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") });
   const waitingCalls = new WaitingCalls(cleanup, memory.waitingCallsBytes);
+  memory.trackLeases(() => replica.machine.leases.size);
   const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
   parts.add(() => quotaMonitor.close());
   const bound = createServices({
@@ -515,6 +516,7 @@ async function openServices(
     pki,
     hub: core.hub,
     responsePool: memory.transportPools.sendQuota.large,
+    leaseCapacity: memory.leaseCapacity,
     serving,
     waitingCalls,
     quotaMonitor,

@@ -524,6 +524,7 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   "quoratepb.LeaseGrantCommand": [
     {"name":"id","jsonName":"id","number":1,"type":"int64"},
     {"name":"ttl_seconds","jsonName":"ttlSeconds","number":2,"type":"int64"},
+    {"name":"capacity","jsonName":"capacity","number":3,"type":"uint32"},
   ],
   "quoratepb.LeaseRevokeCommand": [
     {"name":"id","jsonName":"id","number":1,"type":"int64"},

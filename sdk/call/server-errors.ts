@@ -32,6 +32,7 @@ const texts: readonly {
 }[] = [
   // These two come first, because they quote a prefix or user name, which could contain any of the other messages.
   { text: "quorate: prefix quota exceeded", code: "QUOTA_EXCEEDED", isDefinite: true },
+  { text: "quorate: lease limit exceeded", code: "QUOTA_EXCEEDED", isDefinite: true },
   { text: "quorate: rate limit exceeded", code: "RATE_LIMITED", isDefinite: true, retryable: true },
   { text: "required revision has been compacted", code: "COMPACTED", isDefinite: true },
   { text: "required revision is a future revision", code: "FUTURE_REVISION", isDefinite: true },

@@ -21,6 +21,9 @@ const connectionBytes = { plain: 20 * 1024, tls: 32 * 1024 } as const;
 /** The first connections also make the garbage between collections and the slab pool grow. */
 const runtimeGrowth = { bytesEach: 40 * 1024, maxBytes: 64 * mebibyte } as const;
 
+/** Approximate memory of a lease on the leader, which also keeps its deadline. */
+const leaseBytes = 512;
+
 /**
  * The budget of a member without `--memory-budget-bytes`. The rest is left for the page cache, which holds the store.
  * @param limitBytes The cgroup's limit; 0 or more than `machineBytes` if there is none.
@@ -42,6 +45,8 @@ export class MemberMemory {
   /** The part of the pools for requests that waiting Lock and Campaign calls may hold. */
   readonly waitingCallsBytes: number;
   readonly walCacheBytes: number;
+  /** The number of leases that users without the root role share. */
+  readonly leaseCapacity: number;
   readonly #usage = new Map<string, () => number>();
 
   /**
@@ -109,6 +114,7 @@ export class MemberMemory {
     };
     this.waitingCallsBytes = this.transportPools.requests.maxBytes / 4;
     this.walCacheBytes = share(1 / 32, 8 * mebibyte);
+    this.leaseCapacity = Math.floor(share(1 / 4, 1024 * mebibyte) / leaseBytes);
   }
 
   /** Counts a self-limiting component's memory against the total. `usedBytes` is called often and must be cheap. */
@@ -122,6 +128,11 @@ export class MemberMemory {
     const bytesEach = isTls ? connectionBytes.tls : connectionBytes.plain;
     const maxGrowthBytes = Math.min(runtimeGrowth.maxBytes, this.total.maxBytes * 0.4);
     this.track("connections", () => count() * bytesEach + Math.min(count() * runtimeGrowth.bytesEach, maxGrowthBytes));
+  }
+
+  /** Counts the memory of leases, up to their share: those of a trusted client have no limit, and must not starve its requests. */
+  trackLeases(count: () => number): void {
+    this.track("leases", () => Math.min(count(), this.leaseCapacity) * leaseBytes);
   }
 
   /** Bytes in use, by pool name. */

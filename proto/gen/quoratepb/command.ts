@@ -20,6 +20,11 @@ export interface LeaseGrantCommand {
   id: bigint;
   /** The granted TTL. The proposer has already applied the minimum, so that every member grants the same TTL. */
   ttlSeconds: bigint;
+  /**
+   * The number of leases that users without the root role share, or 0 for no limit. It comes from the proposer's memory
+   * budget, and is logged so that every member decides alike. Ignored before feature version 4.
+   */
+  capacity: number;
 }
 
 export interface LeaseRevokeCommand {
@@ -136,7 +141,7 @@ export interface QuotaCountCommand {
 }
 
 function createBaseLeaseGrantCommand(): LeaseGrantCommand {
-  return { id: 0n, ttlSeconds: 0n };
+  return { id: 0n, ttlSeconds: 0n, capacity: 0 };
 }
 
 export const LeaseGrantCommand: MessageFns<LeaseGrantCommand> = {
@@ -152,6 +157,9 @@ export const LeaseGrantCommand: MessageFns<LeaseGrantCommand> = {
         throw new globalThis.Error("value provided for field message.ttlSeconds of type int64 too large");
       }
       writer.uint32(16).int64(message.ttlSeconds);
+    }
+    if (message.capacity !== 0) {
+      writer.uint32(24).uint32(message.capacity);
     }
     return writer;
   },
@@ -185,6 +193,14 @@ export const LeaseGrantCommand: MessageFns<LeaseGrantCommand> = {
             message.ttlSeconds = reader.int64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.capacity = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -206,6 +222,7 @@ export const LeaseGrantCommand: MessageFns<LeaseGrantCommand> = {
     message.ttlSeconds = (object.ttlSeconds !== undefined && object.ttlSeconds !== null)
       ? BigInt(object.ttlSeconds)
       : 0n;
+    message.capacity = object.capacity ?? 0;
     return message;
   },
 };

@@ -12,7 +12,7 @@ import type { RoleState } from "../raft/types.ts";
 import type { Principal } from "../state/auth/auth-command.ts";
 import type { LeaseCheckpoint } from "../state/command.ts";
 import type { Lease } from "../state/lease/lease-store.ts";
-import type { ApplyOutcome, CommandResult } from "../state/outcome.ts";
+import { type ApplyOutcome, type CommandResult, endedLeasesOf } from "../state/outcome.ts";
 import { ReplicaError } from "./errors.ts";
 import { maxCheckpointsPerCommand } from "./lessor.ts";
 
@@ -153,7 +153,7 @@ export class LeaseBindings {
   /** Call for every applied command. */
   onResult(result: CommandResult): void {
     if (this.#bindings.size === 0) return;
-    if (result.kind === "lease-revoke") this.#end(result.id, "revoked");
+    for (const id of endedLeasesOf(result)) this.#end(id, "revoked");
     if (result.kind !== "lease-checkpoint") return;
     for (const { id } of result.checkpoints) {
       const binding = this.#bindings.get(id);

@@ -12,7 +12,7 @@ import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 import type { RoleState } from "../raft/types.ts";
 import type { LeaseCheckpoint } from "../state/command.ts";
 import type { Lease, LeaseStore } from "../state/lease/lease-store.ts";
-import type { CommandResult } from "../state/outcome.ts";
+import { type CommandResult, endedLeasesOf } from "../state/outcome.ts";
 import { ReplicaError } from "./errors.ts";
 
 export interface LessorOptions {
@@ -176,11 +176,12 @@ export class Lessor {
     if (result.kind === "lease-grant") {
       this.#extend(result.id, result.ttlSeconds);
       this.#schedule();
-    } else if (result.kind === "lease-revoke") {
-      const end = this.#ends.get(result.id);
+    }
+    for (const id of endedLeasesOf(result)) {
+      const end = this.#ends.get(id);
       if (end !== undefined) this.#forget(end);
-      this.#revoking.delete(result.id);
-      this.#shortened.delete(result.id);
+      this.#revoking.delete(id);
+      this.#shortened.delete(id);
     }
   }
 

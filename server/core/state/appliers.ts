@@ -4,7 +4,7 @@ import { InvariantError } from "../../lib/assert.ts";
 import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath, type TxnState, writesOf } from "./apply-txn.ts";
 import { applyAuth } from "./auth/apply-auth.ts";
-import type { AuthCommand } from "./auth/auth-command.ts";
+import { type AuthCommand, type Principal, systemUser } from "./auth/auth-command.ts";
 import type { AuthStore } from "./auth/auth-store.ts";
 import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { MemberTable } from "./cluster/member-table.ts";
@@ -12,7 +12,9 @@ import type { SettingsTable } from "./cluster/settings-table.ts";
 import type { Command, DeleteRangeOperation, MembershipCommand, TxnOperation } from "./command.ts";
 import type { CompactionTracker } from "./compaction-tracker.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
+import { leaseOwnerFeatureVersion } from "./feature-version.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
+import { checkLeaseLimit, removeIfAbandoned, removeLeasesOf } from "./lease/lease-owners.ts";
 import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
@@ -29,6 +31,7 @@ interface ApplyState extends TxnState {
   readonly settings: SettingsTable;
   readonly options: { readonly incrementalDeleteThreshold: number };
   readonly budget: WorkBudget;
+  readonly featureVersion: number;
   historyId: bigint;
   downgradeTarget: string;
   raiseFeatureVersion(version: number): void;
@@ -46,6 +49,7 @@ export type Applier<K extends Command["kind"]> = (
   command: Extract<Command, { kind: K }>,
   entryTerm: number,
   entryIndex: number,
+  principal: Principal,
 ) => BeginResult;
 
 /** Maximum size of previous values that a DeleteRange reads synchronously. Above it, the delete runs incrementally. */
@@ -69,10 +73,13 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     machine.compactions.track(command, () => machine.mvcc.compact(command.revision));
     return done({ kind: "compact", revision: machine.mvcc.currentRevision });
   },
-  "lease-grant"(machine, { id, ttlSeconds }) {
+  "lease-grant"(machine, { id, ttlSeconds, capacity }, _entryTerm, _entryIndex, principal) {
     if (ttlSeconds > maxLeaseTtlSeconds) throw new StateError("lease-ttl-too-large");
     if (machine.leases.has(id)) throw new StateError("lease-exists");
-    machine.leases.grant(id, ttlSeconds);
+    const hasOwners = machine.auth.isEnabled && machine.featureVersion >= leaseOwnerFeatureVersion;
+    const owner = hasOwners && principal !== systemUser ? principal : undefined;
+    checkLeaseLimit(machine, owner, capacity);
+    machine.leases.grant(id, ttlSeconds, owner);
     return done({ kind: "lease-grant", id, ttlSeconds, revision: machine.mvcc.currentRevision });
   },
   "lease-revoke"(machine, { id, expiry }, entryTerm) {
@@ -96,8 +103,13 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return outcome;
   },
   "lease-checkpoint"(machine, { checkpoints }) {
-    for (const { id, remainingTtlSeconds } of checkpoints) machine.leases.checkpoint(id, remainingTtlSeconds);
-    return done({ kind: "lease-checkpoint", checkpoints });
+    const removedLeaseIds: bigint[] = [];
+    for (const { id, remainingTtlSeconds } of checkpoints) {
+      // The leader checkpoints every lease that is not about to expire, so this finds those that lost their keys after their owner.
+      if (removeIfAbandoned(machine, id)) removedLeaseIds.push(id);
+      else machine.leases.checkpoint(id, remainingTtlSeconds);
+    }
+    return done({ kind: "lease-checkpoint", checkpoints, ...(removedLeaseIds.length > 0 && { removedLeaseIds }) });
   },
   "member-publish"(machine, { member }) {
     const known = machine.members.get(member.id);
@@ -118,7 +130,11 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   "auth-enable": applyAuthChange,
   "auth-disable": applyAuthChange,
   "user-add": applyAuthChange,
-  "user-delete": applyAuthChange,
+  *"user-delete"(machine, command) {
+    applyAuth(machine.auth, command);
+    const removedLeaseIds = yield* removeLeasesOf(machine, command.name, machine.budget);
+    return done({ kind: "auth", revision: machine.mvcc.currentRevision, removedLeaseIds });
+  },
   "user-change-password": applyAuthChange,
   "user-grant-role": applyAuthChange,
   "user-revoke-role": applyAuthChange,

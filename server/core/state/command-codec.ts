@@ -148,8 +148,10 @@ export function encodeEnvelope(
 
 function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>): Uint8Array {
   switch (command.kind) {
-    case "lease-grant":
-      return LeaseGrantCommand.encode({ id: command.id, ttlSeconds: BigInt(command.ttlSeconds) }).finish();
+    case "lease-grant": {
+      const { id, ttlSeconds, capacity = 0 } = command;
+      return LeaseGrantCommand.encode({ id, ttlSeconds: BigInt(ttlSeconds), capacity }).finish();
+    }
     case "lease-revoke":
       return LeaseRevokeCommand.encode({ id: command.id, expiryTerm: BigInt(command.expiry?.term ?? 0) }).finish();
     case "lease-checkpoint":
@@ -266,8 +268,8 @@ function decodeBody(kindNumber: number, bytes: Buffer, bodyAt: number): Command 
 function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
   switch (kindNumber) {
     case kindNumbers["lease-grant"]: {
-      const { id, ttlSeconds } = LeaseGrantCommand.decode(body);
-      return { kind: "lease-grant", id, ttlSeconds: Number(ttlSeconds) };
+      const { id, ttlSeconds, capacity } = LeaseGrantCommand.decode(body);
+      return { kind: "lease-grant", id, ttlSeconds: Number(ttlSeconds), ...(capacity > 0 && { capacity }) };
     }
     case kindNumbers["lease-revoke"]: {
       const { id, expiryTerm } = LeaseRevokeCommand.decode(body);

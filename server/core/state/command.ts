@@ -149,7 +149,13 @@ export type Command =
   | DeleteRangeOperation
   | TxnOperation
   | CompactCommand
-  | { readonly kind: "lease-grant"; readonly id: bigint; readonly ttlSeconds: number }
+  /** `capacity` is the number of leases that users share (lease/lease-owners.ts). Without it, there is no limit. */
+  | {
+      readonly kind: "lease-grant";
+      readonly id: bigint;
+      readonly ttlSeconds: number;
+      readonly capacity?: number | undefined;
+    }
   | { readonly kind: "lease-revoke"; readonly id: bigint; readonly expiry: LeaseExpiry | undefined }
   | { readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] }
   | { readonly kind: "member-publish"; readonly member: MemberAttributes }

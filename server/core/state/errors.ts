@@ -12,6 +12,7 @@ export const stateErrorCodes = [
   "lease-not-found",
   "lease-exists",
   "lease-ttl-too-large",
+  "too-many-leases",
   "no-space",
   "corrupt",
   "member-exists",
@@ -52,6 +53,19 @@ export class QuotaExceededError extends StateError {
     const name = JSON.stringify(Buffer.from(prefix, "latin1").toString());
     super("quota-exceeded", `prefix quota exceeded: prefix ${name} is limited to ${limit} ${resource}`);
     this.prefix = prefix;
+  }
+}
+
+/** A user may not own another lease. */
+export class LeaseLimitError extends StateError {
+  readonly user: ByteString;
+  readonly count: number;
+
+  constructor(user: ByteString, count: number, limit: number) {
+    const name = JSON.stringify(Buffer.from(user, "latin1").toString());
+    super("too-many-leases", `lease limit exceeded: user ${name} is limited to ${limit} leases`);
+    this.user = user;
+    this.count = count;
   }
 }
 

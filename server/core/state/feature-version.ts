@@ -30,6 +30,9 @@ export function acceptedFeatureVersions({
 /** The version from which proposals have a stamp, and revisions therefore have metadata. */
 export const stampFeatureVersion = 3;
 
+/** The version from which a lease is owned by the user that grants it. */
+export const leaseOwnerFeatureVersion = 4;
+
 /** The version of a state, data directory or peer that does not report one. */
 export const initialFeatureVersion = 1;
 

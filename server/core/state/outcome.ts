@@ -32,6 +32,20 @@ export interface TxnResult {
 
 export type OperationResult = ({ readonly kind: "range" } & RangeResult) | PutResult | DeleteRangeResult | TxnResult;
 
+interface RemovedLeases {
+  /** The leases without keys that were removed because their owner was deleted. */
+  readonly removedLeaseIds?: readonly bigint[];
+}
+
+const noLeases: readonly bigint[] = [];
+
+/** Returns the IDs of the leases that a command has ended. */
+export function endedLeasesOf(result: CommandResult): readonly bigint[] {
+  if (result.kind === "lease-revoke") return [result.id];
+  if (result.kind === "auth" || result.kind === "lease-checkpoint") return result.removedLeaseIds ?? noLeases;
+  return noLeases;
+}
+
 export type CommandResult =
   | PutResult
   | DeleteRangeResult
@@ -39,11 +53,11 @@ export type CommandResult =
   | { readonly kind: "compact"; readonly revision: number }
   | { readonly kind: "lease-grant"; readonly id: bigint; readonly ttlSeconds: number; readonly revision: number }
   | { readonly kind: "lease-revoke"; readonly id: bigint; readonly revision: number }
-  | { readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] }
+  | ({ readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] } & RemovedLeases)
   | { readonly kind: "member-publish" }
   | { readonly kind: "history-begin" }
   /** An auth change was applied. */
-  | { readonly kind: "auth"; readonly revision: number }
+  | ({ readonly kind: "auth"; readonly revision: number } & RemovedLeases)
   /** A token was issued and is valid from this entry on. The token refers to the entry by its `index`. */
   | { readonly kind: "login"; readonly login: LoginCommand; readonly index: number; readonly revision: number }
   /** A membership change was applied. */

@@ -20,6 +20,7 @@ import { checkAlarms } from "./guards.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
 import { IncrementalRead } from "./incremental-read.ts";
 import { readLeaseKeys } from "./lease/lease-keys-read.ts";
+import { mayRemoveAbandoned } from "./lease/lease-owners.ts";
 import { LeaseStore } from "./lease/lease-store.ts";
 import {
   readConfiguration,
@@ -287,6 +288,7 @@ export class StateMachine {
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
+        mayRemoveAbandoned(this, command) ||
         !this.#deletion.deletion.prepareFor(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
       // Checked on every retry, so that the command proceeds as soon as the delete has freed enough of the quota.
@@ -323,7 +325,7 @@ export class StateMachine {
       checkAlarms(this.alarms, command);
       if (this.auth.isEnabled) authorizeCommand(this, command, principal);
       const applier = appliers[command.kind] as Applier<Command["kind"]>;
-      return applier(this, command as never, term, index);
+      return applier(this, command as never, term, index, principal);
     } catch (error) {
       return rejectionOf(error);
     }

@@ -3,7 +3,13 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { ReplicaError, type ReplicaErrorCode } from "../../core/replica/errors.ts";
-import { CorruptRecordError, QuotaExceededError, StateError, type StateErrorCode } from "../../core/state/errors.ts";
+import {
+  CorruptRecordError,
+  LeaseLimitError,
+  QuotaExceededError,
+  StateError,
+  type StateErrorCode,
+} from "../../core/state/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
@@ -49,6 +55,7 @@ const stateStatuses: { readonly [C in StateErrorCode]: WireStatus } = {
     Status.RESOURCE_EXHAUSTED,
     "failed to store the cluster setting: it is too large, or the limit of 10,000 settings is reached",
   ],
+  "too-many-leases": [Status.RESOURCE_EXHAUSTED, "quorate: lease limit exceeded"],
   "quota-exceeded": [Status.RESOURCE_EXHAUSTED, "quorate: prefix quota exceeded"],
   "quotas-too-large": [
     Status.INVALID_ARGUMENT,
@@ -132,6 +139,8 @@ export function wireStatusOf(error: unknown): WireStatus | undefined {
   if (error instanceof RateLimitError) return [Status.RESOURCE_EXHAUSTED, `quorate: ${error.message}`];
   if (error instanceof QuotaExceededError)
     return [Status.RESOURCE_EXHAUSTED, `quorate: ${error.message}; delete keys under it or raise the quota`];
+  if (error instanceof LeaseLimitError)
+    return [Status.RESOURCE_EXHAUSTED, `quorate: ${error.message}; revoke unused leases or raise the memory budget`];
   if (error instanceof StateError) return stateStatuses[error.code];
   // Use the error's own message, which includes the required space or the cause.
   if (error instanceof ReplicaError && (error.code === "no-room" || error.code === "defragment-failed"))
@@ -156,11 +165,16 @@ export function toErrorAfterWrite(error: unknown): unknown {
 export const isRateLimited = (error: unknown): boolean =>
   error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
 
-/** Whether a local call was rejected by a rate limit, a prefix quota or the memory budget. */
+/** Whether a local call was rejected by a rate limit, a prefix quota, the lease limit or the memory budget. */
 export const isOverLimit = (error: unknown): boolean =>
   error instanceof ServerError && limitTexts.some((text) => error.details.startsWith(text));
 
-const limitTexts = ["quorate: rate limit exceeded", "quorate: prefix quota exceeded", noReceiveMemory.details];
+const limitTexts = [
+  "quorate: rate limit exceeded",
+  "quorate: prefix quota exceeded",
+  "quorate: lease limit exceeded",
+  noReceiveMemory.details,
+];
 
 /** grpc-go's names for the status codes of auth failures. */
 const denialCodeNames: { readonly [S in Status]?: string } = {

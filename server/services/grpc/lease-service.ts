@@ -2,6 +2,7 @@
 
 import type { Replica } from "../../core/replica/replica.ts";
 import { StateError } from "../../core/state/errors.ts";
+import { checkLeaseLimit } from "../../core/state/lease/lease-owners.ts";
 import { maxLeaseTtlSeconds } from "../../core/state/lease/lease-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -24,6 +25,8 @@ export interface LeaseServiceOptions extends ServiceOptions {
   readonly reads: RangeReads;
   /** Shorter TTLs are raised to this minimum. */
   readonly minTtlSeconds: number;
+  /** The number of leases that users without the root role share. Default: unlimited. */
+  readonly leaseCapacity?: number | undefined;
 }
 
 const path = (method: string): string => `/${leaseDefinition.fullName}/${method}`;
@@ -195,16 +198,19 @@ export function createLeaseWireService(options: LeaseServiceOptions): BoundServi
 
 export function createLeaseService(options: LeaseServiceOptions): BoundService {
   const { replica, header, interceptor } = options;
-  const { lessor } = replica;
+  const { lessor, machine } = replica;
 
   return bindService(leaseDefinition, {
     leaseGrant: interceptor.unary(path("LeaseGrant"), async ({ ID, TTL }, _context, { principal }) => {
       replica.checkQuota({ kind: "lease-grant", id: ID, ttlSeconds: 0 });
       if (TTL > maxLeaseTtlSeconds) throw new StateError("lease-ttl-too-large");
       const ttlSeconds = Math.max(Number(TTL), options.minTtlSeconds);
+      const capacity = options.leaseCapacity;
+      // The state machine checks again. This keeps the retries of a user at its limit out of the log.
+      if (machine.auth.isEnabled) checkLeaseLimit(machine, principal, capacity);
       for (;;) {
         const id = ID === 0n ? randomLeaseId(options.random) : ID;
-        const { result } = await replica.proposeInternal({ kind: "lease-grant", id, ttlSeconds }, principal);
+        const { result } = await replica.proposeInternal({ kind: "lease-grant", id, ttlSeconds, capacity }, principal);
         // Retry if a generated ID collides. A collision of a client-chosen ID is reported to the client.
         if (ID === 0n && result.kind === "rejected" && result.error.code === "lease-exists") continue;
         const granted = expectResult(result, "lease-grant");

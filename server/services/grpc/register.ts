@@ -54,6 +54,8 @@ export interface ServicesOptions
   readonly pki?: CertificateServiceOptions["pki"];
   /** The memory pool for large responses. Default: unlimited. */
   readonly responsePool?: MemoryBudget;
+  /** The number of leases that users without the root role share. Default: unlimited. */
+  readonly leaseCapacity?: number;
   readonly serving: ServingState;
   /** Must be stopped before the client listeners are drained. */
   readonly waitingCalls: WaitingCalls;
@@ -113,7 +115,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
   // As in etcd, the minimum lease TTL is 1.5 election timeouts.
   const minTtlSeconds = Math.ceil((electionTimeoutMs * 1.5) / 1000);
   const leaseOptions = { replica, header, interceptor, reads, clock, random: random.fork("lease"), minTtlSeconds };
-  const lease = createLeaseService(leaseOptions);
+  const lease = createLeaseService({ ...leaseOptions, leaseCapacity: options.leaseCapacity });
   const store = new LocalStore(new LocalCalls([kv, watch, lease], { clock }));
   const queues = new WaitQueues({
     store,

@@ -6,7 +6,7 @@ import type { Replica } from "../../core/replica/replica.ts";
 import { type Principal, systemUser } from "../../core/state/auth/auth-command.ts";
 import { textOfName } from "../../core/state/auth/user-role-codec.ts";
 import type { Operation } from "../../core/state/command.ts";
-import { QuotaExceededError, StateError } from "../../core/state/errors.ts";
+import { LeaseLimitError, QuotaExceededError, StateError } from "../../core/state/errors.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -102,6 +102,9 @@ export class QuotaMonitor {
       const prefix = textOf(error.prefix);
       metrics.counter("quorate_prefix_quota_rejections_total", { prefix }).add(1);
       logger.log("warn", "rejected a write: prefix quota exceeded", { prefix, reason: error.message });
+    } else if (error instanceof LeaseLimitError) {
+      const fields = { user: textOfName(error.user), leases: error.count, reason: error.message };
+      logger.log("warn", "rejected a lease grant: lease limit exceeded", fields);
     } else if ((error instanceof ReplicaError || error instanceof StateError) && error.code === "no-space")
       this.#logWriters();
   }

@@ -160,8 +160,37 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/auth-lease-free",
     description: "A user can attach a key to a lease without write permission for the lease's other keys.",
     file: "server/core/state/auth/authorize.ts",
-    line: "return lease === 0n || !leases.hasKeyIn(lease, granted.writable.gaps);",
+    line: "return !state.leases.hasKeyIn(lease, granted.writable.gaps);",
     broken: "return true;",
+  },
+  {
+    name: "state/foreign-lease-revoked",
+    description: "A user can revoke another user's lease.",
+    file: "server/core/state/auth/authorize.ts",
+    line: "if (otherOwnerOf(leases, granted, request.id) !== undefined) return false;",
+    broken: "",
+  },
+  {
+    name: "state/lease-owner-locked-out",
+    description: "A user can attach a key to another user's lease, which its owner then cannot renew.",
+    file: "server/core/state/auth/authorize.ts",
+    line: "return !isAttached;",
+    broken: "return false;",
+  },
+  {
+    name: "state/deleted-user-loses-lock",
+    description: "Deleting a user ends a lease that holds a lock before its TTL.",
+    file: "server/core/state/lease/lease-owners.ts",
+    line: " || state.leases.hasKeys(id)",
+    broken: "",
+  },
+  {
+    name: "state/abandoned-lease-keys-vanish",
+    description:
+      "Which leases of a deleted user are removed depends on the member's progress in an incremental delete.",
+    file: "server/core/state/state-machine.ts",
+    line: "mayRemoveAbandoned(this, command)",
+    broken: "false",
   },
   {
     name: "state/auth-rights-kept",

@@ -34,8 +34,12 @@ export function describeState(machine: StateMachine): readonly string[] {
       lines.push(`event ${event.kind} ${hex(event.keyValue)} before ${before === undefined ? "none" : hex(before)}`);
     }
   }
-  for (const { id, ttlSeconds, remainingTtlSeconds } of [...leases.list()].sort((a, b) => (a.id < b.id ? -1 : 1)))
-    lines.push(`lease ${id} ${ttlSeconds} ${remainingTtlSeconds} ${finish((pace) => leases.keysOf(id, pace)).join()}`);
+  for (const { id, ttlSeconds, remainingTtlSeconds, owner } of [...leases.list()].sort((a, b) =>
+    a.id < b.id ? -1 : 1,
+  ))
+    lines.push(
+      `lease ${id} ${ttlSeconds} ${remainingTtlSeconds} ${owner} ${finish((pace) => leases.keysOf(id, pace)).join()}`,
+    );
   for (const member of members.list())
     lines.push(`member ${member.id} ${member.name} ${member.isLearner} ${member.peerUrls.join()}`);
   lines.push(`removed ${[...members.removedIds()].sort().join()}`);

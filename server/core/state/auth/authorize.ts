@@ -30,23 +30,28 @@ export type AccessRequest =
  * Whether `granted` permits the request. Checks every key that the request could read or write, in both branches of a
  * txn regardless of its comparisons. Request kinds that are not listed require the root role.
  */
-export function allows(leases: LeaseStore, granted: UserPermissions, request: AccessRequest): boolean {
+export function allows(state: AuthState, granted: UserPermissions, request: AccessRequest): boolean {
   if (granted.isRoot) return true;
+  const { leases } = state;
   switch (request.kind) {
     case "range":
     case "watch":
       return granted.readable.cover(request.range);
     case "put":
-      return allowsPut(leases, granted, request);
+      return allowsPut(state, granted, request);
     case "delete-range":
       return granted.writable.cover(request.range) && (!request.wantsPrevious || granted.readable.cover(request.range));
     case "txn":
-      return allowsTxn(leases, granted, request);
+      return allowsTxn(state, granted, request);
     case "lease-grant":
       return true;
     // Revoking a lease deletes its keys and renewing it keeps them alive, so both require write access to all of them.
     case "lease-revoke":
+      if (otherOwnerOf(leases, granted, request.id) !== undefined) return false;
+      return !leases.hasKeyIn(request.id, granted.writable.gaps);
     case "lease-renew":
+      // Users that share keys may renew each other's leases, as for the heartbeat of a persistent instance.
+      if (otherOwnerOf(leases, granted, request.id) !== undefined && !leases.hasKeys(request.id)) return false;
       return !leases.hasKeyIn(request.id, granted.writable.gaps);
     case "lease-keys":
       return !leases.hasKeyIn(request.id, granted.readable.gaps);
@@ -59,20 +64,33 @@ export function allows(leases: LeaseStore, granted: UserPermissions, request: Ac
   }
 }
 
-function allowsPut(leases: LeaseStore, granted: UserPermissions, { key, lease, wantsPrevious }: PutOperation): boolean {
-  if (!granted.writable.include(key) || (wantsPrevious && !granted.readable.include(key))) return false;
-  // Attaching a key to a lease requires write access to all keys that are already attached, since they share its
-  // lifetime.
-  return lease === 0n || !leases.hasKeyIn(lease, granted.writable.gaps);
+/** Returns the owner of a lease if it has one, and that is not the user of `granted`. */
+function otherOwnerOf(leases: LeaseStore, granted: UserPermissions, id: bigint): ByteString | undefined {
+  const owner = leases.get(id)?.owner;
+  return owner === granted.user.name ? undefined : owner;
 }
 
-function allowsTxn(
-  leases: LeaseStore,
-  granted: UserPermissions,
-  { compares, success, failure }: TxnOperation,
-): boolean {
+function allowsPut(state: AuthState, granted: UserPermissions, { key, lease, wantsPrevious }: PutOperation): boolean {
+  if (!granted.writable.include(key) || (wantsPrevious && !granted.readable.include(key))) return false;
+  if (lease === 0n) return true;
+  if (locksOutOwner(state, granted, lease, key)) return false;
+  // Attaching a key to a lease requires write access to all keys that are already attached, since they share its
+  // lifetime.
+  return !state.leases.hasKeyIn(lease, granted.writable.gaps);
+}
+
+/** Whether attaching `key` to another user's lease would leave that user unable to renew, revoke or use it. */
+function locksOutOwner({ auth, leases }: AuthState, granted: UserPermissions, id: bigint, key: ByteString): boolean {
+  const owner = otherOwnerOf(leases, granted, id);
+  const ownerGranted = owner === undefined ? undefined : auth.permissionsOf(owner);
+  if (ownerGranted === undefined || ownerGranted.isRoot || ownerGranted.writable.include(key)) return false;
+  const isAttached = leases.hasKeyIn(id, [{ kind: "interval", from: key, to: `${key}\0` }]);
+  return !isAttached;
+}
+
+function allowsTxn(state: AuthState, granted: UserPermissions, { compares, success, failure }: TxnOperation): boolean {
   const allowsOperation = (operation: Operation): boolean =>
-    operation.kind === "empty" || allows(leases, granted, operation);
+    operation.kind === "empty" || allows(state, granted, operation);
   return (
     compares.every(({ range }) => granted.readable.cover(range)) &&
     success.every(allowsOperation) &&
@@ -91,9 +109,9 @@ export function authorizeCommand({ auth, leases }: AuthState, command: Command, 
 }
 
 /** @throws StateError `permission-denied` */
-export function authorize({ auth, leases }: AuthState, user: ByteString, request: AccessRequest): void {
-  const granted = auth.permissionsOf(user);
-  if (granted === undefined || !allows(leases, granted, request)) throw new StateError("permission-denied");
+export function authorize(state: AuthState, user: ByteString, request: AccessRequest): void {
+  const granted = state.auth.permissionsOf(user);
+  if (granted === undefined || !allows(state, granted, request)) throw new StateError("permission-denied");
 }
 
 /**

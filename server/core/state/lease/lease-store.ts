@@ -1,7 +1,8 @@
-// The replicated lease state: IDs, TTLs and attached keys. It has no clock. The leader detects expiry
+// The replicated lease state: IDs, TTLs, owners and attached keys. It has no clock. The leader detects expiry
 // (replica/lessor.ts) and proposes a revoke command.
 //
-//     table leases:     granted TTL 8, remaining TTL at the last checkpoint 8, crc 4   (sizes in bytes, TTLs in seconds)
+//     table leases:     granted TTL 8, remaining TTL at the last checkpoint 8, owner if any, crc 4
+//                       (sizes in bytes, TTLs in seconds)
 //     table leaseKeys:  a key-only row; see checked-row.ts
 
 import { assert } from "../../../lib/assert.ts";
@@ -25,15 +26,25 @@ export interface Lease {
    * Remaining TTL at the last checkpoint, or the full TTL if there was none. A new leader counts down from this value.
    */
   readonly remainingTtlSeconds: number;
+  /** The user that granted it, who may have been deleted since. Undefined without auth, and before feature version 4. */
+  readonly owner: ByteString | undefined;
 }
 
-const leaseRowBytes = 20;
-const leaseRowCrcAt = 16;
+interface Owner {
+  /** The one copy of the name that all of the user's leases share. */
+  readonly name: ByteString;
+  readonly ids: Set<bigint>;
+}
+
+const ownerAt = 16;
+const crcBytes = 4;
 
 export class LeaseStore {
   readonly #backend: Backend;
   readonly #keySpace: KeySpace;
   readonly #leases = new Map<bigint, Lease>();
+  /** Only users that own a lease have an entry. */
+  readonly #owners = new Map<ByteString, Owner>();
   readonly #trackers = new Set<{ readonly id: bigint; readonly keys: Set<ByteString> }>();
 
   constructor(backend: Backend, keySpace: KeySpace) {
@@ -45,10 +56,20 @@ export class LeaseStore {
   /** Loads the leases from the table. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#leases.clear();
-    for (const { key, value } of this.#backend.scan("leases", "", undefined)) {
-      const lease = decodeLeaseRow(key, value);
-      this.#leases.set(lease.id, lease);
+    this.#owners.clear();
+    for (const { key, value } of this.#backend.scan("leases", "", undefined)) this.#add(decodeLeaseRow(key, value));
+  }
+
+  #add({ id, ttlSeconds, remainingTtlSeconds, owner: name }: Lease): Lease {
+    let owner: Owner | undefined;
+    if (name !== undefined) {
+      owner = this.#owners.get(name) ?? { name, ids: new Set() };
+      owner.ids.add(id);
+      this.#owners.set(name, owner);
     }
+    const lease = { id, ttlSeconds, remainingTtlSeconds, owner: owner?.name };
+    this.#leases.set(id, lease);
+    return lease;
   }
 
   get(id: bigint): Lease | undefined {
@@ -68,17 +89,35 @@ export class LeaseStore {
     return this.#leases.size;
   }
 
-  grant(id: bigint, ttlSeconds: number): Lease {
+  /** The number of leases that a user owns. Takes constant time. */
+  countOf(user: ByteString): number {
+    return this.#owners.get(user)?.ids.size ?? 0;
+  }
+
+  /** The users that own leases, with the number of each. The order differs between members. */
+  *countsByOwner(): IterableIterator<[user: ByteString, count: number]> {
+    for (const { name, ids } of this.#owners.values()) yield [name, ids.size];
+  }
+
+  /** The leases that a user owns. The order differs between members. They may be removed during the iteration. */
+  idsOf(user: ByteString): Iterable<bigint> {
+    return this.#owners.get(user)?.ids ?? [];
+  }
+
+  grant(id: bigint, ttlSeconds: number, owner?: ByteString): Lease {
     assert(!this.#leases.has(id), () => `lease ${id} was granted twice`);
-    const lease = { id, ttlSeconds, remainingTtlSeconds: ttlSeconds };
-    this.#leases.set(id, lease);
+    const lease = this.#add({ id, ttlSeconds, remainingTtlSeconds: ttlSeconds, owner });
     this.#backend.insert("leases", leaseKeyOf(id), encodeLeaseRow(lease));
     return lease;
   }
 
   /** Removes a lease. The caller must detach its keys before the next flush. */
   remove(id: bigint): void {
+    const name = this.#leases.get(id)?.owner;
     assert(this.#leases.delete(id), () => `lease ${id} does not exist`);
+    const owner = name === undefined ? undefined : this.#owners.get(name);
+    owner?.ids.delete(id);
+    if (owner?.ids.size === 0) this.#owners.delete(owner.name);
     this.#backend.remove("leases", leaseKeyOf(id));
   }
 
@@ -131,6 +170,10 @@ export class LeaseStore {
     const { keys, next } = this.#readKeys(id, leaseKeyOf(id), maxKeys);
     if (next !== undefined) return undefined;
     return hasLongKey(keys) ? keys.sort(compareKeys) : keys;
+  }
+
+  hasKeys(id: bigint): boolean {
+    return this.#readKeys(id, leaseKeyOf(id), 0).next !== undefined;
   }
 
   /** Whether any key attached to a lease is in one of `intervals`. Uses seeks instead of scanning the lease's keys. */
@@ -206,23 +249,27 @@ function leaseKeyOf(id: bigint): ByteString {
 }
 
 function encodeLeaseRow(lease: Lease): Uint8Array {
-  const row = Buffer.allocUnsafe(leaseRowBytes);
+  const owner = lease.owner ?? "";
+  const crcAt = ownerAt + owner.length;
+  const row = Buffer.allocUnsafe(crcAt + crcBytes);
   row.writeBigUInt64BE(BigInt(lease.ttlSeconds), 0);
   row.writeBigUInt64BE(BigInt(lease.remainingTtlSeconds), 8);
-  row.writeUInt32BE(crc32(row, 0, leaseRowCrcAt, crc32OfByteString(leaseKeyOf(lease.id))), leaseRowCrcAt);
+  row.write(owner, ownerAt, "latin1");
+  row.writeUInt32BE(crc32(row, 0, crcAt, crc32OfByteString(leaseKeyOf(lease.id))), crcAt);
   return row;
 }
 
 /** @throws CorruptRecordError */
 export function decodeLeaseRow(key: ByteString, bytes: Uint8Array): Lease {
   const row = Buffer.from(bytes);
-  if (row.length !== leaseRowBytes) throw new CorruptRecordError("leases", key);
-  if (row.readUInt32BE(leaseRowCrcAt) !== crc32(row, 0, leaseRowCrcAt, crc32OfByteString(key))) {
+  const crcAt = row.length - crcBytes;
+  if (crcAt < ownerAt || row.readUInt32BE(crcAt) !== crc32(row, 0, crcAt, crc32OfByteString(key))) {
     throw new CorruptRecordError("leases", key);
   }
   return {
     id: Buffer.from(key, "latin1").readBigInt64BE(),
     ttlSeconds: Number(row.readBigUInt64BE(0)),
     remainingTtlSeconds: Number(row.readBigUInt64BE(8)),
+    owner: crcAt === ownerAt ? undefined : row.toString("latin1", ownerAt, crcAt),
   };
 }

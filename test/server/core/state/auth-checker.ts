@@ -54,6 +54,7 @@ export class AuthChecker {
   });
   readonly #granted = new Map<string, Map<string, Permission>>();
   readonly #rolesOf = new Map<string, Set<string>>();
+  readonly #owners = new Map<bigint, string>();
   #index = 0;
   #isDeleting = false;
 
@@ -69,7 +70,15 @@ export class AuthChecker {
     }
     this.#must({ kind: "user-grant-role", name: "root", role: "root" });
     this.#must({ kind: "auth-enable" });
-    for (const id of leases) this.#must({ kind: "lease-grant", id, ttlSeconds: 60 });
+    this.#must({ kind: "feature-version", version: 4 });
+    for (const id of leases) this.#grant(id);
+  }
+
+  /** Grants a lease as a random user, or without an owner. */
+  #grant(id: bigint): void {
+    const owner = this.#pick([systemUser, ...users]);
+    this.#owners.set(id, owner);
+    assert.equal(wordOf(this.#apply({ kind: "lease-grant", id, ttlSeconds: 60 }, owner)), "lease-grant");
   }
 
   /** Checks one random request, sometimes after an RBAC change. */
@@ -83,14 +92,14 @@ export class AuthChecker {
     assert(rights !== undefined);
     const isAllowed = user === "root" || this.#allows(user, request);
     const what = (): string => `${user}: ${show(request)}`;
-    assert.equal(allows(this.#machine.leases, rights, request), isAllowed, what());
+    assert.equal(allows(this.#machine, rights, request), isAllowed, what());
     if (request.kind === "range" || request.kind === "watch" || !isCommand(request)) return;
     const outcome = this.#apply(request, user);
     const { result } = outcome;
     const isRejected = result.kind === "rejected" && result.error.code === "permission-denied";
     assert.equal(isRejected, !isAllowed, what());
     for (const id of leases) {
-      if (!this.#machine.leases.has(id)) this.#must({ kind: "lease-grant", id, ttlSeconds: 60 });
+      if (!this.#machine.leases.has(id)) this.#grant(id);
     }
   }
 
@@ -102,6 +111,12 @@ export class AuthChecker {
     };
     const mayAll = (access: Access, lease: bigint): boolean =>
       this.#keysOn(lease).every((key) => this.#mayUse(user, access, key));
+    const isForeign = (lease: bigint): boolean => ![systemUser, user].includes(this.#owners.get(lease)!);
+    const mayAttach = (key: string, lease: bigint): boolean => {
+      const owner = this.#owners.get(lease)!;
+      const suitsOwner = owner === "root" || this.#mayUse(owner, "write", key) || this.#keysOn(lease).includes(key);
+      return mayAll("write", lease) && (!isForeign(lease) || suitsOwner);
+    };
     switch (request.kind) {
       case "range":
       case "watch":
@@ -109,7 +124,7 @@ export class AuthChecker {
       case "put": {
         const range = { kind: "key", key: request.key } as const;
         const isRead = !request.wantsPrevious || may("read", range);
-        return may("write", range) && isRead && (request.lease === 0n || mayAll("write", request.lease));
+        return may("write", range) && isRead && (request.lease === 0n || mayAttach(request.key, request.lease));
       }
       case "delete-range":
         return may("write", request.range) && (!request.wantsPrevious || may("read", request.range));
@@ -121,8 +136,9 @@ export class AuthChecker {
           )
         );
       case "lease-revoke":
+        return mayAll("write", request.id) && !isForeign(request.id);
       case "lease-renew":
-        return mayAll("write", request.id);
+        return mayAll("write", request.id) && (!isForeign(request.id) || this.#keysOn(request.id).length > 0);
       case "lease-keys":
         return mayAll("read", request.id);
       default:
@@ -322,6 +338,71 @@ export function putDuringIncrementalDelete(): void {
   const outcome = machine.begin(index, 1, put("a"), "a");
   assert(typeof outcome !== "string");
   assert.equal(wordOf(outcome), "put");
+}
+
+/** A state machine with auth, the users `a` and `b`, who may write every key, and incremental deletes of any two keys. */
+function withTwoUsers() {
+  const options = { incrementalDeleteThreshold: 1, stepRows: 1, turnSteps: 1, maxEventsKept: 3 };
+  const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
+  const apply = (command: Command, user: string = systemUser): ApplyOutcome =>
+    machine.apply(machine.appliedIndex + 1, 1, command, user);
+  apply({ kind: "role-add", name: "all" });
+  apply({ kind: "role-grant-permission", name: "all", permission: { type: "write", range: keyRangeOf("\0", "\0") } });
+  for (const name of ["root", "a", "b"]) {
+    apply({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
+    apply({ kind: "user-grant-role", name, role: name === "root" ? "root" : "all" });
+  }
+  apply({ kind: "auth-enable" });
+  return { machine, apply };
+}
+
+/** Deletes a user that has an idle lease, one that holds a lock, and one whose keys an incremental delete is removing. */
+export function deleteLeaseOwner(): void {
+  const { machine, apply } = withTwoUsers();
+  const { leases } = machine;
+  const flags = { value: new Uint8Array(1), wantsPrevious: false, ignoresValue: false, ignoresLease: false };
+  const ids = (): bigint[] => Array.from(leases.list(), ({ id }) => id).sort();
+  /** Applies `command` while the keys under `prefix` are being deleted. It must wait for that. */
+  const applyDuringDelete = (prefix: string, command: Command): void => {
+    const deletion = { kind: "delete-range", range: keyRangeOf(prefix, `${prefix}z`), wantsPrevious: false } as const;
+    assert.equal(machine.begin(machine.appliedIndex + 1, 1, deletion, systemUser), "deleting");
+    apply(command);
+    while (!machine.isAtCommandBoundary) machine.stepDeletion();
+  };
+  apply({ kind: "lease-grant", id: 1n, ttlSeconds: 600 }, "a");
+  assert.equal(leases.get(1n)?.owner, undefined, "a lease has an owner before feature version 4");
+  apply({ kind: "feature-version", version: 4 });
+  for (const id of [2n, 3n, 4n]) apply({ kind: "lease-grant", id, ttlSeconds: 600 }, "a");
+  apply({ kind: "lease-grant", id: 5n, ttlSeconds: 600 }, "b");
+  for (const key of ["lock1", "lock2"]) apply({ kind: "put", key, lease: 3n, ...flags }, "a");
+  for (const key of ["x1", "x2"]) apply({ kind: "put", key, lease: 4n, ...flags }, "a");
+  machine.recordPosition();
+  machine.reload();
+  assert.deepEqual(Object.fromEntries(leases.countsByOwner()), { a: 3, b: 1 });
+
+  applyDuringDelete("x", { kind: "user-delete", name: "a" });
+  assert.deepEqual(ids(), [1n, 3n, 5n]);
+  const checkpoints = ids().map((id) => ({ id, remainingTtlSeconds: 300 }));
+  apply({ kind: "lease-checkpoint", checkpoints });
+  assert.deepEqual([ids(), leases.get(3n)?.owner, machine.mvcc.current("lock1")?.lease], [[1n, 3n, 5n], "a", 3n]);
+  applyDuringDelete("lock", { kind: "lease-checkpoint", checkpoints });
+  assert.deepEqual([ids(), [...leases.countsByOwner()]], [[1n, 5n], [["b", 1]]]);
+}
+
+/** Lets root and then two users take as many leases as they can. */
+export function exhaustLeases(): void {
+  const { apply } = withTwoUsers();
+  apply({ kind: "feature-version", version: 4 });
+  let id = 0n;
+  const take = (user: string, capacity = 1200): number => {
+    for (let count = 0; count < 1500; count++) {
+      const word = wordOf(apply({ kind: "lease-grant", id: ++id, ttlSeconds: 60, capacity }, user));
+      if (word === "too-many-leases") return count;
+      assert.equal(word, "lease-grant");
+    }
+    return Number.POSITIVE_INFINITY;
+  };
+  assert.deepEqual([take("root"), take("a"), take("b", 1), take("b")], [Number.POSITIVE_INFINITY, 600, 256, 44]);
 }
 
 function isCommand(request: AccessRequest): request is Command {

@@ -5,7 +5,7 @@ import { createRandom } from "../../../../server/lib/random.ts";
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
-import { AuthChecker, putDuringIncrementalDelete } from "./auth-checker.ts";
+import { AuthChecker, deleteLeaseOwner, exhaustLeases, putDuringIncrementalDelete } from "./auth-checker.ts";
 
 const trees = iterations(10_000, 300_000);
 /** Requests per run. Users and keys accumulate during a run, so each new one starts from an empty state. */
@@ -23,6 +23,10 @@ test("authorization of random requests matches the per-key model", (t) => {
 
 test("lease authorization does not depend on the progress of an incremental delete", putDuringIncrementalDelete);
 
+test("deleting a user removes its leases without keys, and keeps its locks", deleteLeaseOwner);
+
+test("a user gets half of the leases that the others have left, and root has no limit", exhaustLeases);
+
 const names = [
   "state/auth-one-branch",
   "state/auth-previous-free",
@@ -32,6 +36,10 @@ const names = [
   "state/auth-apply-unchecked",
   "state/auth-lease-keys-vanish",
   "state/auth-ranges-apart",
+  "state/foreign-lease-revoked",
+  "state/lease-owner-locked-out",
+  "state/deleted-user-loses-lock",
+  "state/abandoned-lease-keys-vanish",
 ];
 
 for (const [name, build] of mutateEach(names)) {
@@ -42,6 +50,7 @@ for (const [name, build] of mutateEach(names)) {
     let steps = 0;
     assert.throws(() => {
       built.putDuringIncrementalDelete();
+      built.deleteLeaseOwner();
       for (let seed = 1; seed <= 20; seed++) {
         const checker = new built.AuthChecker(createRandom(seed));
         for (let step = 0; step < requestsPerRun; step++, steps++) checker.step();

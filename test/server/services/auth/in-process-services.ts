@@ -8,13 +8,15 @@ import { methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { resolveConfig } from "../../../../server/cli/serve/resolve-config.ts";
+import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
+import { supportedFeatureVersions } from "../../../../server/core/state/feature-version.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import { toInitialMember } from "../../../../server/datadir/identity.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
+import { keepProcessAlive, systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { createClientHttpHandler } from "../../../../server/member/client-http-handler.ts";
 import { openMemberCore } from "../../../../server/member/core.ts";
 import { MemberMemory } from "../../../../server/member/memory.ts";
@@ -63,7 +65,8 @@ export class InProcessServices {
     const peer = { id: 7n, name: "m", peerUrls: ["http://127.0.0.1:1"], isLearner: false };
     const hasLeader = createDeferred<void>();
     const [clock, random, logger] = [systemClock, createRandom(2), silentLogger];
-    const closers: (() => Promise<void> | void)[] = [];
+    // There is no socket, and neither timers nor worker threads keep the process alive.
+    const closers: (() => Promise<void> | void)[] = [keepProcessAlive()];
     t.after(async () => {
       for (const close of closers.reverse()) await close();
     });
@@ -102,6 +105,7 @@ export class InProcessServices {
     await start();
     await hasLeader.promise;
     await replica.readBarrier();
+    await replica.proposeInternal({ kind: "feature-version", version: supportedFeatureVersions.max }, systemUser);
 
     const files = join(tempDir(t), "snapshots");
     mkdirSync(files);

@@ -95,15 +95,16 @@ class Stage {
   }
 
   /** Grants a lease and attaches a key to it. */
-  async #lend(ID: bigint, key: string, name: string | undefined): Promise<void> {
-    await this.#must("/etcdserverpb.Lease/LeaseGrant", { ID, TTL: 10_000n }, name);
+  async #lend(ID: bigint, key: string, name: string | undefined, owner = name): Promise<void> {
+    await this.#must("/etcdserverpb.Lease/LeaseGrant", { ID, TTL: 10_000n }, owner);
     await this.#must("/etcdserverpb.KV/Put", { key, lease: ID }, name);
   }
 
   /** Builds the row's request for the next call. */
-  async requestOf({ request, leasedKey }: Row): Promise<object> {
+  async requestOf({ request, leasedKey, isOwnLease }: Row, caller: Principal): Promise<object> {
     const number = this.#turns++;
-    if (leasedKey !== undefined) await this.#lend(number, `${leasedKey}${number}`, "root");
+    const owner = isOwnLease && users.includes(caller) ? caller.name : "root";
+    if (leasedKey !== undefined) await this.#lend(number, `${leasedKey}${number}`, "root", owner);
     return resolve(typeof request === "function" ? request({ number }) : request);
   }
 
@@ -158,7 +159,7 @@ function cellsOf(stage: Stage, row: Row): readonly Cell[] {
       principal,
       need,
       rejection,
-      ask: async () => ask(await stage.requestOf(row)),
+      ask: async () => ask(await stage.requestOf(row, principal)),
     });
     return [
       cell(method, (request) => stage.call(method, request, name)),

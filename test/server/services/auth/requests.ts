@@ -28,6 +28,8 @@ export interface Row {
   readonly need: Need;
   /** If set, a lease with the call's number is attached to a key with this prefix. */
   readonly leasedKey?: string;
+  /** Whether the caller owns that lease. Otherwise root does. */
+  readonly isOwnLease?: boolean;
 }
 
 const kv = "/etcdserverpb.KV/";
@@ -136,6 +138,13 @@ const leaseRows: readonly Row[] = [
         method: `${lease}LeaseRevoke`,
         request: ({ number }) => ({ ID: number }),
         need: { writes: [keys] },
+        leasedKey: leaseKeys[where],
+        isOwnLease: true,
+      },
+      {
+        method: `${lease}LeaseRevoke`,
+        request: ({ number }) => ({ ID: number }),
+        need: "root",
         leasedKey: leaseKeys[where],
       },
     ];

@@ -1,0 +1,82 @@
+// What ownership means for a lease's lifetime: the limit on a user's leases, and the removal of a deleted user's. The
+// permissions that depend on it are in auth/authorize.ts.
+
+import type { ByteString } from "../../../lib/byte-string.ts";
+import type { Principal } from "../auth/auth-command.ts";
+import { type AuthStore, rootName } from "../auth/auth-store.ts";
+import type { AuthState } from "../auth/authorize.ts";
+import type { Command } from "../command.ts";
+import { LeaseLimitError } from "../errors.ts";
+import type { Steps, WorkBudget } from "../work-budget.ts";
+
+/** Every user may own this many leases, however many the others own. */
+export const guaranteedLeases = 256;
+
+/**
+ * Other commands wait while a user's deletion removes its leases. Above this many, that is left to the checkpoints, which
+ * take a thousand at a time.
+ */
+const maxLeasesPerDeletion = 100_000;
+
+const hasRootRole = (auth: AuthStore, user: ByteString): boolean => auth.user(user)?.roles.includes(rootName) === true;
+
+/**
+ * Returns how many leases a user may own now: half of what the other users have left of `capacity`, so that no user can take
+ * the rest. Users with the root role have no limit, and their leases take none of the capacity.
+ */
+export function leaseLimitOf({ auth, leases }: AuthState, user: ByteString, capacity: number): number {
+  if (hasRootRole(auth, user)) return Number.POSITIVE_INFINITY;
+  let available = capacity;
+  for (const [owner, count] of leases.countsByOwner()) {
+    if (owner !== user && !hasRootRole(auth, owner)) available -= count;
+  }
+  return Math.max(guaranteedLeases, Math.floor(available / 2));
+}
+
+/**
+ * @param capacity Undefined for no limit.
+ * @throws LeaseLimitError if the user may not own another lease.
+ */
+export function checkLeaseLimit(state: AuthState, user: Principal, capacity: number | undefined): void {
+  if (user === undefined || capacity === undefined) return;
+  const count = state.leases.countOf(user);
+  // The limit is at least this high, which usually saves visiting every owner.
+  if (count < guaranteedLeases || count + state.leases.size + 2 <= capacity) return;
+  const limit = leaseLimitOf(state, user, capacity);
+  if (count >= limit) throw new LeaseLimitError(user, count, limit);
+}
+
+function isOwnerDeleted({ auth, leases }: AuthState, id: bigint): boolean {
+  const owner = leases.get(id)?.owner;
+  return owner !== undefined && auth.user(owner) === undefined;
+}
+
+/**
+ * Removes a lease if its owner was deleted and it has no keys, and returns whether it did. A lease with keys must run out its
+ * TTL: one of them may be a lock, which its holder trusts until then.
+ */
+export function removeIfAbandoned(state: AuthState, id: bigint): boolean {
+  if (!isOwnerDeleted(state, id) || state.leases.hasKeys(id)) return false;
+  state.leases.remove(id);
+  return true;
+}
+
+/** Removes the leases without keys of a user that was just deleted, and returns their IDs. */
+export function* removeLeasesOf(state: AuthState, user: ByteString, budget: WorkBudget): Steps<readonly bigint[]> {
+  const removedIds: bigint[] = [];
+  if (state.leases.countOf(user) > maxLeasesPerDeletion) return removedIds;
+  for (const id of state.leases.idsOf(user)) {
+    if (removeIfAbandoned(state, id)) removedIds.push(id);
+    if (budget.spend(3)) yield;
+  }
+  return removedIds;
+}
+
+/**
+ * Whether a command removes leases depending on their keys. It must then wait for an incremental delete, which detaches keys
+ * at a different speed on each member.
+ */
+export function mayRemoveAbandoned(state: AuthState, command: Command): boolean {
+  if (command.kind === "user-delete") return state.leases.countOf(command.name) > 0;
+  return command.kind === "lease-checkpoint" && command.checkpoints.some(({ id }) => isOwnerDeleted(state, id));
+}
