@@ -76,7 +76,7 @@ class Output {
 
 function createHashSink(): RowSink {
   const rows = new BucketHasher();
-  const exporter = new SnapshotExporter(rows);
+  const exporter = new SnapshotExporter(rows, { hasExtensions: false });
   return {
     add: (chunk) => exporter.add(chunk),
     end: () => {

@@ -29,7 +29,7 @@ export interface BackupSchedulerOptions {
   /** Resolves with the current revision once the local state includes all committed writes. */
   readonly catchUp: () => Promise<number>;
   readonly takeSnapshot: (signal: AbortSignal) => Promise<Snapshot & { readonly revision: number }>;
-  /** Changes whenever a user, a role or the encrypted CAs do. */
+  /** Changes whenever a user, a role, a quota or a cluster setting such as the encrypted CAs does. */
   readonly credentialsVersion: () => string;
   readonly ledger: BackupLedger;
 }

@@ -5,7 +5,8 @@
 //     authUsers, authRoles  -> the buckets of the same names, unchanged
 //     meta                  -> meta      consistent index, term and compact revision
 //                           -> auth      whether auth is enabled, and the auth revision
-//     meta, members         -> quorate   the lineage ID, the peer URLs and the encrypted CAs (snapshot-origin.ts)
+//     meta, members         -> quorate   the lineage ID, the peer URLs, the feature version and the encrypted CAs (snapshot-origin.ts)
+//     meta, leases          -> quorate*  cluster settings, quotas and the owners of leases (snapshot-extensions.ts)
 //
 // etcd's membership buckets stay empty, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
@@ -13,11 +14,18 @@
 import { decodeCheckedRow } from "../core/state/checked-row.ts";
 import { lineageOf } from "../core/state/cluster/lineage.ts";
 import { decodeMember } from "../core/state/cluster/member-codec.ts";
-import { readSetting, recoverySetting } from "../core/state/cluster/settings-table.ts";
+import { decodeSettingRow, isSettingRow, readSetting, recoverySetting } from "../core/state/cluster/settings-table.ts";
 import { decodeLeaseRow } from "../core/state/lease/lease-store.ts";
-import { type MetaReader, readAuthPosition, readHistoryId, readPosition } from "../core/state/meta.ts";
+import {
+  type MetaReader,
+  readAuthPosition,
+  readFeatureVersion,
+  readHistoryId,
+  readPosition,
+} from "../core/state/meta.ts";
 import { checkKeyAndEventRow, eventCrcBytes, eventHeaderBytes, isPutEventRow } from "../core/state/mvcc/record.ts";
 import { revisionLogPrefix } from "../core/state/mvcc/revision-log.ts";
+import { decodeQuotaRow, isQuotaRow } from "../core/state/quota/quota-table.ts";
 import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../core/storage/batch-codec.ts";
 import { type TableName, tableNames } from "../core/storage/tables.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
@@ -33,6 +41,7 @@ import {
   putChangeKey,
   putKeyBytes,
 } from "./bbolt/rows.ts";
+import { ExtensionsWriter } from "./snapshot-extensions.ts";
 import type { SnapshotOrigin } from "./snapshot-origin.ts";
 
 /** The tables that a dump must include to be exported. */
@@ -53,6 +62,7 @@ export class SnapshotExporter {
   readonly #file: BucketsWriter;
   readonly #verifiesValues: boolean;
   readonly #events: BucketWriter;
+  readonly #extensions: ExtensionsWriter | undefined;
   readonly #changeKey = Buffer.alloc(putKeyBytes);
   /** The rows of the `meta` table, kept until `finish`. */
   readonly #meta = new Map<ByteString, Uint8Array>();
@@ -64,12 +74,15 @@ export class SnapshotExporter {
       const name = byteStringFrom(key);
       // The revision log is large, and etcd's format has no place for it.
       if (!name.startsWith(revisionLogPrefix)) this.#meta.set(name, Buffer.from(value));
+      if (isSettingRow(name)) this.#extensions?.addSetting(...decodeSettingRow(name, value));
+      if (isQuotaRow(name)) this.#extensions?.addQuota(decodeQuotaRow(name, value));
     },
     leases: (key, value) => {
-      const { id, ttlSeconds, remainingTtlSeconds } = decodeLeaseRow(byteStringFrom(key), value);
+      const { id, ttlSeconds, remainingTtlSeconds, owner } = decodeLeaseRow(byteStringFrom(key), value);
       const hasFullTtl = remainingTtlSeconds === ttlSeconds;
       const row = encodeLease({ id, ttlSeconds, remainingTtlSeconds: hasFullTtl ? 0 : remainingTtlSeconds });
       this.#file.bucket("lease").add(row.key, row.value);
+      if (owner !== undefined) this.#extensions?.addLeaseOwner(row.key, owner);
     },
     authUsers: (key, value) => this.#addAuthRow("authUsers", key, value),
     authRoles: (key, value) => this.#addAuthRow("authRoles", key, value),
@@ -81,8 +94,10 @@ export class SnapshotExporter {
   /**
    * @param file Receives the converted rows.
    * @param options.verifiesValues May be false if only the size of the output is used.
+   * @param options.hasExtensions False to write only etcd's buckets, which are all that its hash covers.
    */
-  constructor(file: BucketsWriter, { verifiesValues = true } = {}) {
+  constructor(file: BucketsWriter, { verifiesValues = true, hasExtensions = true } = {}) {
+    this.#extensions = hasExtensions ? new ExtensionsWriter(file) : undefined;
     this.#verifiesValues = verifiesValues;
     this.#file = file;
     this.#events = file.bucket("key");
@@ -125,6 +140,7 @@ export class SnapshotExporter {
     return {
       lineageId: lineageOf(readHistoryId(this.#metaReader)),
       peerUrls: this.#peerUrls,
+      featureVersion: readFeatureVersion(this.#metaReader),
       ...(sealedCas && { sealedCas }),
     };
   }

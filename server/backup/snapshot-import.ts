@@ -3,8 +3,9 @@
 import { AuthStore } from "../core/state/auth/auth-store.ts";
 import { decodeRole, decodeUser, textOfName } from "../core/state/auth/user-role-codec.ts";
 import { recoverySetting, SettingsTable } from "../core/state/cluster/settings-table.ts";
+import { initialFeatureVersion } from "../core/state/feature-version.ts";
 import { LeaseStore } from "../core/state/lease/lease-store.ts";
-import { initialAuthPosition, writeAuthPosition, writePosition } from "../core/state/meta.ts";
+import { initialAuthPosition, writeAuthPosition, writeFeatureVersion, writePosition } from "../core/state/meta.ts";
 import { HistoryImporter } from "../core/state/mvcc/history-importer.ts";
 import { decodeKeyValue, type KeyValue } from "../core/state/mvcc/key-value.ts";
 import { MvccStore } from "../core/state/mvcc/mvcc-store.ts";
@@ -16,6 +17,7 @@ import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { type BboltReader, CorruptFileError, type FileRow } from "./bbolt/file-reader.ts";
 import { type ChangeKey, compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber } from "./bbolt/rows.ts";
+import { importQuotas, importSettings, readLeaseOwners } from "./snapshot-extensions.ts";
 
 export interface ImportOptions {
   /**
@@ -30,6 +32,8 @@ export interface ImportOptions {
   readonly sessionTtlMs: number | undefined;
   /** The encrypted CAs that the new cluster's snapshots contain. */
   readonly sealedCas?: string | undefined;
+  /** The feature version at which the new cluster starts. Default: the initial one. */
+  readonly featureVersion?: number;
   readonly clock: Clock;
   readonly signal: AbortSignal;
 }
@@ -100,18 +104,20 @@ export async function importSnapshot(
     leases.remove(id);
     if (lockLeases.has(id)) maxLockTtlMs = Math.max(maxLockTtlMs, ttlSeconds * 1000);
   }
-  writePosition(backend, {
-    appliedIndex: 0,
-    appliedTerm: 0,
-    mvcc: {
-      currentRevision: revision,
-      compactRevision: options.bumpRevision > 0 ? revision : compactRevision,
-      // The member resumes any unfinished physical compaction when it starts.
-      sweptRevision: 0,
-      sweptSub: 0,
-    },
-  });
-  // The first backup of the new cluster is taken at once, and must be as complete as this one.
+  const position = {
+    currentRevision: revision,
+    compactRevision: options.bumpRevision > 0 ? revision : compactRevision,
+    // The member resumes any unfinished physical compaction when it starts.
+    sweptRevision: 0,
+    sweptSub: 0,
+  };
+  writePosition(backend, { appliedIndex: 0, appliedTerm: 0, mvcc: position });
+  const { featureVersion = initialFeatureVersion } = options;
+  if (featureVersion > initialFeatureVersion) writeFeatureVersion(backend, featureVersion);
+  await importQuotas(file, backend, new MvccStore(backend, position), () => yieldTurn(options));
+  importSettings(file, backend);
+  // The first backup of the new cluster is taken at once, and must be as complete as this one. A snapshot without
+  // extensions has this setting only in its origin.
   if (options.sealedCas !== undefined)
     new SettingsTable(backend).apply({ kind: "setting", name: recoverySetting, value: options.sealedCas });
   await backend.flush(() => undefined);
@@ -129,22 +135,27 @@ function isLockKey(key: string, lease: bigint): boolean {
   return id.length >= 12 && key.includes(id);
 }
 
+async function yieldTurn({ clock, signal }: ImportOptions): Promise<void> {
+  await nextTurn(clock);
+  signal.throwIfAborted();
+}
+
 /** Returns a function to call after each row. It bounds the write buffer and keeps the import abortable. */
-function createThrottle(backend: Backend, { clock, signal }: ImportOptions): () => Promise<void> | undefined {
+function createThrottle(backend: Backend, options: ImportOptions): () => Promise<void> | undefined {
   let rows = 0;
   const pause = async (): Promise<void> => {
     if (backend.bufferedBytes > maxBufferedBytes) await backend.flush(() => undefined);
-    await nextTurn(clock);
-    signal.throwIfAborted();
+    await yieldTurn(options);
   };
   return () => (++rows % turnRows === 0 || backend.bufferedBytes > maxBufferedBytes ? pause() : undefined);
 }
 
 function importLeases(file: BboltReader, leases: LeaseStore): void {
+  const owners = readLeaseOwners(file);
   for (const row of file.rows("lease")) {
     const { id, ttlSeconds, remainingTtlSeconds } = decoded("lease", row, decodeLease);
     if (leases.has(id)) throw corruptRow("lease", row, "duplicate lease ID");
-    leases.grant(id, ttlSeconds);
+    leases.grant(id, ttlSeconds, owners.get(id));
     if (remainingTtlSeconds > 0) leases.checkpoint(id, remainingTtlSeconds);
   }
 }

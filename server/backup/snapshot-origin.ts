@@ -11,6 +11,8 @@ export interface SnapshotOrigin {
   readonly lineageId: number;
   /** The peer URLs of all members at the time of the snapshot. Empty if unknown. */
   readonly peerUrls: readonly string[];
+  /** The cluster feature version. Absent from etcd's snapshots, and from ours that have no extensions (snapshot-extensions.ts). */
+  readonly featureVersion?: number;
   /** The CAs, encrypted to the cluster's recovery key. */
   readonly sealedCas?: string;
 }
@@ -37,10 +39,17 @@ export function readOrigin(file: BboltReader): SnapshotOrigin {
   if (ids.length > 0) return { lineageId: lineageOf(clusterIdOf(ids)), peerUrls };
   for (const { key, value } of file.rows(originBucket)) {
     if (key.toString("latin1") !== originKey) continue;
-    const { lineageId, peerUrls, sealedCas } = parse(originBucket, value);
+    const { lineageId, peerUrls, featureVersion, sealedCas } = parse(originBucket, value);
     if (typeof lineageId !== "number" || lineageId !== lineageId >>> 0)
       throw new CorruptFileError(`bucket ${originBucket}: invalid lineage ID`);
-    return { lineageId, peerUrls: urlsOf(originBucket, peerUrls), ...(typeof sealedCas === "string" && { sealedCas }) };
+    if (featureVersion !== undefined && !(Number.isSafeInteger(featureVersion) && Number(featureVersion) >= 1))
+      throw new CorruptFileError(`bucket ${originBucket}: invalid feature version`);
+    return {
+      lineageId,
+      peerUrls: urlsOf(originBucket, peerUrls),
+      ...(typeof featureVersion === "number" && { featureVersion }),
+      ...(typeof sealedCas === "string" && { sealedCas }),
+    };
   }
   return { lineageId: 0, peerUrls: [] };
 }

@@ -9,6 +9,7 @@ import { digestOf, hasDigest } from "../backup/snapshot-file.ts";
 import { type ImportOptions, type ImportResult, importSnapshot, revisionOf } from "../backup/snapshot-import.ts";
 import { readOrigin, type SnapshotOrigin } from "../backup/snapshot-origin.ts";
 import type { MemberConfig } from "../config.ts";
+import { initialFeatureVersion, supportedFeatureVersions } from "../core/state/feature-version.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../core/storage/generations.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
@@ -167,6 +168,8 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   const sessionTtlMs = takeover && (takeover.maxSessionTtlMs ?? defaultSessionTtlMs);
   const origin = readOrigin(snapshot);
   const { sealedCas } = origin;
+  // The imported rows need the snapshot's version. Of a newer release's snapshot, this build imports what it knows.
+  const featureVersion = Math.min(origin.featureVersion ?? initialFeatureVersion, supportedFeatureVersions.max);
   if (options.recovery !== undefined) await restoreCas(sealedCas, options.recovery);
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
@@ -181,11 +184,14 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
       rmSync(join(dir, name), { recursive: true, force: true });
     // The cluster ID depends on this, so members restored from different data cannot join each other.
     const settings = ` ${bumpRevision} ${bumpRevision > 0}${sessionTtlMs === undefined ? "" : ` ${sessionTtlMs}`}`;
-    await writeOriginalIdentity(systemDisk, dir, member, Buffer.concat([digest, Buffer.from(settings)]));
+    const version = featureVersion === initialFeatureVersion ? "" : ` v${featureVersion}`;
+    const source = Buffer.concat([digest, Buffer.from(settings + version)]);
+    await writeOriginalIdentity(systemDisk, dir, member, source, featureVersion);
     const imported = await fillStore(join(dir, "store"), snapshot, {
       bumpRevision,
       sessionTtlMs,
       sealedCas,
+      featureVersion,
       clock,
       signal,
     });

@@ -165,6 +165,7 @@ type IdentityConfig = FirstMember & Pick<MemberConfig, "dataDir" | "initialClust
  * Writes the identity of an initial member of a cluster that is restored from a snapshot.
  *
  * @param origin Identifies the snapshot. The cluster ID is derived from it.
+ * @param featureVersion That of the restored state.
  * @throws StartError
  */
 export async function writeOriginalIdentity(
@@ -172,8 +173,9 @@ export async function writeOriginalIdentity(
   dir: string,
   member: FirstMember,
   origin: Uint8Array,
+  featureVersion = supportedFeatureVersions.min,
 ): Promise<void> {
-  await writeIdentity(disk, dir, createIdentity(member, origin));
+  await writeIdentity(disk, dir, { ...createIdentity(member, origin), featureVersion });
 }
 
 function createIdentity(config: FirstMember, origin?: Uint8Array): StoredIdentity {

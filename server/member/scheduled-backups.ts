@@ -1,10 +1,11 @@
 // Wires up scheduled backups.
 import { createHash } from "node:crypto";
+import { isBackedUp } from "../backup/snapshot-extensions.ts";
 import { Snapshots } from "../backup/snapshots.ts";
 import type { BackupConfig } from "../config.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
-import { recoverySetting } from "../core/state/cluster/settings-table.ts";
 import { requiredFeatureVersions } from "../core/state/feature-version.ts";
+import type { StateMachine } from "../core/state/state-machine.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
@@ -19,6 +20,15 @@ export interface ScheduledBackupsOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: PrometheusMetrics;
+}
+
+/** Digests what an operator has configured. The records of renewals are left out, because clients change them at any time. */
+function credentialsVersionOf({ auth, settings, quotas }: StateMachine): string {
+  const configured = settings.list("").filter(([name]) => isBackedUp(name) && !name.startsWith("certificate/renewed/"));
+  const limits = quotas.list().map(({ prefix, maxKeys, maxBytes }) => [prefix, maxKeys, maxBytes]);
+  return createHash("sha256")
+    .update(JSON.stringify([auth.revision, auth.isEnabled, configured, limits]))
+    .digest("base64url");
 }
 
 /** Call once the member has caught up with the cluster. Resolves with a function that stops the backups. */
@@ -73,10 +83,7 @@ export async function startScheduledBackups(
       return machine.mvcc.currentRevision;
     },
     takeSnapshot: async (signal) => ({ ...(await snapshots.take(signal)), revision: sealedRevision }),
-    credentialsVersion: () =>
-      createHash("sha256")
-        .update(`${machine.auth.revision} ${machine.auth.isEnabled} ${machine.settings.get(recoverySetting)}`)
-        .digest("base64url"),
+    credentialsVersion: () => credentialsVersionOf(machine),
     ledger,
   });
   metrics.gauge("quorate_backup_interval_seconds").set(config.intervalMs / 1000);

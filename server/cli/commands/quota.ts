@@ -199,7 +199,7 @@ export const commands: readonly Command[] = [
     name: "quota export",
     summary: "Prints all quotas and rate limits as JSON",
     isExperimental: true,
-    details: "Snapshots contain neither. Run this as root, and apply its output with `quota import` after a restore.",
+    details: "Run this as root, and apply its output to another cluster with `quota import`.",
     async run(context) {
       context.expectAtMost(0, "quota export takes no arguments");
       const response = await list(context);

@@ -133,7 +133,7 @@ export function writeDowngradeTarget(backend: Backend, target: string): void {
 const featureVersionKey = "featureVersion";
 
 /** The cluster feature version. A state at the initial version has no row. */
-export function readFeatureVersion(backend: Backend): number {
+export function readFeatureVersion(backend: MetaReader): number {
   const bytes = backend.get("meta", featureVersionKey);
   return bytes === undefined
     ? initialFeatureVersion

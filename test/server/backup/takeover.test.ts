@@ -11,6 +11,8 @@ import { StoreGuard } from "../../../sdk/call/store-guard.ts";
 import { connect, StoreMismatchError } from "../../../sdk/index.ts";
 import { backupNameOf } from "../../../server/backup/location.ts";
 import { findListening, openRestoreFence, writeRestoreRecord } from "../../../server/bootstrap/restore-fence.ts";
+import type { InternalCommand } from "../../../server/core/replica/options.ts";
+import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { scrub } from "../../../server/core/state/scrub.ts";
 import { readCheckedJson } from "../../../server/lib/checked-json.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -18,6 +20,7 @@ import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { systemDisk as disk } from "../../../server/lib/system/system-disk.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
+import { LocalCluster } from "../../support/local-cluster.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
@@ -30,6 +33,43 @@ import { emptySnapshot, openState } from "./restored.ts";
 const noWait = "--max-session-ttl=0s";
 
 describe("snapshot restore", { concurrency: true }, () => {
+  test("keeps quotas, settings and lease owners, except for the settings of the old members", async (t) => {
+    const dir = tempDir(t);
+    await using cluster = await LocalCluster.start(1);
+    const old = cluster.members[await cluster.leader()]!;
+    const propose = (command: InternalCommand, user: string = systemUser) => old.replica.proposeInternal(command, user);
+    const endpoints = `--endpoints=${cluster.endpoints[0]}`;
+    await quorate("user", "add", "root:secret", endpoints);
+    await quorate("user", "add", "app:secret", endpoints);
+    await quorate("quota", "set", "app/", "--max-keys=1", endpoints);
+    await propose({ kind: "quota-set", prefix: "", maxKeys: 0, maxBytes: 1000 });
+    await quorate("rate-limit", "set", "app", "--requests-per-second=5", endpoints);
+    for (const name of ["certificate/issued/1", "membership/size", "join-token/a", "backup/last", "pki/initialized"])
+      await propose({ kind: "setting", name, value: "1" });
+    await propose({ kind: "lease-grant", id: 1n, ttlSeconds: 60 });
+    await quorate("put", "app/kept", "1", endpoints);
+    await quorate("put", "session", "1", "--lease=1", endpoints);
+    await quorate("auth", "enable", endpoints);
+    await propose({ kind: "lease-grant", id: 2n, ttlSeconds: 600 }, "app");
+    const [path, dataDir] = [join(dir, "snapshot.db"), join(dir, "new")];
+    await quorate("snapshot", "save", path, endpoints, "--user=root:secret");
+    await quorate("snapshot", "restore", path, `--data-dir=${dataDir}`, "--skip-old-cluster-check");
+
+    const { quotas, settings, leases, featureVersion } = openState(t, dataDir);
+    assert.deepEqual(
+      quotas.list().map((quota) => [quota.prefix, quota.maxKeys, quota.maxBytes, quota.keys, quota.countFrom]),
+      [
+        ["", 0, 1000, 1, undefined],
+        ["app/", 1, 0, 1, undefined],
+      ],
+    );
+    assert.deepEqual(Object.fromEntries(settings.list("")), {
+      "certificate/issued/1": "1",
+      "rate-limit/app": old.replica.machine.settings.get("rate-limit/app"),
+    });
+    assert.deepEqual([leases.get(2n)?.owner, featureVersion], ["app", old.replica.machine.featureVersion]);
+  });
+
   test("revokes sessions with their keys, keeps other leases, and waits for the longest lock", async (t) => {
     const dir = tempDir(t);
     await using site = await startLocalSite(dir);

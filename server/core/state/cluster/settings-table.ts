@@ -1,7 +1,7 @@
-// Cluster settings: small replicated records outside the key space, such as quotas and join tokens. They have no revision
-// and are part of Raft snapshots, but not of HashKV or of snapshots in etcd's format.
+// Cluster settings: small replicated records outside the key space, such as rate limits and join tokens. They have no
+// revision and are not part of HashKV. Backups contain them, except for those listed in backup/snapshot-extensions.ts.
 
-import { byteStringFrom, endOfPrefix } from "../../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, endOfPrefix } from "../../../lib/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import type { SettingCommand } from "../command.ts";
@@ -10,7 +10,7 @@ import type { MetaReader } from "../meta.ts";
 
 /** Settings share the `meta` table, so that they need no new storage schema. */
 const rowPrefix = "setting/";
-/** The CAs, encrypted to the recovery key (pki/recovery.ts). It is the only setting that snapshots in etcd's format carry. */
+/** The CAs, encrypted to the recovery key (pki/recovery.ts). */
 export const recoverySetting = "pki/recovery";
 const maxSettings = 10_000;
 /** Keeps a row's key within LMDB's limit. */
@@ -24,10 +24,18 @@ const maxValueBytes = 8 * 1024;
 export function readSettings(backend: Backend): Map<string, string> {
   const settings = new Map<string, string>();
   for (const { key, value } of backend.scan("meta", rowPrefix, endOfPrefix(rowPrefix))) {
-    const name = Buffer.from(key.slice(rowPrefix.length), "latin1").toString();
-    settings.set(name, Buffer.from(decodeCheckedRow("meta", key, value)).toString());
+    settings.set(...decodeSettingRow(key, value));
   }
   return settings;
+}
+
+/** Whether a row of the `meta` table is a setting. */
+export const isSettingRow = (key: ByteString): boolean => key.startsWith(rowPrefix);
+
+/** @throws CorruptRecordError */
+export function decodeSettingRow(key: ByteString, row: Uint8Array): [name: string, value: string] {
+  const name = Buffer.from(key.slice(rowPrefix.length), "latin1").toString();
+  return [name, Buffer.from(decodeCheckedRow("meta", key, row)).toString()];
 }
 
 /** Reads one setting, whose name is ASCII. @throws CorruptRecordError */

@@ -41,11 +41,19 @@ const none: readonly Quota[] = [];
  * @throws CorruptRecordError
  */
 export function readQuotas(backend: Backend): Quota[] {
-  return Array.from(backend.scan("meta", rowPrefix, endOfPrefix(rowPrefix)), ({ key, value }) => {
-    const stored = JSON.parse(Buffer.from(decodeCheckedRow("meta", key, value)).toString()) as Quota;
-    const { prefix, maxKeys, maxBytes, keys, bytes, countFrom, initial } = stored;
-    return { prefix, maxKeys, maxBytes, keys, bytes, countFrom, initial };
-  });
+  return Array.from(backend.scan("meta", rowPrefix, endOfPrefix(rowPrefix)), ({ key, value }) =>
+    decodeQuotaRow(key, value),
+  );
+}
+
+/** Whether a row of the `meta` table is a quota. */
+export const isQuotaRow = (key: ByteString): boolean => key.startsWith(rowPrefix);
+
+/** @throws CorruptRecordError */
+export function decodeQuotaRow(key: ByteString, row: Uint8Array): Quota {
+  const stored = JSON.parse(Buffer.from(decodeCheckedRow("meta", key, row)).toString()) as Quota;
+  const { prefix, maxKeys, maxBytes, keys, bytes, countFrom, initial } = stored;
+  return { prefix, maxKeys, maxBytes, keys, bytes, countFrom, initial };
 }
 
 export class QuotaTable {
