@@ -107,6 +107,8 @@ function runTests(files, node, series) {
     env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", name))}`;
   };
   if (!flags.coverage && executable === undefined) {
+    // Node.js 22 and later can cache the compiled modules, which saves a third of a test file's startup time.
+    if (env.TEST_CODE_CACHE !== "off") env.NODE_COMPILE_CACHE = join(root, "dist", "compile-cache");
     preload("code-cache.cjs");
     const options = { env: { ...env, TEST_CODE_CACHE: "save" }, stdio: "ignore" };
     spawnSync(node, [join(root, "dist", "bin", "quorate.js"), "version"], options);

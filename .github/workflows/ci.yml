@@ -46,4 +46,4 @@ jobs:
           path: ~/.cache/quorate/etcd
           key: etcd-${{ runner.os }}-${{ hashFiles('scripts/get-etcd') }}
       # .ci/run needs root, and installs the remaining programs with apt-get.
-      - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" .ci/run
+      - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" QUORATE_CI_NODE=${{ matrix.node }} .ci/run
