@@ -46,6 +46,7 @@ import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
+import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
   adoptPeerUrls,
   checkDerivedPeerUrls,
@@ -613,10 +614,13 @@ async function listenForClients(
   const tls = await openTls(context, "client", certificates);
   const clock = callClock;
   const onClientCertificate = describeCertificatesInUse(metrics, replica, env.clock);
+  const certificateGuard = new RevocationGuard(replica.machine.settings, env.clock);
+  parts.add(() => certificateGuard.close());
   const clientMux = new ConnectionMux({
     grpc,
     http: clientHttp,
     tls,
+    certificateGuard,
     onClientCertificate,
     reusePort,
     isStarting: true,
@@ -629,6 +633,7 @@ async function listenForClients(
     grpc: metricsGrpc,
     http: metricsHttp,
     tls,
+    certificateGuard,
     onClientCertificate,
     reusePort,
     logger,

@@ -494,6 +494,7 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"serial_number","jsonName":"serialNumber","number":2,"type":"string"},
     {"name":"expires_ms","jsonName":"expiresMs","number":3,"type":"uint64"},
     {"name":"is_renewable","jsonName":"isRenewable","number":4,"type":"bool"},
+    {"name":"key_id","jsonName":"keyId","number":5,"type":"string"},
   ],
   "quoratepb.CertificateRecordResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
@@ -506,14 +507,30 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"is_renewable","jsonName":"isRenewable","number":5,"type":"bool"},
     {"name":"renewed_by","jsonName":"renewedBy","number":6,"type":"string"},
     {"name":"is_stored","jsonName":"isStored","number":7,"type":"bool"},
+    {"name":"is_revoked","jsonName":"isRevoked","number":14,"type":"bool"},
+    {"name":"revocation_due_ms","jsonName":"revocationDueMs","number":15,"type":"uint64"},
   ],
   "quoratepb.CertificateListRequest": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
   ],
   "quoratepb.CertificateListResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"certificates","jsonName":"certificates","number":2,"type":"quoratepb.CertificateInfo","isRepeated":true},
     {"name":"has_managed_certificates","jsonName":"hasManagedCertificates","number":3,"type":"bool"},
     {"name":"recovery_key_id","jsonName":"recoveryKeyId","number":4,"type":"string"},
+    {"name":"min_issued_ms","jsonName":"minIssuedMs","number":15,"type":"uint64"},
+  ],
+  "quoratepb.CertificateRevokeRequest": [
+    {"name":"certificate","jsonName":"certificate","number":1,"type":"string"},
+    {"name":"serial_number","jsonName":"serialNumber","number":2,"type":"string"},
+    {"name":"user","jsonName":"user","number":3,"type":"string"},
+    {"name":"kept_certificate","jsonName":"keptCertificate","number":4,"type":"string"},
+    {"name":"overlap_ms","jsonName":"overlapMs","number":5,"type":"uint64"},
+  ],
+  "quoratepb.CertificateRevokeResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"user","jsonName":"user","number":2,"type":"string"},
+    {"name":"due_ms","jsonName":"dueMs","number":3,"type":"uint64"},
   ],
   "quoratepb.RecoverySetRequest": [
     {"name":"sealed_cas","jsonName":"sealedCas","number":1,"type":"string"},
@@ -895,6 +912,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/quoratepb.Certificates/CertificateRenew": {"request":"quoratepb.CertificateRenewRequest","response":"quoratepb.CertificateRenewResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateRecord": {"request":"quoratepb.CertificateRecordRequest","response":"quoratepb.CertificateRecordResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateList": {"request":"quoratepb.CertificateListRequest","response":"quoratepb.CertificateListResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Certificates/CertificateRevoke": {"request":"quoratepb.CertificateRevokeRequest","response":"quoratepb.CertificateRevokeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/RecoverySet": {"request":"quoratepb.RecoverySetRequest","response":"quoratepb.RecoverySetResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},

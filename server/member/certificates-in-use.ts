@@ -6,8 +6,9 @@ import { renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
-import { keyIdOf, storedExpiryMsOf } from "../pki/client-certificates.ts";
+import { storedExpiryMsOf } from "../pki/client-certificates.ts";
 import { expiryMsOf, localUnit } from "../pki/pki-dir.ts";
+import { keyIdOf } from "../pki/revocation.ts";
 import { dayMs } from "../transport/tls/x509-library.ts";
 
 interface Use {

@@ -1,14 +1,14 @@
 // Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
-import { createHash, X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
-import { type Principal, systemUser } from "../core/state/auth/auth-command.ts";
+import type { Principal } from "../core/state/auth/auth-command.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
-import { spkiOf } from "../transport/tls/x509-library.ts";
 import { expiryMsOf } from "./pki-dir.ts";
+import { revokedFromMs } from "./revocation.ts";
 import { propose } from "./token-store.ts";
-import { type Authority, signLeaf } from "./x509.ts";
+import { type Authority, firstIssuedMsOf, signLeaf } from "./x509.ts";
 
 export interface CertificateRecord {
   readonly user: string;
@@ -16,7 +16,9 @@ export interface CertificateRecord {
   readonly issuedMs: number;
   readonly expiresMs: number;
   readonly isRenewable: boolean;
-  /** Set for a renewal: the client's address, its {@link keyIdOf}, and whether it keeps the certificate across a restart. */
+  /** The `keyIdOf` of a certificate that an operator issued. */
+  readonly keyId?: string | undefined;
+  /** Set for a renewal: the client's address, its `keyIdOf`, and whether it keeps the certificate across a restart. */
   readonly renewal?: { readonly address: string; readonly keyId: string; readonly isStored: boolean };
 }
 
@@ -30,9 +32,16 @@ const maxRenewalsPerUser = 200;
 const expiredRetentionMs = 7 * 24 * 3600_000;
 const maxPrunedRecords = 16;
 
-/** Identifies a certificate together with its renewals, which keep the key. */
-export const keyIdOf = ({ publicKey }: X509Certificate): string =>
-  createHash("sha256").update(spkiOf(publicKey)).digest("hex").slice(0, 32);
+/** Undefined for a certificate that was issued before keys were recorded. */
+export const recordedKeyIdOf = ({ keyId, renewal }: CertificateRecord): string | undefined => keyId ?? renewal?.keyId;
+
+/** Returns the wall clock time from which a recorded certificate is revoked; Infinity if it is not. */
+export const recordRevokedFromMs = (settings: Settings, record: CertificateRecord): number =>
+  revokedFromMs(settings, {
+    user: record.user,
+    keyId: recordedKeyIdOf(record),
+    firstIssuedMs: firstIssuedMsOf(record.serialNumber),
+  });
 
 /** Only the latest renewal of a key at an address is kept. */
 const renewalSetting = (keyId: string, address: string): string => `${prefix}renewed/${address}/${keyId}`;
@@ -75,7 +84,7 @@ export async function recordCertificate(
 ): Promise<void> {
   const pruned = displacedBy(record, listCertificates(replica.machine.settings)).slice(0, maxPrunedRecords);
   await Promise.all(
-    pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, systemUser)),
+    pruned.map((each) => propose(replica, { kind: "setting", name: settingOf(each), value: undefined }, principal)),
   );
   await propose(replica, { kind: "setting", name: settingOf(record), value: JSON.stringify(record) }, principal);
 }
@@ -104,6 +113,7 @@ export async function renewCertificate(
   // The SDK asks after half of the lifetime. The margin is for its clock.
   if (expiryMsOf(current) - nowMs > (ttlMs * 2) / 3)
     return "less than a third of its lifetime has passed; check the clocks";
-  const profile = { unit: renewableUnit(ttlMs), commonName: user, hosts: [], ttlMs };
+  const firstIssuedMs = firstIssuedMsOf(current.serialNumber);
+  const profile = { unit: renewableUnit(ttlMs), commonName: user, hosts: [], ttlMs, firstIssuedMs };
   return new X509Certificate(await signLeaf(authority, current.publicKey, profile, nowMs));
 }

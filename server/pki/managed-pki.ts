@@ -40,6 +40,7 @@ import {
 import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
 import { recoveryKeyIdOf } from "./recovery.ts";
 import { endRetirement, retireDir, settleRetirement } from "./retire.ts";
+import { onRevocationsChanged } from "./revocation.ts";
 import { copySharedCas } from "./shared-cas.ts";
 import { createSidecarUser } from "./sidecar-user.ts";
 import { checkDataNotLost, type DataDirState, type PkiSettings, PkiSetupError, planCas } from "./start-policy.ts";
@@ -105,7 +106,7 @@ export class ManagedPki {
   /** Stops the background tasks, and waits for a deletion of the keys that has begun. */
   async close(): Promise<void> {
     this.#closed.abort();
-    await Promise.all(this.#tasks);
+    await Promise.all([...this.#tasks, this.#renewal]);
   }
 
   /** Whether this start has created the CAs. No existing member can then complete a handshake with this one. */
@@ -264,6 +265,9 @@ export class ManagedPki {
   async start(replica: Replica): Promise<string | undefined> {
     const { settings, clock } = this.#options;
     this.#replica = replica;
+    // A revocation may cover root.pem or discovery.pem. Until they are replaced, the CLI or the sidecar is locked out.
+    const stopWatching = onRevocationsChanged(replica.machine.settings, () => void this.#renew());
+    this.#closed.signal.addEventListener("abort", stopWatching);
     await this.#renew();
     await this.#recordEndpoints();
     this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints());
@@ -410,7 +414,8 @@ export class ManagedPki {
         renewals.add(1);
         this.#logger.log("info", "issued certificate", { audit: "pki.renew", ...issued });
       };
-      const renewal = this.#dir.renew(this.#hosts(), clock.wallMs(), onIssued, settings.sidecarUser?.name);
+      const revocations = this.#replica?.machine.settings;
+      const renewal = this.#dir.renew(this.#hosts(), clock.wallMs(), onIssued, settings.sidecarUser?.name, revocations);
       this.#renewal = Promise.allSettled([this.#renewal, renewal]).then(() => undefined);
       await renewal;
       return undefined;

@@ -5,11 +5,13 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs
 import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
+import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { systemDisk } from "../lib/system/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
 import { type CaName, caDirOf, caFileOf, caKeyFileOf, caNames, type LeafName, leafFileOf } from "./pki-paths.ts";
+import { credentialOf, minIssuedMsOf, revokedFromMs } from "./revocation.ts";
 import { type Authority, createAuthority, extendAuthority, type LeafProfile, signLeaf } from "./x509.ts";
 
 /** The contents of the CA files, in PEM. */
@@ -189,12 +191,14 @@ export class PkiDir {
    * valid, lacks a host or was signed by another CA.
    *
    * @param sidecarUser The user of the registry sidecar's certificate. Without one, that certificate is deleted.
+   * @param settings The cluster settings, once they are loaded. A certificate that they revoke is replaced too.
    */
   async renew(
     hosts: MemberHosts,
     nowMs: number,
     onIssued: (issued: Issued) => void,
     sidecarUser?: string,
+    settings: Pick<SettingsTable, "get"> = new Map(),
   ): Promise<void> {
     const report = (file: string, certificate: X509Certificate): void =>
       onIssued({ file, expires: new Date(expiryMsOf(certificate)).toISOString() });
@@ -207,9 +211,17 @@ export class PkiDir {
     if (sidecarUser === undefined) rmSync(leafFileOf(this.path, "discovery"), { force: true });
     else profiles.push(["discovery", { unit: localUnit, commonName: sidecarUser, hosts: [], ttlMs: leafTtlMs }]);
     for (const [name, profile] of profiles) {
-      if (this.#isFresh(name, profile, nowMs)) continue;
+      const current = this.leaf(name);
+      const isRevoked = Number.isFinite(revokedFromMs(settings, current && credentialOf(current)));
+      if (!isRevoked && this.#isFresh(name, profile, nowMs)) continue;
+      const firstIssuedMs = Math.max(nowMs, minIssuedMsOf(settings, profile.commonName ?? ""));
       const { privateKey, publicKey } = generateKeys();
-      const certificate = await signLeaf(this.authority(issuers[name]), publicKey, profile, nowMs);
+      const certificate = await signLeaf(
+        this.authority(issuers[name]),
+        publicKey,
+        { ...profile, firstIssuedMs },
+        nowMs,
+      );
       await writePrivateFile(leafFileOf(this.path, name), certificate + keyPem(privateKey));
       report(leafFileOf(this.path, name), new X509Certificate(certificate));
     }

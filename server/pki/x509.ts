@@ -20,12 +20,27 @@ export interface LeafProfile {
   /** Makes a certificate with hosts valid only for clients, too. */
   readonly isClientOnly?: boolean;
   readonly ttlMs: number;
+  /** See {@link firstIssuedMsOf}. Default: the current time. */
+  readonly firstIssuedMs?: number;
 }
 
 const caTtlMs = 3650 * dayMs;
 
 /** A positive 128-bit number without leading zeros. */
 const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}`;
+
+/** Like {@link serialNumber}: the digit 5, a time in 12 digits, and 76 random bits. */
+const timedSerialNumber = (timeMs: number): string =>
+  `5${Math.floor(timeMs).toString(16).padStart(12, "0")}${serialNumber().slice(13)}`;
+
+/**
+ * Returns the time at which a certificate's key was first certified. Renewals keep it. It is 0 for a serial number
+ * without a time, so every revocation of the user covers such a certificate.
+ */
+export function firstIssuedMsOf(serial: string): number {
+  const digits = /^5([0-9A-F]{12})[0-9A-F]{19}$/.exec(serial)?.[1];
+  return digits === undefined ? 0 : Number.parseInt(digits, 16);
+}
 
 /**
  * Validity starts when the CA's does, so that a member whose clock runs ahead cannot issue a certificate that the
@@ -89,7 +104,7 @@ async function signAuthority(
 export async function signLeaf(
   authority: Authority,
   publicKey: KeyObject,
-  { unit, commonName, hosts, isClientOnly = hosts.length === 0, ttlMs }: LeafProfile,
+  { unit, commonName, hosts, isClientOnly = hosts.length === 0, ttlMs, firstIssuedMs }: LeafProfile,
   nowMs: number,
 ): Promise<string> {
   const x509 = await library();
@@ -99,7 +114,7 @@ export async function signLeaf(
   // The object form takes the name literally, whereas a string would be parsed for escapes and hexadecimal values.
   const user = commonName === undefined ? [] : [{ CN: [{ utf8String: commonName }] }];
   const certificate = await x509.X509CertificateGenerator.create({
-    serialNumber: serialNumber(),
+    serialNumber: timedSerialNumber(firstIssuedMs ?? nowMs),
     subject: new x509.Name([{ O: ["Quorate"] }, { OU: [unit] }, ...user]),
     issuer: issuer.subjectName,
     notBefore: startOf(authority.certificate, nowMs),

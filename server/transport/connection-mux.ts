@@ -24,7 +24,14 @@ import type { Rejection } from "./tls/rejection.ts";
 import { createTlsAcceptor } from "./tls/tls-acceptor.ts";
 import type { TlsContext } from "./tls/tls-context.ts";
 
+/** Decides whether a verified client certificate may be used, for as long as its connection is open. */
+export interface CertificateGuard {
+  /** Returns the reason for rejecting the connection. Otherwise it may call `evict` later, once. */
+  admit(socket: Socket, leaf: X509Certificate, evict: (rejection: Rejection) => void): Rejection | undefined;
+}
+
 export interface ConnectionMuxOptions {
+  readonly certificateGuard?: CertificateGuard;
   /** Called for each connection with a verified client certificate. */
   readonly onClientCertificate?: (socket: Socket, leaf: X509Certificate, commonName: string, address: string) => void;
   readonly grpc: GrpcServer;
@@ -87,6 +94,9 @@ const trafficNames: { readonly [S in ServedProtocols]: string } = { all: "grpc+h
  * that finds the queue full retries only after a second or more.
  */
 const listenBacklog = 65_535;
+
+/** How long the calls in flight on an evicted connection may take. */
+const evictionTimeoutMs = 5000;
 
 export class ConnectionMux {
   readonly #options: ConnectionMuxOptions;
@@ -264,17 +274,38 @@ export class ConnectionMux {
   #onSecure(socket: TLSSocket, verification: ClientVerification, serves: ServedProtocols): void {
     this.#handshakes.leave(socket.remoteAddress, socket.remotePort);
     if (verification.kind === "rejected") {
-      this.#logRejection(socket, "certificate", verification.rejection);
-      rejectConnection(socket, verification.rejection.reason, this.#clock);
+      this.#rejectCertificate(socket, verification.rejection);
       return;
     }
     const { certificate, chain } = verification;
+    const evict = (reason: Rejection): void => this.#evict(socket, "certificate", reason);
+    const rejection = chain[0] && this.#options.certificateGuard?.admit(socket, chain[0], evict);
+    if (rejection !== undefined) {
+      this.#rejectCertificate(socket, rejection);
+      return;
+    }
     const info = infoOf(socket, true, certificate);
     if (certificate !== undefined)
       this.#options.onClientCertificate?.(socket, chain[0]!, certificate.commonName, addressOf(info.peer));
     if (socket.alpnProtocol === "h2") this.#serve("h2", socket, info, serves, undefined);
     else if (socket.alpnProtocol === "http/1.1") this.#serve("http/1.1", socket, info, serves, undefined);
     else this.#sniff(socket, info, serves);
+  }
+
+  #rejectCertificate(socket: TLSSocket, rejection: Rejection): void {
+    this.#logRejection(socket, "certificate", rejection);
+    rejectConnection(socket, rejection.reason, this.#clock);
+  }
+
+  /** Closes a connection without starting another request on it. A gRPC client with other credentials loses no call. */
+  #evict(socket: Socket, kind: RejectionKind, rejection: Rejection): void {
+    this.#logRejection(socket, kind, rejection);
+    if (!this.#options.grpc.evict(socket)) {
+      socket.destroy();
+      return;
+    }
+    const timer = this.#clock.setTimer(evictionTimeoutMs, () => socket.destroy());
+    socket.once("close", () => timer.cancel());
   }
 
   #sniff(socket: Socket, info: ConnectionInfo, serves: ServedProtocols, startTls?: (socket: Socket) => void): void {

@@ -73,6 +73,7 @@ export class GrpcServer {
   #pipelinedMethods: readonly GrpcMethod[] = [];
   readonly #services = new Set<string>();
   readonly #connections = new Set<H2Connection>();
+  readonly #bySocket = new WeakMap<ByteSocket, H2Connection>();
   readonly #slabs = new SlabPool();
   readonly #compression = new CompressionQueue();
   readonly #flushQueue: FlushQueue;
@@ -196,6 +197,7 @@ export class GrpcServer {
         ((error, path) => this.#logger.log("error", "unexpected error in request handler", { path, error })),
     };
     this.#connections.add(h2);
+    this.#bySocket.set(socket, h2);
     this.#startSweeping();
     if (this.#isDraining) h2.drain();
     if (received !== undefined) h2.receive(received);
@@ -223,6 +225,16 @@ export class GrpcServer {
     timer.cancel();
     idleTimer?.cancel();
     await this.close();
+  }
+
+  /**
+   * Ends the streaming calls of a connection and refuses new calls. It closes when the unary calls in flight have
+   * finished. Returns false if this server does not serve `socket`.
+   */
+  evict(socket: ByteSocket): boolean {
+    const h2 = this.#bySocket.get(socket);
+    h2?.session.drainNow();
+    return h2 !== undefined;
   }
 
   /** Closes all connections immediately and aborts in-flight calls. */

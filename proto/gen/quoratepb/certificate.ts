@@ -39,6 +39,8 @@ export interface CertificateRecordRequest {
   /** Unix time in milliseconds. */
   expiresMs: bigint;
   isRenewable: boolean;
+  /** Identifies the key, which renewals keep. See server/pki/revocation.ts. */
+  keyId: string;
 }
 
 export interface CertificateRecordResponse {
@@ -56,9 +58,14 @@ export interface CertificateInfo {
   renewedBy: string;
   /** Whether that client keeps it across a restart. */
   isStored: boolean;
+  isRevoked: boolean;
+  /** The Unix time in milliseconds at which a pending revocation takes effect; 0 if there is none. */
+  revocationDueMs: bigint;
 }
 
 export interface CertificateListRequest {
+  /** If set, only the certificates of this user are listed. */
+  user?: string | undefined;
 }
 
 export interface CertificateListResponse {
@@ -67,6 +74,29 @@ export interface CertificateListResponse {
   hasManagedCertificates: boolean;
   /** The ID of the recovery key for the current CAs. Empty if snapshots do not contain them. */
   recoveryKeyId: string;
+  /** The earliest issue time, as Unix time in milliseconds, that no revocation of the requested user covers. */
+  minIssuedMs: bigint;
+}
+
+/** Exactly one of `certificate`, `serial_number` and `user` must be set. */
+export interface CertificateRevokeRequest {
+  /** In PEM. */
+  certificate: string;
+  /** Of a recorded certificate, in hexadecimal. */
+  serialNumber: string;
+  /** Revokes all certificates that this user has so far, whether or not they were recorded. */
+  user: string;
+  /** With `user`: a certificate in PEM that stays valid, with its renewals. */
+  keptCertificate: string;
+  /** How long the certificates stay valid. */
+  overlapMs: bigint;
+}
+
+export interface CertificateRevokeResponse {
+  header: ResponseHeader | undefined;
+  user: string;
+  /** The Unix time in milliseconds at which the overlap ends; 0 without one. */
+  dueMs: bigint;
 }
 
 export interface RecoverySetRequest {
@@ -227,7 +257,7 @@ export const CertificateRenewResponse: MessageFns<CertificateRenewResponse> = {
 };
 
 function createBaseCertificateRecordRequest(): CertificateRecordRequest {
-  return { user: "", serialNumber: "", expiresMs: 0n, isRenewable: false };
+  return { user: "", serialNumber: "", expiresMs: 0n, isRenewable: false, keyId: "" };
 }
 
 export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
@@ -246,6 +276,9 @@ export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
     }
     if (message.isRenewable !== false) {
       writer.uint32(32).bool(message.isRenewable);
+    }
+    if (message.keyId !== "") {
+      writer.uint32(42).string(message.keyId);
     }
     return writer;
   },
@@ -295,6 +328,14 @@ export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
             message.isRenewable = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.keyId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -316,6 +357,7 @@ export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
     message.serialNumber = object.serialNumber ?? "";
     message.expiresMs = (object.expiresMs !== undefined && object.expiresMs !== null) ? BigInt(object.expiresMs) : 0n;
     message.isRenewable = object.isRenewable ?? false;
+    message.keyId = object.keyId ?? "";
     return message;
   },
 };
@@ -386,6 +428,8 @@ function createBaseCertificateInfo(): CertificateInfo {
     isRenewable: false,
     renewedBy: "",
     isStored: false,
+    isRevoked: false,
+    revocationDueMs: 0n,
   };
 }
 
@@ -417,6 +461,15 @@ export const CertificateInfo: MessageFns<CertificateInfo> = {
     }
     if (message.isStored !== false) {
       writer.uint32(56).bool(message.isStored);
+    }
+    if (message.isRevoked !== false) {
+      writer.uint32(112).bool(message.isRevoked);
+    }
+    if (message.revocationDueMs !== 0n) {
+      if (BigInt.asUintN(64, message.revocationDueMs) !== message.revocationDueMs) {
+        throw new globalThis.Error("value provided for field message.revocationDueMs of type uint64 too large");
+      }
+      writer.uint32(120).uint64(message.revocationDueMs);
     }
     return writer;
   },
@@ -490,6 +543,22 @@ export const CertificateInfo: MessageFns<CertificateInfo> = {
             message.isStored = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.isRevoked = reader.bool();
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.revocationDueMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -514,16 +583,23 @@ export const CertificateInfo: MessageFns<CertificateInfo> = {
     message.isRenewable = object.isRenewable ?? false;
     message.renewedBy = object.renewedBy ?? "";
     message.isStored = object.isStored ?? false;
+    message.isRevoked = object.isRevoked ?? false;
+    message.revocationDueMs = (object.revocationDueMs !== undefined && object.revocationDueMs !== null)
+      ? BigInt(object.revocationDueMs)
+      : 0n;
     return message;
   },
 };
 
 function createBaseCertificateListRequest(): CertificateListRequest {
-  return {};
+  return { user: undefined };
 }
 
 export const CertificateListRequest: MessageFns<CertificateListRequest> = {
-  encode(_: CertificateListRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: CertificateListRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== undefined) {
+      writer.uint32(10).string(message.user);
+    }
     return writer;
   },
 
@@ -540,6 +616,14 @@ export const CertificateListRequest: MessageFns<CertificateListRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -555,14 +639,15 @@ export const CertificateListRequest: MessageFns<CertificateListRequest> = {
   create(base?: DeepPartial<CertificateListRequest>): CertificateListRequest {
     return CertificateListRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<CertificateListRequest>): CertificateListRequest {
+  fromPartial(object: DeepPartial<CertificateListRequest>): CertificateListRequest {
     const message = createBaseCertificateListRequest();
+    message.user = object.user ?? undefined;
     return message;
   },
 };
 
 function createBaseCertificateListResponse(): CertificateListResponse {
-  return { header: undefined, certificates: [], hasManagedCertificates: false, recoveryKeyId: "" };
+  return { header: undefined, certificates: [], hasManagedCertificates: false, recoveryKeyId: "", minIssuedMs: 0n };
 }
 
 export const CertificateListResponse: MessageFns<CertificateListResponse> = {
@@ -578,6 +663,12 @@ export const CertificateListResponse: MessageFns<CertificateListResponse> = {
     }
     if (message.recoveryKeyId !== "") {
       writer.uint32(34).string(message.recoveryKeyId);
+    }
+    if (message.minIssuedMs !== 0n) {
+      if (BigInt.asUintN(64, message.minIssuedMs) !== message.minIssuedMs) {
+        throw new globalThis.Error("value provided for field message.minIssuedMs of type uint64 too large");
+      }
+      writer.uint32(120).uint64(message.minIssuedMs);
     }
     return writer;
   },
@@ -627,6 +718,14 @@ export const CertificateListResponse: MessageFns<CertificateListResponse> = {
             message.recoveryKeyId = reader.string();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.minIssuedMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -650,6 +749,199 @@ export const CertificateListResponse: MessageFns<CertificateListResponse> = {
     message.certificates = object.certificates?.map((e) => CertificateInfo.fromPartial(e)) || [];
     message.hasManagedCertificates = object.hasManagedCertificates ?? false;
     message.recoveryKeyId = object.recoveryKeyId ?? "";
+    message.minIssuedMs = (object.minIssuedMs !== undefined && object.minIssuedMs !== null)
+      ? BigInt(object.minIssuedMs)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseCertificateRevokeRequest(): CertificateRevokeRequest {
+  return { certificate: "", serialNumber: "", user: "", keptCertificate: "", overlapMs: 0n };
+}
+
+export const CertificateRevokeRequest: MessageFns<CertificateRevokeRequest> = {
+  encode(message: CertificateRevokeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.certificate !== "") {
+      writer.uint32(10).string(message.certificate);
+    }
+    if (message.serialNumber !== "") {
+      writer.uint32(18).string(message.serialNumber);
+    }
+    if (message.user !== "") {
+      writer.uint32(26).string(message.user);
+    }
+    if (message.keptCertificate !== "") {
+      writer.uint32(34).string(message.keptCertificate);
+    }
+    if (message.overlapMs !== 0n) {
+      if (BigInt.asUintN(64, message.overlapMs) !== message.overlapMs) {
+        throw new globalThis.Error("value provided for field message.overlapMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.overlapMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateRevokeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateRevokeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.serialNumber = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keptCertificate = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.overlapMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateRevokeRequest>): CertificateRevokeRequest {
+    return CertificateRevokeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateRevokeRequest>): CertificateRevokeRequest {
+    const message = createBaseCertificateRevokeRequest();
+    message.certificate = object.certificate ?? "";
+    message.serialNumber = object.serialNumber ?? "";
+    message.user = object.user ?? "";
+    message.keptCertificate = object.keptCertificate ?? "";
+    message.overlapMs = (object.overlapMs !== undefined && object.overlapMs !== null) ? BigInt(object.overlapMs) : 0n;
+    return message;
+  },
+};
+
+function createBaseCertificateRevokeResponse(): CertificateRevokeResponse {
+  return { header: undefined, user: "", dueMs: 0n };
+}
+
+export const CertificateRevokeResponse: MessageFns<CertificateRevokeResponse> = {
+  encode(message: CertificateRevokeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.user !== "") {
+      writer.uint32(18).string(message.user);
+    }
+    if (message.dueMs !== 0n) {
+      if (BigInt.asUintN(64, message.dueMs) !== message.dueMs) {
+        throw new globalThis.Error("value provided for field message.dueMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.dueMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateRevokeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateRevokeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.dueMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateRevokeResponse>): CertificateRevokeResponse {
+    return CertificateRevokeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateRevokeResponse>): CertificateRevokeResponse {
+    const message = createBaseCertificateRevokeResponse();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.user = object.user ?? "";
+    message.dueMs = (object.dueMs !== undefined && object.dueMs !== null) ? BigInt(object.dueMs) : 0n;
     return message;
   },
 };
@@ -797,6 +1089,15 @@ export const CertificatesDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Revokes client certificates with their renewals, and closes their connections. It cannot be undone. */
+    certificateRevoke: {
+      name: "CertificateRevoke",
+      requestType: CertificateRevokeRequest as typeof CertificateRevokeRequest,
+      requestStream: false,
+      responseType: CertificateRevokeResponse as typeof CertificateRevokeResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Sets the encrypted CAs that snapshots contain from then on. */
     recoverySet: {
       name: "RecoverySet",
@@ -824,6 +1125,11 @@ export interface CertificatesServiceImplementation<CallContextExt = {}> {
     request: CertificateListRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CertificateListResponse>>;
+  /** Revokes client certificates with their renewals, and closes their connections. It cannot be undone. */
+  certificateRevoke(
+    request: CertificateRevokeRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<CertificateRevokeResponse>>;
   /** Sets the encrypted CAs that snapshots contain from then on. */
   recoverySet(
     request: RecoverySetRequest,
@@ -846,6 +1152,11 @@ export interface CertificatesClient<CallOptionsExt = {}> {
     request: DeepPartial<CertificateListRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<CertificateListResponse>;
+  /** Revokes client certificates with their renewals, and closes their connections. It cannot be undone. */
+  certificateRevoke(
+    request: DeepPartial<CertificateRevokeRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<CertificateRevokeResponse>;
   /** Sets the encrypted CAs that snapshots contain from then on. */
   recoverySet(
     request: DeepPartial<RecoverySetRequest>,

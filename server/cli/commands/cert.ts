@@ -1,4 +1,4 @@
-// `cert issue|list|status|create-recovery-key|create-ca|rotate-ca`. Except for `list`, they work on the PKI directory of a member.
+// `cert issue|list|revoke|status|create-recovery-key|create-ca|rotate-ca`. Except for `list` and `revoke`, they work on the PKI directory of a member.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -30,6 +30,7 @@ import {
   usesTable,
 } from "../credentials/join-tokens.ts";
 import { pkiDirOf, readEndpoints } from "../credentials/local-credentials.ts";
+import { readCertificateFile, revocationFlags, revoke } from "../credentials/revocation.ts";
 import { lines, print, table, timeOf } from "../printers/report.ts";
 
 function openDir(path: string | undefined): PkiDir {
@@ -113,19 +114,45 @@ const list: Command = {
   async run(context) {
     context.expectAtMost(0, "cert list takes no arguments");
     const { certificates } = await callExtension(context, "certificate records", certificateList, {});
-    const entries = certificates.map(({ issuedMs, expiresMs, renewedBy, isStored, ...rest }) => ({
+    const entries = certificates.map(({ issuedMs, expiresMs, renewedBy, isStored, revocationDueMs, ...rest }) => ({
       ...rest,
       issued: timeOf(issuedMs),
       expires: timeOf(expiresMs),
       renewal: renewedBy === "" ? null : { address: renewedBy, isStored },
+      revocationDue: revocationDueMs === 0n ? null : timeOf(revocationDueMs),
     }));
-    const rows = entries.map(({ user, serialNumber, issued, expires, isRenewable, renewal }) => [
-      ...[user, serialNumber, issued, expires, isRenewable ? "yes" : "no"],
-      renewal === null ? "" : `${renewal.address}${renewal.isStored ? "" : " (not stored)"}`,
-    ]);
-    await print(context, entries, () =>
-      table(["User", "Serial number", "Issued", "Expires", "Renewable", "Renewed by"], rows),
+    const rows = entries.map(
+      ({ user, serialNumber, issued, expires, isRenewable, renewal, isRevoked, revocationDue }) => [
+        ...[user, serialNumber, issued, expires, isRenewable ? "yes" : "no"],
+        renewal === null ? "" : `${renewal.address}${renewal.isStored ? "" : " (not stored)"}`,
+        isRevoked ? "yes" : (revocationDue ?? "no"),
+      ],
     );
+    await print(context, entries, () =>
+      table(["User", "Serial number", "Issued", "Expires", "Renewable", "Renewed by", "Revoked"], rows),
+    );
+  },
+};
+
+const revokeCommand: Command = {
+  name: "cert revoke",
+  usage: "[<file or serial number>]",
+  summary: "Revokes client certificates with their renewals, and closes their connections",
+  details:
+    "Name one certificate by its context file, its PEM file or a serial number from `cert list`. With --all-of, it revokes " +
+    "every certificate that the user has so far, recorded or not. A revocation cannot be undone.\n\n" +
+    "Example: quorate cert revoke --all-of reports --keep reports-cert/cert.pem --after 15m",
+  flags: [flag.string("all-of", "User whose certificates to revoke"), ...revocationFlags],
+  async run(context) {
+    const user = context.flags.string("all-of");
+    if (user !== "") {
+      context.expectAtMost(0, "cert revoke takes no arguments with --all-of");
+      return revoke(context, { user });
+    }
+    const target = context.onlyArgument("cert revoke takes a file, a serial number or --all-of");
+    if (context.flags.isSet("keep")) throw badArguments("--keep requires --all-of");
+    if (/^[0-9a-f:]+$/i.test(target) && !existsSync(target)) return revoke(context, { serialNumber: target });
+    return revoke(context, { certificate: await readCertificateFile(context, target) });
   },
 };
 
@@ -212,4 +239,4 @@ const rotateCa: Command = {
   }),
 };
 
-export const commands: readonly Command[] = [issue, list, status, recoveryKey, createCa, rotateCa];
+export const commands: readonly Command[] = [issue, list, revokeCommand, status, recoveryKey, createCa, rotateCa];

@@ -6,6 +6,7 @@ import { method } from "../../../sdk/call/methods.ts";
 import { renewableUnit } from "../../../sdk/internal/renewable-certificate.ts";
 import { expiryMsOf, isNotYetValid, PkiDir } from "../../pki/pki-dir.ts";
 import { sealCas } from "../../pki/recovery.ts";
+import { keyIdOf } from "../../pki/revocation.ts";
 import { signLeaf } from "../../pki/x509.ts";
 import { certificateList } from "../../tools/diagnostics/credentials.ts";
 import { generateKeys, keyPem } from "../../transport/tls/x509-library.ts";
@@ -39,20 +40,26 @@ export async function asOwnerOf<T>(dir: PkiDir, work: () => Promise<T>): Promise
 }
 
 /** A client renews after half of the lifetime, and needs time to retry. */
-const minRenewableTtlMs = 10_000;
+export const minRenewableTtlMs = 10_000;
 
 /**
- * Signs a client certificate for the lifetime in --ttl, and records it in the directory's cluster. A failure to record
+ * Signs a client certificate, by default for the lifetime in --ttl, and records it in the directory's cluster. A failure to record
  * it is only a warning, because certificates must be obtainable while the cluster is down.
  */
-export async function issueCertificate(context: CommandContext, dir: PkiDir, user: string, isRenewable: boolean) {
+export async function issueCertificate(
+  context: CommandContext,
+  dir: PkiDir,
+  user: string,
+  isRenewable: boolean,
+  ttlMs = context.flags.durationMs("ttl"),
+) {
   // RFC 5280 limits a common name to 64 characters.
   if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
   // Renew a CA that is not yet valid first: the client gets a copy of it and would keep that.
   if (isNotYetValid(dir.authority("client").certificate, Date.now()))
     await asOwnerOf(dir, () => dir.renewAuthorities(Date.now()));
   const authority = dir.authority("client");
-  const [ttlMs, nowMs] = [context.flags.durationMs("ttl"), Date.now()];
+  const nowMs = Date.now();
   if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {
     throw badArguments(`--ttl must be positive and end before the CA expires at ${expiryOf(authority.certificate)}`);
   }
@@ -60,17 +67,22 @@ export async function issueCertificate(context: CommandContext, dir: PkiDir, use
     throw badArguments("--ttl must be at least 10s for a renewable certificate");
   const { privateKey, publicKey } = generateKeys();
   const unit = isRenewable ? renewableUnit(ttlMs) : "client";
-  const cert = await signLeaf(authority, publicKey, { unit, commonName: user, hosts: [], ttlMs }, nowMs);
+  const warn = (error: Error): undefined => {
+    context.warn(
+      `failed to record the certificate in the cluster: ${error.message}; it is valid nevertheless, ` +
+        "unless this clock is behind the latest revocation for the user",
+    );
+  };
+  await using client = await connectAsRoot(dir.path, context.flags.durationMs("dial-timeout")).catch(warn);
+  const known = await client?.raw.call(certificateList, { user }, context.callOptions).catch(warn);
+  const firstIssuedMs = Math.max(nowMs, Number(known?.minIssuedMs ?? 0));
+  const cert = await signLeaf(authority, publicKey, { unit, commonName: user, hosts: [], ttlMs, firstIssuedMs }, nowMs);
   const certificate = new X509Certificate(cert);
   const { serialNumber } = certificate;
-  try {
-    await using client = await connectAsRoot(dir.path, context.flags.durationMs("dial-timeout"));
-    const record = { user, serialNumber, expiresMs: BigInt(expiryMsOf(certificate)), isRenewable };
-    await client.raw.call(certificateRecord, record, context.callOptions);
-  } catch (error) {
-    context.warn(
-      `failed to record the certificate in the cluster: ${(error as Error).message}; it is valid nevertheless`,
-    );
+  if (client !== undefined && known !== undefined) {
+    const expiresMs = BigInt(expiryMsOf(certificate));
+    const record = { user, serialNumber, expiresMs, isRenewable, keyId: keyIdOf(certificate) };
+    await client.raw.call(certificateRecord, record, context.callOptions).catch(warn);
   }
   return {
     ca: dir.trusted("client").join(""),

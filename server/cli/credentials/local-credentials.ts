@@ -48,7 +48,7 @@ export function localCredentials(
   environment: Environment,
 ): Environment | undefined {
   const dir = pkiDirOf(flags, environment);
-  if (dir === undefined || /^(cert (?!list)|context )/.test(command)) return undefined;
+  if (dir === undefined || /^(cert (?!list|revoke)|context )/.test(command)) return undefined;
   const known = readEndpoints(dir);
   if (!flags.isSet("pki-dir")) {
     const others = ["cacert", "cert", "key", "discovery-srv", "insecure-skip-tls-verify", "insecure-transport"];

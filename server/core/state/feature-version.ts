@@ -33,6 +33,9 @@ export const stampFeatureVersion = 3;
 /** The version from which a lease is owned by the user that grants it. */
 export const leaseOwnerFeatureVersion = 4;
 
+/** The version from which every member enforces the revocations of client certificates. */
+export const revocationFeatureVersion = 4;
+
 /** The version of a state, data directory or peer that does not report one. */
 export const initialFeatureVersion = 1;
 

@@ -15,6 +15,7 @@ const loggedFields: ReadonlySet<string> = new Set([
   ...["name", "user", "role", "perm", "permType", "options", "noPassword", "key", "rangeEnd", "leader", "TTL"],
   ...["peerURLs", "isLearner", "size", "action", "alarm", "version", "revision"],
   ...["id", "ttlSeconds", "ttlMs", "description", "commonName", "serialNumber", "expiresMs", "isRenewable"],
+  ...["keyId", "overlapMs"],
   ...["prefix", "quota", "maxBytes", "maxKeys", "rateLimit", "requestsPerSecond", "writeBytesPerSecond"],
 ]);
 

@@ -72,6 +72,7 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/quoratepb.Certificates/CertificateRenew": "user",
   "/quoratepb.Certificates/CertificateRecord": "root",
   "/quoratepb.Certificates/CertificateList": "root",
+  "/quoratepb.Certificates/CertificateRevoke": "root",
   "/quoratepb.Certificates/RecoverySet": "root",
 
   "/etcdserverpb.Maintenance/Status": "user",

@@ -23,10 +23,11 @@ import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
 import type { TokenProvider } from "../auth/tokens.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
+import { beforeUserAdd, beforeUserDelete, type RevocationOptions } from "./certificate-revocation.ts";
 import { expectResult } from "./kv-service.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
-export interface AuthServiceOptions extends ServiceOptions {
+export interface AuthServiceOptions extends ServiceOptions, RevocationOptions {
   readonly tokens: TokenProvider;
   readonly passwords: Passwords;
 }
@@ -74,6 +75,7 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
       if (user === "") throw new StateError("user-empty");
       const hasNoPassword = userOptions?.noPassword ?? false;
       const passwordHash = hasNoPassword ? "" : await passwords.hash(name, password, context);
+      await beforeUserAdd(options, name, caller.principal);
       return change({ kind: "user-add", name: user, passwordHash, hasNoPassword }, caller);
     }),
     userGet: interceptor.unary(path("UserGet"), async ({ name }, _context, caller) => {
@@ -88,7 +90,10 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
       caller.check("root");
       return { header: header.fields(), users: auth.userNames().map(textOfName) };
     }),
-    userDelete: changing("UserDelete", ({ name }) => ({ kind: "user-delete", name: nameOfText(name) })),
+    userDelete: interceptor.unary(path("UserDelete"), async ({ name }, _context, caller) => {
+      await beforeUserDelete(options, name, caller.principal);
+      return change({ kind: "user-delete", name: nameOfText(name) }, caller);
+    }),
     userChangePassword: interceptor.unary(path("UserChangePassword"), async ({ name, password }, context, caller) => {
       // As in etcd, an empty password disables password login.
       const passwordHash = password === "" ? "" : await passwords.hash(name, password, context);

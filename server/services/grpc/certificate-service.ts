@@ -1,20 +1,32 @@
-// The Certificates service: renews and records client certificates, and stores the encrypted CAs for snapshots.
+// The Certificates service: renews, records and revokes client certificates, and stores the encrypted CAs for snapshots.
 
 import { ServerError, Status } from "nice-grpc-common";
-import { type CertificateRenewRequest, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import {
+  type CertificateInfo,
+  type CertificateRenewRequest,
+  CertificatesDefinition,
+} from "../../../proto/gen/quoratepb/certificate.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { recoverySetting } from "../../core/state/cluster/settings-table.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { keyIdOf, listCertificates, recordCertificate, renewCertificate } from "../../pki/client-certificates.ts";
+import {
+  type CertificateRecord,
+  listCertificates,
+  recordCertificate,
+  recordRevokedFromMs,
+  renewCertificate,
+} from "../../pki/client-certificates.ts";
 import type { TokenAuthority } from "../../pki/join-token.ts";
 import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
 import { recoveryKeyIdOf } from "../../pki/recovery.ts";
+import { credentialOf, keyIdOf, minIssuedMsOf, revokedFromMs } from "../../pki/revocation.ts";
 import { propose } from "../../pki/token-store.ts";
 import { addressOf } from "../../transport/call-context.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
+import { maxCertificateBytes, revokeCertificates } from "./certificate-revocation.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
 export interface CertificateServiceOptions extends ServiceOptions {
@@ -25,7 +37,6 @@ export interface CertificateServiceOptions extends ServiceOptions {
 }
 
 const path = (method: string): string => `/${CertificatesDefinition.fullName}/${method}`;
-const maxCertificateBytes = 4096;
 const unmanaged = "the cluster does not manage its certificates";
 
 export function createCertificateService(options: CertificateServiceOptions): BoundService {
@@ -49,6 +60,8 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
     const [authority, issuedMs] = [pki.dir.authority("client"), clock.wallMs()];
     const renewed = await renewCertificate(authority, pem, user, issuedMs);
     if (typeof renewed === "string") throw refuse(renewed);
+    // The request may name another certificate than the connection's.
+    if (revokedFromMs(replica.machine.settings, credentialOf(renewed)) <= issuedMs) throw refuse("it is revoked");
     const [{ serialNumber }, expiresMs] = [renewed, expiryMsOf(renewed)];
     const renewal = { address, keyId: keyIdOf(renewed), isStored: canStore };
     await recordCertificate(
@@ -70,29 +83,31 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
     }),
     certificateRecord: interceptor.unary(path("CertificateRecord"), async (request, _context, caller) => {
       const { user, serialNumber, expiresMs, isRenewable } = request;
-      if (!/^[0-9A-F]{1,40}$/.test(serialNumber) || user.length > 128 || expiresMs > 2n ** 48n) {
+      const keyId = request.keyId || undefined;
+      const isKeyIdValid = keyId === undefined || /^[0-9a-f]{32}$/.test(keyId);
+      if (!isKeyIdValid || !/^[0-9A-F]{1,40}$/.test(serialNumber) || user.length > 128 || expiresMs > 2n ** 48n) {
         throw new ServerError(Status.INVALID_ARGUMENT, "failed to record the certificate: a field is out of range");
       }
-      const record = { user, serialNumber, issuedMs: clock.wallMs(), expiresMs: Number(expiresMs), isRenewable };
+      const record = { user, serialNumber, issuedMs: clock.wallMs(), expiresMs: Number(expiresMs), isRenewable, keyId };
       await recordCertificate(replica, record, caller.principal);
       return { header: header.fields(0) };
     }),
-    certificateList: interceptor.unary(path("CertificateList"), async (_request, _context, caller) => {
+    certificateList: interceptor.unary(path("CertificateList"), async ({ user = "" }, _context, caller) => {
       await replica.readBarrier();
       caller.check("root");
       const { settings } = replica.machine;
+      const records = listCertificates(settings).filter((record) => user === "" || record.user === user);
       return {
         header: header.fields(0),
-        certificates: listCertificates(settings).map(({ issuedMs, expiresMs, renewal, ...record }) => ({
-          ...record,
-          issuedMs: BigInt(Math.floor(issuedMs)),
-          expiresMs: BigInt(expiresMs),
-          renewedBy: renewal?.address ?? "",
-          isStored: renewal?.isStored ?? false,
-        })),
+        certificates: records.map((record) => infoOf(record, recordRevokedFromMs(settings, record), clock.wallMs())),
+        minIssuedMs: BigInt(minIssuedMsOf(settings, user)),
         hasManagedCertificates: pki !== undefined,
         recoveryKeyId: (pki && recoveryKeyIdOf(settings.get(recoverySetting), pki.dir)) ?? "",
       };
+    }),
+    certificateRevoke: interceptor.unary(path("CertificateRevoke"), async (request, _context, caller) => {
+      const { user, dueMs } = await revokeCertificates(options, request, caller.principal);
+      return { header: header.fields(0), user, dueMs: BigInt(dueMs) };
     }),
     recoverySet: interceptor.unary(path("RecoverySet"), async ({ sealedCas: value }, _context, caller) => {
       const refuse = (cause: string) => refusal("set the recovery key", cause);
@@ -103,4 +118,20 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
       return { header: header.fields(0) };
     }),
   });
+}
+
+function infoOf(record: CertificateRecord, revokedMs: number, nowMs: number): CertificateInfo {
+  const { user, serialNumber, issuedMs, expiresMs, isRenewable, renewal } = record;
+  const isRevoked = revokedMs <= nowMs;
+  return {
+    user,
+    serialNumber,
+    issuedMs: BigInt(Math.floor(issuedMs)),
+    expiresMs: BigInt(expiresMs),
+    isRenewable,
+    renewedBy: renewal?.address ?? "",
+    isStored: renewal?.isStored ?? false,
+    isRevoked,
+    revocationDueMs: isRevoked || !Number.isFinite(revokedMs) ? 0n : BigInt(revokedMs),
+  };
 }

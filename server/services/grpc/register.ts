@@ -141,7 +141,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
       storeSizeBytes,
       hasDivergedPeer,
     }),
-    createAuthService({ replica, header, interceptor, tokens, passwords }),
+    createAuthService({ replica, header, interceptor, tokens, passwords, clock, logger, pki }),
     createHealthService(options.serving, interceptor),
     createLockService({ interceptor, store, queues }),
     createElectionService({ interceptor, store, queues }),

@@ -23,6 +23,10 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   #waitingSinceMs: number | undefined = undefined;
   #withdrawOffer: (() => void) | undefined = undefined;
 
+  get isWaitingForRequest(): boolean {
+    return !this.#hasRun && !this.isFinished;
+  }
+
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     const length = end - start;
     // Replenish the window immediately: at most one message is buffered, bounded by the size limit and the budget.

@@ -159,6 +159,17 @@ export class H2Session implements FrameSink {
     for (const stream of [...this.streams.values()]) stream.owner?.onShutdown();
   }
 
+  /**
+   * Like {@link H2Session.drain}, but starts no further request. The client learns which of its requests were not
+   * started, so it can safely resend them on another connection.
+   */
+  drainNow(): void {
+    this.drain();
+    for (const stream of [...this.streams.values()])
+      if (stream.owner?.isWaitingForRequest === true) this.streams.fail(stream, errorCode.refusedStream);
+    this.#endDrain();
+  }
+
   /** Enforces timeouts and keepalive. Must be called about once a second. */
   sweep(nowMs: number): void {
     if (this.#isFinished) return;

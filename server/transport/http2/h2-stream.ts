@@ -52,6 +52,8 @@ export interface StreamOwner {
   onShutdown(): void;
   /** Called about once a second to check timeouts. */
   onSweep(nowMs: number): void;
+  /** True while no handler has seen the request, because it is incomplete. The stream can then be refused. */
+  readonly isWaitingForRequest?: boolean;
   /** Returns whether the owner holds memory for this client, outside its send quota, that other clients need. */
   holdsContendedMemory?: (() => boolean) | undefined;
 }

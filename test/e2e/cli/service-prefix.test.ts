@@ -172,7 +172,7 @@ test("the file of an application has the prefix of its role, also after a change
     [["--service-prefix=fleet/"], "fleet/shop/a"],
     [[], "services/shop/a"],
   ] as const) {
-    const registry = new Registry(await createApp("shop", "--namespace=staging/", ...flags));
+    const registry = new Registry(await createApp("shop", "--namespace=staging/", "--yes", ...flags));
     await using registration = await registry.register({ service: "shop", id: "a", address: "10.0.0.1:80" });
     assert.equal(registration.key, key);
     const { stdout } = await runInProcess([

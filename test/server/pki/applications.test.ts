@@ -86,7 +86,7 @@ test("an application can do what its flags say, in its namespace, and nothing el
   await assert.rejects(client.raw.call(certificateList, {}), denied);
   assert.match(await mustRunCli(`--context=${path}`, "service", "show", "shop"), /10\.0\.0\.1:80/);
 
-  await createApp(cluster, founder, "shop", "--namespace=staging/", "--calls=search,shop");
+  await createApp(cluster, founder, "shop", "--namespace=staging/", "--calls=search,shop", "--yes");
   await client.kv.get("services/search/x");
   await client.kv.put("services/shop/x", "1");
   await assert.rejects(client.kv.get("services/billing/x"), denied);
@@ -105,6 +105,46 @@ test("an application can do what its flags say, in its namespace, and nothing el
   assert.match(cluster.log.join("\n"), new RegExp(`CertificateRecord.*${record.serialNumber}`));
 });
 
+test("reissuing and listing change no access, and narrowing or sharing keys needs confirmation", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const path = await createApp(cluster, founder, "shop", "--keys=data/shop", "--calls=billing", "--ttl=43800h");
+  const app = (args: string, options = {}) =>
+    runInProcess([`--pki-dir=${founder.pki.path}`, "app", ...args.split(" ")], options);
+  const [text, listed] = [readFileSync(path, "utf8"), await asRoot(founder, "app", "list")];
+  const { auth } = founder.member!.replica.machine;
+  const { revision } = auth;
+  assert.deepEqual(JSON.parse(listed)[0].permissions[0], { type: "readwrite", keys: "data/shop/*" });
+
+  for (const [args, change] of [
+    [`create shop --output=${path}`, /shop loses readwrite access to data\/shop\/\*.*not confirmed.*app reissue/s],
+    ["create other --keys=data --output=-", /other gets readwrite access to data\/\*, which overlaps with data\/shop/],
+    ["create other --config=data/shop --output=-", /other gets read access to data\/shop\/current, which overlaps/],
+    ["reissue other --output=-", /is not an application/],
+  ] as const) {
+    const { status, stdout, stderr } = await app(args);
+    assert.deepEqual([status, stdout.length], [1, 0]);
+    assert.match(stderr, change);
+  }
+  assert.equal((await app(`create shop --output=${path}`, { isTerminal: true, input: "n\n" })).status, 1);
+  assert.equal(readFileSync(path, "utf8"), text);
+
+  const expiresMs = storedExpiryMs(path);
+  await asRoot(founder, "app", "reissue", "shop", `--output=${path}`);
+  assert.notEqual(readFileSync(path, "utf8"), text);
+  assert(storedExpiryMs(path) >= expiresMs, "the lifetime is kept");
+  assert.equal(await mustRunCli(`--context=${path}`, "put", "data/shop/a", "1"), "OK\n");
+  assert.deepEqual([await asRoot(founder, "app", "list"), auth.revision], [listed, revision]);
+
+  // Neither a service that another application resolves nor a wider prefix needs confirmation.
+  await createApp(cluster, founder, "billing", "--calls=shop");
+  await createApp(cluster, founder, "shop", "--keys=data", "--calls=billing");
+  assert.equal((await app(`create shop --output=${path}`, { isTerminal: true, input: "y\n" })).status, 0);
+  assert.doesNotMatch(await asRoot(founder, "app", "list"), /data\//);
+  await createApp(cluster, founder, "worker", "--namespace=staging/");
+  assert.match((await app("reissue staging/worker --output=-")).stderr, /set the --namespace/);
+});
+
 for (const target of targets()) {
   test(`without managed certificates, an application gets a password (${target.name})`, async (t) => {
     await using server = await target.start();
@@ -115,10 +155,27 @@ for (const target of targets()) {
     const create = [...root, "--user=root:pw", "app", "create", "shop"];
     await mustRunCli(...create, `--output=${out}`);
     await mustRunCli(...create, `--output=${out}`, "--calls=billing");
-    assert.match((await runInProcess([...create, `--output=${out}.json`])).stderr, /password cannot be read/);
+    const elsewhere = await runInProcess([...create, `--output=${out}.json`, "--calls=billing"]);
+    assert.match(elsewhere.stderr, /password cannot be read/);
     await using client = await connect(optionsOf(out));
     await client.kv.get("services/billing/x");
     await assert.rejects(client.kv.put("services/billing/x", "1"), { code: "PERMISSION_DENIED" });
+
+    const app = (...args: string[]) => runInProcess([...root, "--user=root:pw", "app", ...args]);
+    const passwordOf = (): string => JSON.parse(readFileSync(out, "utf8")).password;
+    const works = async (password: string): Promise<boolean> =>
+      (await runInProcess([...root, `--user=shop:${password}`, "get", "services/shop/a"])).status === 0;
+    const leaked = passwordOf();
+    await app("delete", "shop");
+    await mustRunCli(...create, `--output=${out}`);
+    assert.equal(await works(leaked), false);
+    const second = passwordOf();
+    assert.match((await app("reissue", "shop", `--output=${out}`)).stderr, /earlier files stop working.*--yes/s);
+    assert.match((await app("revoke", "shop", "--after=1m")).stderr, /require managed certificates/);
+    await app("revoke", "shop");
+    assert.equal(await works(second), false);
+    await app("reissue", "shop", `--output=${out}`, "--yes");
+    assert.equal(await works(passwordOf()), true);
   });
 }
 
@@ -127,7 +184,7 @@ test("the SDK renews its certificate through three lifetimes, and stores each re
   const { founder } = await cluster.init();
   const path = await createApp(cluster, founder, "shop");
   const { options, warnings, check } = controlled(cluster);
-  await using client = await connect({ ...optionsOf(path), ...options });
+  await using _client = await connect({ ...optionsOf(path), ...options });
   const first = storedExpiryMs(path);
   await cluster.advance(44 * dayMs);
   await check();
@@ -152,8 +209,7 @@ test("the SDK renews its certificate through three lifetimes, and stores each re
   await cluster.advance(46 * dayMs);
   await check();
   assert.equal(storedExpiryMs(path), last);
-  assert.match(warnings.join(), /failed to renew the client certificate/);
-  await assert.rejects(client.kv.get("services/shop/a"));
+  assert.match(warnings.join(), /failed to renew the client certificate: .*is revoked/);
 });
 
 test("a short-lived client renews certificate files, and receives the extended CA", async () => {

@@ -49,6 +49,11 @@ export class SettingsTable {
   #settings: Map<string, string>;
   /** Increases with every change, so that derived caches can be invalidated. It differs between members. */
   changeCount = 0;
+  /**
+   * Called with the name of each changed setting, and with `undefined` after a snapshot. A listener runs while a command
+   * is applied, so it may only schedule work.
+   */
+  readonly listeners = new Set<(name: string | undefined) => void>();
 
   constructor(backend: Backend) {
     this.#backend = backend;
@@ -58,7 +63,7 @@ export class SettingsTable {
   /** Loads the settings after a snapshot is installed. */
   reload(): void {
     this.#settings = readSettings(this.#backend);
-    this.changeCount++;
+    this.#onChange(undefined);
   }
 
   get(name: string): string | undefined {
@@ -87,7 +92,12 @@ export class SettingsTable {
       this.#settings.set(name, value);
       this.#backend.set("meta", key, encodeCheckedRow(key, bytes));
     }
-    this.changeCount++;
+    this.#onChange(name);
     return true;
+  }
+
+  #onChange(name: string | undefined): void {
+    this.changeCount++;
+    for (const listener of this.listeners) listener(name);
   }
 }

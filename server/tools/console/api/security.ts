@@ -26,7 +26,7 @@ export const securityRoutes: readonly Route[] = [
           isValid: problem === "",
           useCount,
         })),
-        certificates: managed?.certificates.map(({ issuedMs: _, expiresMs, ...rest }) => ({
+        certificates: managed?.certificates.map(({ issuedMs: _, revocationDueMs: _due, expiresMs, ...rest }) => ({
           ...rest,
           expiresInMs: fromNow(expiresMs),
         })),

@@ -35,6 +35,7 @@ export interface CertificateView {
   /** Negative after the expiry. */
   readonly expiresInMs: number;
   readonly isRenewable: boolean;
+  readonly isRevoked: boolean;
   /** The address of the client that obtained it as a renewal; empty if an operator issued it. */
   readonly renewedBy: string;
   readonly isStored: boolean;

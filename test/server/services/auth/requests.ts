@@ -280,6 +280,7 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.Certificates/CertificateRenew",
   "/quoratepb.Certificates/CertificateRecord",
   "/quoratepb.Certificates/CertificateList",
+  "/quoratepb.Certificates/CertificateRevoke",
   "/quoratepb.Certificates/RecoverySet",
   // In test/recipes/crash-detection.test.ts.
   "/quoratepb.LeaseBinding/Bind",

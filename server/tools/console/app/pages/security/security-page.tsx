@@ -29,6 +29,7 @@ const text = texts({
     noTokens: "No join tokens",
     certificates: "Client certificates",
     noCertificates: "No client certificates are recorded",
+    revoked: "Revoked",
     id: "ID",
     description: "Description",
     uses: "Uses",
@@ -62,6 +63,7 @@ const text = texts({
     noTokens: "没有加入令牌",
     certificates: "客户端证书",
     noCertificates: "没有客户端证书记录",
+    revoked: "已吊销",
     id: "ID",
     description: "说明",
     uses: "使用次数",
@@ -157,7 +159,7 @@ function renewalOf({ isRenewable, renewedBy, isStored }: CertificateView): strin
 function Certificates({ certificates }: { readonly certificates: readonly CertificateView[] }): JSX.Element {
   const columns: readonly Column<CertificateView>[] = [
     { title: text().user, cell: ({ user }) => <bdi>{user}</bdi> },
-    { title: text().expires, cell: ({ expiresInMs }) => expiry(expiresInMs) },
+    { title: text().expires, cell: ({ expiresInMs, isRevoked }) => (isRevoked ? text().revoked : expiry(expiresInMs)) },
     { title: text().renewal, cell: renewalOf },
     { title: text().serialNumber, isMinor: true, cell: ({ serialNumber }) => <code>{serialNumber}</code> },
   ];

@@ -1,0 +1,149 @@
+// The requests that revoke client certificates: CertificateRevoke, and the deletion and creation of a user.
+import { X509Certificate } from "node:crypto";
+import { ServerError, Status } from "nice-grpc-common";
+import type { CertificateRevokeRequest } from "../../../proto/gen/quoratepb/certificate.ts";
+import { renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
+import type { Replica } from "../../core/replica/replica.ts";
+import type { Principal } from "../../core/state/auth/auth-command.ts";
+import { rootName } from "../../core/state/auth/auth-store.ts";
+import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { listCertificates, recordedKeyIdOf } from "../../pki/client-certificates.ts";
+import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
+import { credentialOf, immediately, keyIdOf, userPrefix } from "../../pki/revocation.ts";
+import { RevocationError, RevocationStore } from "../../pki/revocation-store.ts";
+import { certificateNames } from "../../transport/tls/certificate.ts";
+
+export interface RevocationOptions {
+  readonly replica: Replica;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Undefined without managed certificates. */
+  readonly pki?: { readonly dir: PkiDir } | undefined;
+}
+
+interface RevokedKey {
+  readonly user: string;
+  readonly keyId: string;
+  readonly expiresMs: number;
+  /** The lifetime of each renewal; 0 if there can be none. */
+  readonly renewalTtlMs: number;
+}
+
+const maxOverlapMs = 365 * 24 * 3600_000;
+export const maxCertificateBytes = 4096;
+
+/** Returns the user of the revoked certificates, and the end of the overlap. */
+export function revokeCertificates(
+  options: RevocationOptions,
+  request: CertificateRevokeRequest,
+  principal: Principal,
+): Promise<{ readonly user: string; readonly dueMs: number }> {
+  const { replica, clock, logger, pki } = options;
+  const { certificate, serialNumber, keptCertificate, overlapMs } = request;
+  const invalid = (cause: string) => new ServerError(Status.INVALID_ARGUMENT, `failed to revoke: ${cause}`);
+  if ([certificate, serialNumber, request.user].filter(Boolean).length !== 1)
+    throw invalid("expected one certificate, serial number or user");
+  if (keptCertificate !== "" && request.user === "") throw invalid("a certificate to keep requires a user");
+  if (overlapMs > maxOverlapMs) throw invalid("the overlap exceeds one year");
+  return explained("revoke", async () => {
+    if (pki === undefined)
+      throw new RevocationError("the cluster does not manage its certificates; use --client-crl-file");
+    await replica.readBarrier();
+    const nowMs = clock.wallMs();
+    const dueMs = overlapMs === 0n ? immediately : Math.floor(nowMs) + Number(overlapMs);
+    const store = new RevocationStore(replica, principal, nowMs);
+    let revoked: { readonly user: string; readonly keyId?: string; readonly keptKeyId?: string | undefined };
+    if (request.user === "") {
+      const { user, keyId, expiresMs, renewalTtlMs } =
+        certificate === "" ? recordedKey(replica, serialNumber) : keyOf(parseOwn(pki.dir, certificate));
+      // The holder can renew the certificate until the revocation takes effect.
+      const lastExpiryMs = Math.max(expiresMs, Math.max(nowMs, dueMs) + renewalTtlMs);
+      await store.revokeKey(keyId, { effectiveMs: dueMs, expiresMs: lastExpiryMs });
+      revoked = { user, keyId };
+    } else {
+      const { user } = request;
+      checkKnown(replica, user);
+      const kept = keptCertificate === "" ? undefined : credentialOf(parseOwn(pki.dir, keptCertificate));
+      if (keptCertificate !== "" && kept?.user !== user)
+        throw new RevocationError("the certificate to keep is for another user");
+      await store.revokeUser(user, dueMs, kept);
+      revoked = { user, keptKeyId: kept?.keyId };
+    }
+    const effective = new Date(Math.max(nowMs, dueMs)).toISOString();
+    logger.log("info", "revoked client certificates", { audit: "certificate.revoke", ...revoked, effective });
+    return { user: revoked.user, dueMs };
+  });
+}
+
+/** Revokes the certificates of a user that is about to be deleted. */
+export async function beforeUserDelete(options: RevocationOptions, user: string, principal: Principal): Promise<void> {
+  const { replica, clock, pki } = options;
+  if (pki === undefined) return;
+  await replica.readBarrier();
+  const { auth } = replica.machine;
+  const willFail = auth.user(nameOfText(user)) === undefined || (auth.isEnabled && user === rootName);
+  if (willFail) return;
+  const store = new RevocationStore(replica, principal, clock.wallMs());
+  await explained("revoke the certificates of the user", () => store.beforeUserDelete(user));
+}
+
+/** Keeps the certificates of a deleted user from working for a new user of the same name. */
+export async function beforeUserAdd(options: RevocationOptions, user: string, principal: Principal): Promise<void> {
+  const { replica, clock, pki } = options;
+  if (pki === undefined) return;
+  await replica.readBarrier();
+  if (replica.machine.auth.user(nameOfText(user)) !== undefined) return;
+  const store = new RevocationStore(replica, principal, clock.wallMs());
+  await explained("revoke the earlier certificates of that name", () => store.beforeUserAdd(user));
+}
+
+function explained<Result>(action: string, work: () => Promise<Result>): Promise<Result> {
+  return work().catch((error: unknown) => {
+    if (!(error instanceof RevocationError)) throw error;
+    throw new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${error.message}`);
+  });
+}
+
+/** A misspelled name must not look like a successful revocation. */
+function checkKnown({ machine: { auth, settings } }: Replica, user: string): void {
+  const isKnown =
+    auth.user(nameOfText(user)) !== undefined ||
+    settings.get(userPrefix + user) !== undefined ||
+    listCertificates(settings).some((record) => record.user === user);
+  if (!isKnown) throw new RevocationError("the user does not exist and has no recorded certificate");
+}
+
+function parseOwn(dir: PkiDir, pem: string): X509Certificate {
+  if (pem.length > maxCertificateBytes) throw new RevocationError("the certificate is too large");
+  let certificate: X509Certificate;
+  try {
+    certificate = new X509Certificate(pem);
+  } catch {
+    throw new RevocationError("the certificate is malformed");
+  }
+  const isOwn = dir.trusted("client").some(({ publicKey }) => certificate.verify(publicKey));
+  if (!isOwn || credentialOf(certificate) === undefined)
+    throw new RevocationError("the certificate is not a client certificate of this cluster");
+  return certificate;
+}
+
+function keyOf(certificate: X509Certificate): RevokedKey {
+  const user = certificateNames(certificate).commonName;
+  // Clients do not learn of revocations, so they would still trust a revoked server certificate.
+  if (user === "" || certificate.ca)
+    throw new RevocationError("the certificate belongs to a member or a CA; replace the CAs instead");
+  const renewalTtlMs = renewalTtlMsOf(certificate) ?? 0;
+  return { user, keyId: keyIdOf(certificate), expiresMs: expiryMsOf(certificate), renewalTtlMs };
+}
+
+function recordedKey({ machine }: Replica, serialNumber: string): RevokedKey {
+  const wanted = serialNumber.replaceAll(":", "").toUpperCase();
+  const record = listCertificates(machine.settings).find((each) => each.serialNumber === wanted);
+  const keyId = record && recordedKeyIdOf(record);
+  if (record === undefined || keyId === undefined)
+    throw new RevocationError("no key is recorded for that serial number; revoke by file or by user instead");
+  const { user, issuedMs, expiresMs, isRenewable } = record;
+  return { user, keyId, expiresMs, renewalTtlMs: isRenewable ? expiresMs - issuedMs : 0 };
+}
