@@ -1,7 +1,7 @@
 // On-disk cache of the last valid configuration, used at startup when the cluster is unavailable or its values are
 // invalid. Only values from the cluster are saved; the other sources are always available.
 
-import { readFileIfExists, writeFileAtomic } from "../../sdk/internal/atomic-file.ts";
+import { readFileIfExists, replaceFile } from "../../sdk/internal/atomic-file.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
 import type { ConfigSourceState, LiveConfigSource } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
@@ -32,7 +32,7 @@ export async function saveLastGood(path: string, sources: readonly SavedSource[]
     savedAt: new Date(systemClock.wallMs()).toISOString(),
     sources: sources.map((source) => ({ ...source, clusterId: `${source.clusterId}`, revision: `${source.revision}` })),
   };
-  await writeFileAtomic(path, `${JSON.stringify(stored, null, 2)}\n`);
+  await replaceFile(path, `${JSON.stringify(stored, null, 2)}\n`);
 }
 
 /** Reads the file. Returns `undefined` if it does not exist and throws if it is malformed. */

@@ -8,7 +8,7 @@ import { dirname } from "node:path";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
 import { filesOf, type Renewal, readTls, rememberRenewal, withRenewal } from "../connection/tls-source.ts";
 import { raceAbort } from "../internal/abort.ts";
-import { writeFileAtomic } from "../internal/atomic-file.ts";
+import { replaceFile } from "../internal/atomic-file.ts";
 import type { Clock, Timer } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
 import { renewalTtlMsOf } from "../internal/renewable-certificate.ts";
@@ -126,5 +126,5 @@ async function store(file: { readonly path: string; readonly isContext: boolean 
   const [text, { mode, uid, gid }] = await Promise.all([readFile(path, "utf8"), stat(path)]);
   const update = (_: string, value: unknown) => (typeof value === "string" ? withRenewal(value, renewal) : value);
   const updated = file.isContext ? `${JSON.stringify(JSON.parse(text), update, 2)}\n` : withRenewal(text, renewal);
-  if (updated !== text) await writeFileAtomic(path, updated, { mode: mode & 0o777, owner: { uid, gid } });
+  if (updated !== text) await replaceFile(path, updated, { mode: mode & 0o777, owner: { uid, gid } });
 }

@@ -1,9 +1,9 @@
 // Reads and writes a PKI directory: the two CAs and the certificates that a member issues to itself.
 
-import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
+import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { replaceFile } from "../../sdk/internal/atomic-file.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { systemDisk } from "../lib/system/system-disk.ts";
@@ -69,18 +69,11 @@ export const withLoopbackSources = (hosts: readonly string[]): string[] => [
   ...new Set([...hosts, ...(hosts.some(isLoopbackHost) ? ["127.0.0.1", "::1"] : [])]),
 ];
 
-/** Replaces a file atomically and durably. Only its owner can read it. */
+/** Replaces a file durably; see {@link replaceFile}. Only its owner can read it. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
   const dir = dirname(resolve(path));
   const created = mkdirSync(dir, { recursive: true, mode: 0o700 });
-  // The name is unique, because the CLI writes to the directory of a running member.
-  const temporary = `${path}.${randomBytes(4).toString("hex")}.tmp`;
-  try {
-    await writeFile(temporary, text, { flag: "wx", mode: 0o600, flush: true });
-    renameSync(temporary, path);
-  } finally {
-    rmSync(temporary, { force: true });
-  }
+  await replaceFile(path, text);
   await systemDisk.syncDir(dir);
   if (created !== undefined) await systemDisk.syncDir(dirname(dir));
 }

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { readdir, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Codec } from "../../../sdk/index.ts";
-import { readFileIfExists, writeFileAtomic } from "../../../sdk/internal/atomic-file.ts";
+import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file.ts";
 import { repeat, sleep, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import { reasonOf } from "../../errors.ts";
 import { addressesOf } from "../catalog/endpoint.ts";
@@ -120,7 +120,7 @@ export class EndpointCache<M> {
       const text = this.#text;
       this.#text = undefined;
       try {
-        await writeFileAtomic(this.path, text);
+        await replaceFile(this.path, text);
         this.#isFailing = false;
         // The list may be old, as after a pause of this process.
         await this.#setAge(this.#staleForMs());

@@ -54,7 +54,10 @@ async function run(context: CommandContext): Promise<void> {
   } catch (error) {
     await file.close();
     await rm(partPath, { force: true });
-    throw error;
+    if ((error as NodeJS.ErrnoException).code !== "EBUSY") throw error;
+    // Overwriting it in place could destroy the earlier snapshot without leaving a complete one.
+    const message = `failed to replace ${path}: it is a mount point; mount its directory instead`;
+    throw new CommandError(message, exitStatus.io, { cause: error });
   }
   await context.out.write(`Snapshot saved at ${path}\n`);
 }

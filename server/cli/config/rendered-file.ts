@@ -1,9 +1,9 @@
 // The output file of `config render`, and the command that makes a program load it.
-import { existsSync } from "node:fs";
-import { chmod, realpath, rm, stat } from "node:fs/promises";
+import { constants, existsSync } from "node:fs";
+import { access, chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { timeLimit } from "../../../recipes/internal/waiting.ts";
-import { readFileIfExists, writeFileAtomic } from "../../../sdk/internal/atomic-file.ts";
+import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
@@ -44,26 +44,34 @@ async function replaceAndReload(text: string, options: RenderedFileOptions): Pro
   // Exists from before the write until the reload has succeeded. Otherwise, after a crash between the two, the next run
   // would find the file up to date and never reload it.
   const marker = join(dirname(path), `.${basename(path)}.reload-pending`);
-  if (text === previous && (reloadCommand === "" || !existsSync(marker))) {
+  // A file that is mounted alone may be in a read-only directory. Without a marker, a reload may always be pending.
+  const canMark = previous === undefined || (await isWritable(dirname(path)));
+  if (text === previous && (reloadCommand === "" || (canMark && !existsSync(marker)))) {
     if ((owner!.mode & 0o777) !== mode) await chmod(path, mode);
     return false;
   }
-  if (reloadCommand !== "") await writeFileAtomic(marker, "");
-  await writeFileAtomic(path, text, { mode, owner });
+  if (reloadCommand !== "" && canMark) await replaceFile(marker, "");
+  await replaceFile(path, text, { mode, owner });
   if (reloadCommand === "") return true;
   const failure = await reload(options);
   if (failure === undefined) {
-    await rm(marker, { force: true });
+    if (canMark) await rm(marker, { force: true });
     return true;
   }
   if (previous !== undefined && previous !== text) {
-    await writeFileAtomic(path, previous, { mode, owner });
+    await replaceFile(path, previous, { mode, owner });
     const secondFailure = await reload(options);
-    if (secondFailure === undefined) await rm(marker, { force: true });
-    else warn(`failed to reload the previous ${options.path}: the command ${secondFailure}`);
+    if (secondFailure !== undefined) warn(`failed to reload the previous ${options.path}: the command ${secondFailure}`);
+    else if (canMark) await rm(marker, { force: true });
   }
   throw new CommandError(`failed to reload ${options.path}: the command ${failure}`);
 }
+
+const isWritable = (path: string): Promise<boolean> =>
+  access(path, constants.W_OK).then(
+    () => true,
+    () => false,
+  );
 
 /**
  * Runs the reload command and returns why it failed, if it did. Its output goes to stderr only: it may quote a secret,
