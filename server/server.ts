@@ -222,7 +222,7 @@ async function buildMember(
   const services = await openServices(context, opened);
   const api = createClientApi(context, opened, { services, audit, logLevel });
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
-  const { clientMux, ...urls } = await listenForClients(context, opened, api, connections);
+  const { clientMux, ...urls } = await listenForClients(context, opened, api, connections, credentials.pki);
   await startAndCatchUp(context, opened, fence);
   await startVersionMonitor(context, opened);
   const { replica } = core;
@@ -578,6 +578,7 @@ async function listenForClients(
   { storage, core }: OpenedMember,
   { services, clientHttp, metricsHttp, observer }: ClientApi,
   connections: ConnectionLimits,
+  pki: ManagedPki | undefined,
 ): Promise<ClientListeners> {
   const { dirs, memory } = storage;
   const { replica } = core;
@@ -613,7 +614,7 @@ async function listenForClients(
   const certificates = await certificatesOf(config.clientTls, dirs.dir, "client", allUrls, env.clock);
   const tls = await openTls(context, "client", certificates);
   const clock = callClock;
-  const onClientCertificate = describeCertificatesInUse(metrics, replica, env.clock);
+  const onClientCertificate = describeCertificatesInUse(metrics, replica, env.clock, pki);
   const certificateGuard = new RevocationGuard(replica.machine.settings, env.clock);
   parts.add(() => certificateGuard.close());
   const clientMux = new ConnectionMux({

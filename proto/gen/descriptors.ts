@@ -482,12 +482,20 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   ],
   "quoratepb.CertificateRenewRequest": [
     {"name":"certificate","jsonName":"certificate","number":1,"type":"string"},
-    {"name":"can_store","jsonName":"canStore","number":2,"type":"bool"},
+    {"name":"file_id","jsonName":"fileId","number":3,"type":"string"},
+    {"name":"source_expires_ms","jsonName":"sourceExpiresMs","number":4,"type":"uint64"},
   ],
   "quoratepb.CertificateRenewResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"certificate","jsonName":"certificate","number":2,"type":"string"},
     {"name":"ca","jsonName":"ca","number":3,"type":"string"},
+  ],
+  "quoratepb.CertificateStoredRequest": [
+    {"name":"certificate","jsonName":"certificate","number":1,"type":"string"},
+    {"name":"file_id","jsonName":"fileId","number":2,"type":"string"},
+  ],
+  "quoratepb.CertificateStoredResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
   ],
   "quoratepb.CertificateRecordRequest": [
     {"name":"user","jsonName":"user","number":1,"type":"string"},
@@ -495,6 +503,7 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"expires_ms","jsonName":"expiresMs","number":3,"type":"uint64"},
     {"name":"is_renewable","jsonName":"isRenewable","number":4,"type":"bool"},
     {"name":"key_id","jsonName":"keyId","number":5,"type":"string"},
+    {"name":"ca_ids","jsonName":"caIds","number":6,"type":"string","isRepeated":true},
   ],
   "quoratepb.CertificateRecordResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
@@ -910,6 +919,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
   "/quoratepb.LeaseBinding/Bind": {"request":"quoratepb.BindRequest","response":"quoratepb.BindResponse","requestStream":true,"responseStream":true},
   "/quoratepb.Certificates/CertificateRenew": {"request":"quoratepb.CertificateRenewRequest","response":"quoratepb.CertificateRenewResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Certificates/CertificateStored": {"request":"quoratepb.CertificateStoredRequest","response":"quoratepb.CertificateStoredResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateRecord": {"request":"quoratepb.CertificateRecordRequest","response":"quoratepb.CertificateRecordResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateList": {"request":"quoratepb.CertificateListRequest","response":"quoratepb.CertificateListResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateRevoke": {"request":"quoratepb.CertificateRevokeRequest","response":"quoratepb.CertificateRevokeResponse","requestStream":false,"responseStream":false},

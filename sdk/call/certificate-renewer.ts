@@ -1,19 +1,27 @@
 // Renews a client certificate that its cluster has marked as renewable, after half of its lifetime. The key stays the
 // same, so processes that share the files can replace them in any order.
 
-import { X509Certificate } from "node:crypto";
+import { createHash, X509Certificate } from "node:crypto";
 import { constants } from "node:fs";
-import { access, lstat, readFile, realpath, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { access, lstat, readFile, realpath, stat, statfs } from "node:fs/promises";
+import { hostname } from "node:os";
+import { dirname, resolve } from "node:path";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
-import { filesOf, type Renewal, readTls, rememberRenewal, withRenewal } from "../connection/tls-source.ts";
+import {
+  filesOf,
+  type Renewal,
+  readSource,
+  rememberRenewal,
+  renewalOf,
+  withRenewal,
+} from "../connection/tls-source.ts";
 import { raceAbort } from "../internal/abort.ts";
 import { replaceFile } from "../internal/atomic-file.ts";
 import type { Clock, Timer } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
 import { renewalTtlMsOf } from "../internal/renewable-certificate.ts";
 import type { Logger } from "../logger.ts";
-import type { TlsSource } from "../options.ts";
+import type { TlsOptions, TlsSource } from "../options.ts";
 import { method } from "./methods.ts";
 import type { UnaryInvoker } from "./unary-invoker.ts";
 
@@ -28,6 +36,9 @@ export interface CertificateRenewerOptions {
 
 // Repeating a renewal does no harm.
 const renewMethod = method(CertificatesDefinition, CertificatesDefinition.methods.certificateRenew, "read");
+const storedMethod = method(CertificatesDefinition, CertificatesDefinition.methods.certificateStored, "read");
+/** The `statfs` type of Linux's overlayfs, which holds the writable layer of a container. */
+const overlayFileSystem = 0x794c7630;
 /** The files may be replaced, and timers are paused while the machine is suspended. */
 const maxCheckIntervalMs = 3_600_000;
 
@@ -37,6 +48,8 @@ export class CertificateRenewer {
   #timer: Timer | undefined;
   #running: Promise<void> | undefined;
   #lastWarning = "";
+  /** The certificate that a restart would use, as far as the cluster knows. */
+  #durable: X509Certificate | undefined;
 
   constructor(options: CertificateRenewerOptions) {
     this.#options = options;
@@ -62,13 +75,16 @@ export class CertificateRenewer {
     const { clock, random, source } = this.#options;
     let intervalMs = maxCheckIntervalMs;
     try {
-      const tls = await readTls(source);
-      const current = tls?.cert === undefined ? undefined : new X509Certificate(Buffer.from(tls.cert));
+      const stored = certificateOf(await readSource(source));
+      const inMemory = renewalOf(source)?.cert;
+      const current = inMemory !== undefined && isRenewalOf(inMemory, stored) ? inMemory : stored;
       const ttlMs = current && renewalTtlMsOf(current);
       if (current !== undefined && ttlMs !== undefined) {
         // A failed renewal is retried at least ten times before the certificate expires.
         intervalMs = Math.min(intervalMs, ttlMs / 24);
-        if (Date.parse(current.validTo) - clock.wallMs() <= ttlMs / 2) await this.#renew(current);
+        if (this.#durable?.publicKey.equals(current.publicKey) !== true) this.#durable = stored;
+        if (expiryMsOf(current) - clock.wallMs() <= ttlMs / 2) await this.#renew(current);
+        if (await this.#store()) await this.#reportStored();
       }
     } catch (error) {
       if (!this.#closed.signal.aborted)
@@ -82,21 +98,49 @@ export class CertificateRenewer {
 
   async #renew(current: X509Certificate): Promise<void> {
     const { source, invoker, logger } = this.#options;
-    const files = await filesOf(source);
-    const canStore = files.cert !== undefined && (await replaceable(files.cert.path).then(Boolean, () => false));
-    const request = { certificate: current.toString(), canStore };
+    const request = {
+      certificate: current.toString(),
+      fileId: await fileIdOf(source),
+      sourceExpiresMs: BigInt(expiryMsOf(this.#durable ?? current)),
+    };
     const response = await invoker.unary(renewMethod, request, { signal: this.#closed.signal });
     const renewal = { cert: new X509Certificate(response.certificate), ca: new X509Certificate(response.ca) };
     rememberRenewal(source, renewal);
     logger?.info({ expires: renewal.cert.validTo }, "renewed the client certificate");
+  }
+
+  /** Writes the renewal to the files if they lack it, also after an earlier failure. Returns whether that has succeeded. */
+  async #store(): Promise<boolean> {
+    const { source } = this.#options;
+    const renewal = renewalOf(source);
+    if (renewal === undefined || !isRenewalOf(renewal.cert, this.#durable)) return true;
     try {
-      if (files.cert === undefined) throw new Error("it is not from a file");
-      for (const file of [files.cert, files.ca]) if (file !== undefined) await store(file, renewal);
+      const { cert, ca } = await filesOf(source);
+      if (cert === undefined) throw new Error("it is not from a file");
+      await store(cert, renewal);
+      if ((await statfs(cert.path)).type === overlayFileSystem)
+        throw new Error(`${cert.path} is not on a volume, so a new container starts with the original`);
+      if (ca === undefined) return true;
+      await store(ca, renewal).catch((error: unknown) =>
+        this.#warn(`failed to store the extended CA certificate: ${causeOf(error)}; replace ${ca.path}`),
+      );
+      return true;
     } catch (error) {
       this.#warn(
         `failed to store the renewed client certificate: ${causeOf(error)}; replace it before this process restarts`,
       );
+      return false;
     }
+  }
+
+  /** Tells the cluster of a renewal that it finds in the file, whichever process has stored it. */
+  async #reportStored(): Promise<void> {
+    const { source, invoker } = this.#options;
+    const stored = certificateOf(await readSource(source));
+    if (stored === undefined || !isRenewalOf(stored, this.#durable)) return;
+    const request = { certificate: stored.toString(), fileId: await fileIdOf(source) };
+    await invoker.unary(storedMethod, request, { signal: this.#closed.signal });
+    this.#durable = stored;
   }
 
   #warn(text: string): void {
@@ -109,22 +153,44 @@ export class CertificateRenewer {
 
 const causeOf = (error: unknown): string => (error as Error).message.replace("failed to renew the certificate: ", "");
 
-/** Returns the real path of a file. @throws Error if this process must not or cannot replace it. */
-async function replaceable(link: string): Promise<string> {
-  const path = await realpath(link);
-  await Promise.all([path, dirname(path)].map((each) => access(each, constants.W_OK)));
-  // The owner of any part of the path could replace that part with a link, and so redirect a write by root.
-  for (let part = path; process.geteuid?.() === 0 && part !== dirname(part); part = dirname(part)) {
-    if ((await lstat(part)).uid !== 0) throw new Error(`this process is root, and ${part} belongs to another user`);
+const certificateOf = (tls: TlsOptions | undefined): X509Certificate | undefined =>
+  tls?.cert === undefined ? undefined : new X509Certificate(Buffer.from(tls.cert));
+
+const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
+
+const isRenewalOf = (next: X509Certificate, old: X509Certificate | undefined): boolean =>
+  old !== undefined && next.publicKey.equals(old.publicKey) && expiryMsOf(next) > expiryMsOf(old);
+
+/** Lets the cluster tell the copies of a certificate apart. Empty if it is not from a file. */
+async function fileIdOf(source: TlsSource): Promise<string> {
+  const { cert } = await filesOf(source);
+  if (cert === undefined) return "";
+  return createHash("sha256")
+    .update(`${hostname()}:${resolve(cert.path)}`)
+    .digest("hex")
+    .slice(0, 16);
+}
+
+/** @throws Error if this process must not or cannot replace the file at a real path. */
+async function checkReplaceable(path: string): Promise<void> {
+  await access(path, constants.W_OK);
+  // The owner of a directory could replace its entry with a link, and so redirect a write by root.
+  for (let dir = dirname(path); process.geteuid?.() === 0 && dir !== dirname(dir); dir = dirname(dir)) {
+    if ((await lstat(dir)).uid !== 0) throw new Error(`this process is root, and ${dir} belongs to another user`);
   }
-  return path;
 }
 
 /** Replaces the older copies of the renewed certificates in a PEM file or a context file, and keeps everything else. */
 async function store(file: { readonly path: string; readonly isContext: boolean }, renewal: Renewal): Promise<void> {
-  const path = await replaceable(file.path);
-  const [text, { mode, uid, gid }] = await Promise.all([readFile(path, "utf8"), stat(path)]);
-  const update = (_: string, value: unknown) => (typeof value === "string" ? withRenewal(value, renewal) : value);
-  const updated = file.isContext ? `${JSON.stringify(JSON.parse(text), update, 2)}\n` : withRenewal(text, renewal);
-  if (updated !== text) await replaceFile(path, updated, { mode: mode & 0o777, owner: { uid, gid } });
+  const path = await realpath(file.path);
+  const text = await readFile(path, "utf8");
+  const format = (change: (pem: string) => string): string => {
+    const update = (_: string, value: unknown) => (typeof value === "string" ? change(value) : value);
+    return `${file.isContext ? JSON.stringify(JSON.parse(text), update, 2) : change(text).trimEnd()}\n`;
+  };
+  const updated = format((pem) => withRenewal(pem, renewal));
+  if (updated === format((pem) => pem)) return;
+  await checkReplaceable(path);
+  const { mode, uid, gid } = await stat(path);
+  await replaceFile(path, updated, { mode: mode & 0o777, owner: { uid, gid }, isShared: true });
 }

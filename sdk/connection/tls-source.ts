@@ -35,6 +35,7 @@ const contexts = sharedState(
   () => new WeakMap<TlsSource, { readonly path: string; reread(): TlsOptions | undefined }>(),
 );
 
+export const renewalOf = (source: TlsSource): Renewal | undefined => renewals.get(source);
 export const rememberRenewal = (source: TlsSource, renewal: Renewal): void => void renewals.set(source, renewal);
 
 /** Notes that `tls` is from the context file at `path`. `reread` returns its current settings, or `undefined` to keep `tls`. */
@@ -75,7 +76,8 @@ export async function readTls(source: TlsSource | undefined): Promise<TlsOptions
   return { ...tls, cert: update(tls.cert), ...(tls.ca && { ca: [tls.ca].flat().map(update) }) };
 }
 
-async function readSource(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
+/** Like {@link readTls}, but without the renewal that this process has in memory. */
+export async function readSource(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
   const given = typeof source === "function" ? await source() : source && (contexts.get(source)?.reread() ?? source);
   if (given === undefined) return undefined;
   const { caFile, certFile, keyFile, ...options } = given;

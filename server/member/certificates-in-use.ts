@@ -1,64 +1,136 @@
-// Exports the client certificates of open connections that expire soon. Such a client works until it reconnects, so
-// nothing else shows that it is about to be locked out.
+// Exports the client certificates that expire soon or depend on a replaced CA. Such a client works until it reconnects or
+// restarts, so nothing else shows that it is about to be locked out.
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
+import { nameOfText } from "../core/state/auth/user-role-codec.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
-import { storedExpiryMsOf } from "../pki/client-certificates.ts";
-import { expiryMsOf, localUnit } from "../pki/pki-dir.ts";
-import { keyIdOf } from "../pki/revocation.ts";
-import { dayMs } from "../transport/tls/x509-library.ts";
+import { missingForNewCa, type RotationState } from "../pki/ca-rotation.ts";
+import { caIdOf, listCertificates, recordRevokedFromMs } from "../pki/client-certificates.ts";
+import type { ManagedPki } from "../pki/managed-pki.ts";
+import { type NeededCertificate, NeededCertificates, noticeMsOf, type Sighting } from "../pki/needed-certificates.ts";
+import { expiryMsOf, leafTtlMs, localUnit } from "../pki/pki-dir.ts";
+import { credentialOf, keyIdOf, revokedFromMs } from "../pki/revocation.ts";
 
-interface Use {
-  readonly user: string;
-  readonly address: string;
-  readonly expiresMs: number;
-  /** How long before its expiry the certificate is reported. */
-  readonly noticeMs: number;
-  /** Undefined unless the certificate is renewable. */
-  readonly keyId: string | undefined;
-}
-
-const maxNoticeMs = 30 * dayMs;
 const maxSeries = 100;
+const maxClosedSightings = 1000;
 /** Certificates that members issue to themselves. Their holders read the renewed files for each connection. */
 const ownUnits = new RegExp(`^O=Quorate\\nOU=(server|${localUnit})(\\n|$)`);
 
+type Tracked = { -readonly [Field in keyof Sighting]: Sighting[Field] };
+
+/** The certificates of the open connections, and of the latest closed one of each client. */
+class Sightings {
+  /** By address and fingerprint. */
+  readonly #open = new Map<string, Tracked>();
+  /** By address and user, oldest first. */
+  readonly #closed = new Map<string, Tracked>();
+
+  list(): Sighting[] {
+    return [...this.#open.values(), ...this.#closed.values()];
+  }
+
+  add(socket: Socket, certificate: X509Certificate, user: string, address: string, nowMs: number): void {
+    const [key, client] = [`${address} ${certificate.fingerprint256}`, `${address} ${user}`];
+    const closed = this.#closed.get(client);
+    this.#closed.delete(client);
+    const expiresMs = expiryMsOf(certificate);
+    const isOwn = ownUnits.test(certificate.subject);
+    // A member renews these much earlier, so one that expires soon is a copy.
+    if (socket.destroyed || (isOwn && expiresMs - nowMs > noticeMsOf(leafTtlMs))) return;
+    const known = this.#open.get(key) ?? (closed?.certificate.raw.equals(certificate.raw) ? closed : undefined);
+    const sighting = known ?? {
+      user,
+      address,
+      certificate,
+      expiresMs,
+      keyId: keyIdOf(certificate),
+      ttlMs: isOwn ? leafTtlMs : (renewalTtlMsOf(certificate) ?? expiresMs - Date.parse(certificate.validFrom)),
+      firstMs: nowMs,
+      lastMs: nowMs,
+      openConnections: 0,
+    };
+    sighting.lastMs = nowMs;
+    sighting.openConnections += 1;
+    this.#open.set(key, sighting);
+    socket.once("close", () => this.#onClose(sighting, key, client));
+  }
+
+  #onClose(sighting: Tracked, key: string, client: string): void {
+    sighting.openConnections -= 1;
+    if (sighting.openConnections > 0) return;
+    this.#open.delete(key);
+    // The cluster would not learn that the certificate of another PKI has been replaced.
+    if (!sighting.certificate.subject.startsWith("O=Quorate\n")) return;
+    this.#closed.set(client, sighting);
+    if (this.#closed.size > maxClosedSightings) this.#closed.delete(this.#closed.keys().next().value!);
+  }
+}
+
 /** Returns the function that the client listener calls for each connection with a certificate. */
-export function describeCertificatesInUse(metrics: PrometheusMetrics, replica: Replica, clock: Clock) {
-  const uses = new Set<Use>();
+export function describeCertificatesInUse(
+  metrics: PrometheusMetrics,
+  replica: Replica,
+  clock: Clock,
+  pki: ManagedPki | undefined,
+) {
+  const sightings = new Sightings();
   metrics.beforeScrape(() => {
-    const nowMs = clock.wallMs();
-    const due = new Map<string, Use>();
-    for (const use of uses) {
-      if (use.expiresMs - nowMs > use.noticeMs) continue;
-      const { user, address, keyId } = use;
-      // A renewal does not replace the connection.
-      const expiresMs = Math.max(
-        use.expiresMs,
-        (keyId && storedExpiryMsOf(replica.machine.settings, keyId, address)) || 0,
-      );
-      const key = `${address} ${user}`;
-      if (expiresMs - nowMs <= use.noticeMs && expiresMs < (due.get(key)?.expiresMs ?? Infinity))
-        due.set(key, { ...use, expiresMs });
-    }
-    const soonest = [...due.values()].sort((a, b) => a.expiresMs - b.expiresMs).slice(0, maxSeries);
+    const { settings, auth } = replica.machine;
+    // An operator who has revoked a certificate, even with an overlap, needs no reminder of it.
+    const records = listCertificates(settings).filter(
+      (record) =>
+        auth.user(nameOfText(record.user)) !== undefined && recordRevokedFromMs(settings, record) === Infinity,
+    );
+    const seen = sightings
+      .list()
+      .filter(({ certificate }) => revokedFromMs(settings, credentialOf(certificate)) === Infinity);
+    const needed = new NeededCertificates(records, seen, clock.wallMs());
+    const all = needed.list().sort((a, b) => a.expiresMs - b.expiresMs);
+    const expiring = firstOfEach(
+      all.filter(({ isExpiring }) => isExpiring),
+      ({ user, address }) => `${address} ${user}`,
+    );
     metrics.replaceGauges(
       "quorate_client_certificate_expiry_timestamp_seconds",
-      soonest.map(({ user, address, expiresMs }) => [{ user, address }, expiresMs / 1000]),
+      expiring.map(({ user, address, expiresMs }) => [{ user, address }, expiresMs / 1000]),
     );
+    metrics.replaceGauges(
+      "quorate_client_original_certificate_expiry_timestamp_seconds",
+      firstOfEach(needed.expiringOriginals(), ({ user }) => user).map(({ user, expiresMs }) => [
+        { user },
+        expiresMs / 1000,
+      ]),
+    );
+    const rotation = pki?.rotationState();
+    if (rotation !== undefined) describeRotation(metrics, rotation, all);
   });
-  return (socket: Socket, certificate: X509Certificate, user: string, address: string): void => {
-    if (ownUnits.test(certificate.subject) || socket.destroyed) return;
-    const expiresMs = expiryMsOf(certificate);
-    // The SDK renews after half of the lifetime, and other issuers usually after two thirds.
-    const renewalTtlMs = renewalTtlMsOf(certificate);
-    const keyId = renewalTtlMs === undefined ? undefined : keyIdOf(certificate);
-    const ttlMs = renewalTtlMs ?? expiresMs - Date.parse(certificate.validFrom);
-    const use = { user, address, keyId, expiresMs, noticeMs: Math.min(maxNoticeMs, ttlMs / 4) };
-    uses.add(use);
-    socket.once("close", () => uses.delete(use));
-  };
+  return (socket: Socket, certificate: X509Certificate, user: string, address: string): void =>
+    sightings.add(socket, certificate, user, address, clock.wallMs());
+}
+
+function describeRotation(
+  metrics: PrometheusMetrics,
+  rotation: RotationState,
+  all: readonly NeededCertificate[],
+): void {
+  metrics.replaceGauges("quorate_ca_rotation_step", [[{ ca: caIdOf(rotation.newestCa), step: rotation.step }, 1]]);
+  const missingOf = missingForNewCa(rotation);
+  const dependents = all.flatMap((needed) => {
+    const missing = missingOf(needed);
+    return missing === undefined ? [] : [{ user: needed.user, address: needed.address, missing }];
+  });
+  metrics.replaceGauges(
+    "quorate_client_on_old_ca",
+    firstOfEach(dependents, (labels) => JSON.stringify(labels)).map((labels) => [labels, 1]),
+  );
+}
+
+/** Returns the first item with each key, and at most `maxSeries`. */
+function firstOfEach<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
+  const first = new Map<string, T>();
+  for (const item of items) if (first.size < maxSeries && !first.has(keyOf(item))) first.set(keyOf(item), item);
+  return [...first.values()];
 }

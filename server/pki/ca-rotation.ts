@@ -1,6 +1,9 @@
 // Replaces the CAs of a PKI directory in three steps. Each step must be complete on all members before the next begins
 // on any, so that every member trusts the certificates of all others at all times.
+import type { X509Certificate } from "node:crypto";
 import { keyPem } from "../transport/tls/x509-library.ts";
+import { caIdOf } from "./client-certificates.ts";
+import type { NeededCertificate } from "./needed-certificates.ts";
 import { caHashOf, isNotYetValid, type PkiDir, writePrivateFile } from "./pki-dir.ts";
 import { caKeyFileOf, caNames, leafNames } from "./pki-paths.ts";
 import { extendAuthority } from "./x509.ts";
@@ -51,4 +54,40 @@ export async function rotateAuthorities(
     if (step === "sign") await writePrivateFile(caKeyFileOf(dir.path, ca), keyPem(key));
     if (step === "finish") await dir.writeTrusted(ca, [isUsable ? trusted : certificate]);
   }
+}
+
+export interface RotationState {
+  /** The last step that has taken effect. It stays `finish` until the member has restarted. */
+  readonly step: RotationStep | "none";
+  /** The client CA that the rotation leads to, or the only one. */
+  readonly newestCa: X509Certificate;
+}
+
+/**
+ * @param isRotating Whether the member trusts, or since its start has trusted, another CA than the signing one.
+ * @throws Error if the directory has no usable CAs.
+ */
+export function rotationStateOf(dir: PkiDir, isRotating: boolean): RotationState {
+  const signing = caHashOf(dir.authority("client").certificate);
+  const trusted = dir.trusted("client");
+  const newestCa = trusted.at(-1)!;
+  if (!isRotating) return { step: "none", newestCa: dir.authority("client").certificate };
+  if (trusted.every((certificate) => caHashOf(certificate) === signing)) return { step: "finish", newestCa };
+  const isSigning =
+    caHashOf(newestCa) === signing && dir.isSignedByCurrentCa("peer") && dir.isSignedByCurrentCa("server");
+  return { step: isSigning ? "sign" : "trust", newestCa };
+}
+
+/**
+ * Returns a function that tells what a client lacks: `trust` in the new CA, which it needs from the step `sign` on, or only
+ * a `certificate` from it, which it needs from the step `finish` on.
+ */
+export function missingForNewCa({ step, newestCa }: RotationState) {
+  const newId = caIdOf(newestCa);
+  return ({ caIds, sample }: NeededCertificate): "trust" | "certificate" | undefined => {
+    if (caIds !== undefined) return caIds[0] === newId ? undefined : caIds.includes(newId) ? "certificate" : "trust";
+    if (sample !== undefined) return sample.checkIssued(newestCa) ? undefined : "trust";
+    // An earlier build recorded it, and so before any rotation that is in progress.
+    return step === "none" ? undefined : "trust";
+  };
 }

@@ -5,8 +5,8 @@ import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
-import { expiryMsOf } from "./pki-dir.ts";
-import { revokedFromMs } from "./revocation.ts";
+import { caHashOf, expiryMsOf } from "./pki-dir.ts";
+import { parseSetting, revokedFromMs } from "./revocation.ts";
 import { propose } from "./token-store.ts";
 import { type Authority, firstIssuedMsOf, signLeaf } from "./x509.ts";
 
@@ -18,8 +18,23 @@ export interface CertificateRecord {
   readonly isRenewable: boolean;
   /** The `keyIdOf` of a certificate that an operator issued. */
   readonly keyId?: string | undefined;
-  /** Set for a renewal: the client's address, its `keyIdOf`, and whether it keeps the certificate across a restart. */
-  readonly renewal?: { readonly address: string; readonly keyId: string; readonly isStored: boolean };
+  /** The {@link caIdOf} of the CAs that the client's files trust, starting with the issuer. Earlier builds omitted it. */
+  readonly caIds?: readonly string[] | undefined;
+  readonly renewal?: Renewal;
+}
+
+export interface Renewal {
+  readonly address: string;
+  /** See `keyIdOf`. */
+  readonly keyId: string;
+  /** Identifies the client's host and file. Undefined if the certificate is not from a file. */
+  readonly fileId?: string | undefined;
+  /** The expiry of the certificate that the client had started with, or had stored last. */
+  readonly sourceExpiresMs?: number | undefined;
+  /** Whether the client has reported that its file contains the renewal. */
+  readonly isStored: boolean;
+  /** Whether an earlier renewal of that certificate was stored and then lost; see {@link hasLostRenewal}. */
+  readonly wasLost?: boolean | undefined;
 }
 
 type Settings = Pick<SettingsTable, "get" | "list">;
@@ -31,6 +46,10 @@ const maxRecords = 2000;
 const maxRenewalsPerUser = 200;
 const expiredRetentionMs = 7 * 24 * 3600_000;
 const maxPrunedRecords = 16;
+/** A process may have read a shared file just before another one stored its renewal. */
+const maxSharedFileGapMs = 60_000;
+/** Allows for a daily job on several hosts. */
+const maxCopiesGapMs = 36 * 3600_000;
 
 /** Undefined for a certificate that was issued before keys were recorded. */
 export const recordedKeyIdOf = ({ keyId, renewal }: CertificateRecord): string | undefined => keyId ?? renewal?.keyId;
@@ -43,10 +62,19 @@ export const recordRevokedFromMs = (settings: Settings, record: CertificateRecor
     firstIssuedMs: firstIssuedMsOf(record.serialNumber),
   });
 
-/** Only the latest renewal of a key at an address is kept. */
-const renewalSetting = (keyId: string, address: string): string => `${prefix}renewed/${address}/${keyId}`;
+/** Identifies a CA in a record. */
+export const caIdOf = (certificate: X509Certificate): string => caHashOf(certificate).slice(0, 16);
+
+/** Whether a restart of the client would use a renewal. */
+export const survivesRestart = ({ isStored, wasLost }: Renewal): boolean => isStored && wasLost !== true;
+
+type RenewalPlace = Pick<Renewal, "address" | "keyId" | "fileId">;
+
+/** Only the latest renewal of a key in one file is kept. */
+const renewalSetting = ({ address, keyId, fileId }: RenewalPlace): string =>
+  `${prefix}renewed/${address}/${keyId}${fileId === undefined ? "" : `/${fileId}`}`;
 const settingOf = ({ serialNumber, renewal }: CertificateRecord): string =>
-  renewal === undefined ? `${prefix}issued/${serialNumber}` : renewalSetting(renewal.keyId, renewal.address);
+  renewal === undefined ? `${prefix}issued/${serialNumber}` : renewalSetting(renewal);
 
 /** Returns the records, soonest expiry first. */
 export const listCertificates = (settings: Settings): CertificateRecord[] =>
@@ -55,11 +83,20 @@ export const listCertificates = (settings: Settings): CertificateRecord[] =>
     .map(([, value]): CertificateRecord => JSON.parse(value))
     .sort((a, b) => a.expiresMs - b.expiresMs);
 
-/** Returns the expiry of the certificate that a client would use after a restart, if it has stored a renewal. */
-export function storedExpiryMsOf(settings: Settings, keyId: string, address: string): number | undefined {
-  const record: CertificateRecord | undefined =
-    JSON.parse(settings.get(renewalSetting(keyId, address)) ?? "null") ?? undefined;
-  return record?.renewal?.isStored === true ? record.expiresMs : undefined;
+export const findRenewal = (settings: Settings, place: RenewalPlace): CertificateRecord | undefined =>
+  parseSetting<CertificateRecord>(settings.get(renewalSetting(place)));
+
+/**
+ * Whether a client has started from a certificate whose renewal was stored long before, as when each deploy copies the
+ * original file. Processes that share a file, or that each keep a copy, also renew one certificate, but at about the same time.
+ */
+export function hasLostRenewal(settings: Settings, next: Renewal, ttlMs: number, nowMs: number): boolean {
+  return listCertificates(settings).some(({ renewal, issuedMs }) => {
+    if (renewal?.keyId !== next.keyId || renewal.sourceExpiresMs !== next.sourceExpiresMs) return false;
+    const maxGapMs = renewal.fileId === next.fileId ? maxSharedFileGapMs : maxCopiesGapMs;
+    // The SDK checks its certificate at least 24 times per lifetime.
+    return renewal.wasLost === true || (renewal.isStored && nowMs - issuedMs > Math.min(maxGapMs, ttlMs / 12));
+  });
 }
 
 /** Selects the records to delete before `record` is added. A full table loses renewals first. */
@@ -89,16 +126,12 @@ export async function recordCertificate(
   await propose(replica, { kind: "setting", name: settingOf(record), value: JSON.stringify(record) }, principal);
 }
 
-/**
- * Returns a certificate with the same key, user and lifetime, or the reason for refusing one. The request needs no proof
- * of the key, because the result is of use only to the key's holder.
- */
-export async function renewCertificate(
+/** Returns a renewable certificate of `user` with its lifetime, or the reason why `pem` is none. */
+export function parseRenewable(
   authority: Authority,
   pem: string,
   user: string,
-  nowMs: number,
-): Promise<X509Certificate | string> {
+): { readonly current: X509Certificate; readonly ttlMs: number } | string {
   let current: X509Certificate;
   try {
     current = new X509Certificate(pem);
@@ -108,7 +141,19 @@ export async function renewCertificate(
   if (!current.verify(authority.certificate.publicKey)) return "the cluster's CA has not signed it";
   if (certificateNames(current).commonName !== user) return "it is for another user than the connection's certificate";
   const ttlMs = renewalTtlMsOf(current);
-  if (ttlMs === undefined) return "it is not renewable";
+  return ttlMs === undefined ? "it is not renewable" : { current, ttlMs };
+}
+
+/**
+ * Returns a certificate with the same key, user and lifetime, or the reason for refusing one. The request needs no proof
+ * of the key, because the result is of use only to the key's holder.
+ */
+export async function renewCertificate(
+  authority: Authority,
+  current: X509Certificate,
+  { user, ttlMs }: { readonly user: string; readonly ttlMs: number },
+  nowMs: number,
+): Promise<X509Certificate | string> {
   if (expiryMsOf(current) <= nowMs) return "it has expired";
   // The SDK asks after half of the lifetime. The margin is for its clock.
   if (expiryMsOf(current) - nowMs > (ttlMs * 2) / 3)

@@ -13,6 +13,7 @@ import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
+import { type RotationState, rotationStateOf } from "./ca-rotation.ts";
 import { type EnrollmentOptions, enroll, fetchCaKeys, isCaHeldElsewhere } from "./enrollment-client.ts";
 import { enrollmentProtocol } from "./enrollment-protocol.ts";
 import { EnrollmentServer } from "./enrollment-server.ts";
@@ -125,6 +126,15 @@ export class ManagedPki {
     const isRotating = this.#trustedHashes() !== hash || this.#trustedAtStart !== hash;
     return { hash, key, isRotating };
   };
+
+  /** Returns undefined while the CA files are unusable, which the renewal of the member's certificates reports. */
+  rotationState(): RotationState | undefined {
+    try {
+      return rotationStateOf(this.#dir, this.tokenAuthority().isRotating);
+    } catch {
+      return undefined;
+    }
+  }
 
   #trustedHashes(): string {
     return [...new Set(this.#dir.trusted("peer").map(caHashOf))].join();

@@ -25,7 +25,7 @@ export interface Issued {
   readonly expires: string;
 }
 
-const leafTtlMs = 90 * dayMs;
+export const leafTtlMs = 90 * dayMs;
 /** Leaves two months to notice and fix a failing renewal. */
 const leafRenewalMs = 60 * dayMs;
 /** A CA is extended this long before it expires: two client certificate lifetimes, so clients get it in time. */
@@ -172,8 +172,11 @@ export class PkiDir {
       const { certificate: current, key } = authority;
       if (expiryMsOf(current) - nowMs > caRenewalMs && !isNotYetValid(current, nowMs)) continue;
       const extended = await extendAuthority(authority, nowMs);
-      const others = this.trusted(ca).filter((certificate) => !certificate.checkPrivateKey(key));
-      await this.writeTrusted(ca, [extended, ...others]);
+      // The order stays, because the last CA is the new one during a rotation.
+      await this.writeTrusted(
+        ca,
+        this.trusted(ca).map((certificate) => (certificate.checkPrivateKey(key) ? extended : certificate)),
+      );
       renewed.set(ca, extended);
     }
     return renewed;

@@ -18,8 +18,10 @@ export const protobufFileName = "quoratepb/certificate.proto";
 export interface CertificateRenewRequest {
   /** The current certificate, in PEM. */
   certificate: string;
-  /** Whether the client can replace its file, and so keeps the renewal across a restart. */
-  canStore: boolean;
+  /** 16 hexadecimal digits that identify the client's host and file. Empty if the certificate is not from a file. */
+  fileId: string;
+  /** The expiry of the certificate that a restart would use, as Unix time in milliseconds. 0 means that of `certificate`. */
+  sourceExpiresMs: bigint;
 }
 
 export interface CertificateRenewResponse {
@@ -32,6 +34,17 @@ export interface CertificateRenewResponse {
   ca: string;
 }
 
+export interface CertificateStoredRequest {
+  /** The renewal, in PEM. */
+  certificate: string;
+  /** As in CertificateRenewRequest. */
+  fileId: string;
+}
+
+export interface CertificateStoredResponse {
+  header: ResponseHeader | undefined;
+}
+
 export interface CertificateRecordRequest {
   user: string;
   /** Hexadecimal. */
@@ -41,6 +54,8 @@ export interface CertificateRecordRequest {
   isRenewable: boolean;
   /** Identifies the key, which renewals keep. See server/pki/revocation.ts. */
   keyId: string;
+  /** The CAs that the client's files trust, starting with the issuer. See server/pki/client-certificates.ts. */
+  caIds: string[];
 }
 
 export interface CertificateRecordResponse {
@@ -109,7 +124,7 @@ export interface RecoverySetResponse {
 }
 
 function createBaseCertificateRenewRequest(): CertificateRenewRequest {
-  return { certificate: "", canStore: false };
+  return { certificate: "", fileId: "", sourceExpiresMs: 0n };
 }
 
 export const CertificateRenewRequest: MessageFns<CertificateRenewRequest> = {
@@ -117,8 +132,14 @@ export const CertificateRenewRequest: MessageFns<CertificateRenewRequest> = {
     if (message.certificate !== "") {
       writer.uint32(10).string(message.certificate);
     }
-    if (message.canStore !== false) {
-      writer.uint32(16).bool(message.canStore);
+    if (message.fileId !== "") {
+      writer.uint32(26).string(message.fileId);
+    }
+    if (message.sourceExpiresMs !== 0n) {
+      if (BigInt.asUintN(64, message.sourceExpiresMs) !== message.sourceExpiresMs) {
+        throw new globalThis.Error("value provided for field message.sourceExpiresMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.sourceExpiresMs);
     }
     return writer;
   },
@@ -144,12 +165,20 @@ export const CertificateRenewRequest: MessageFns<CertificateRenewRequest> = {
             message.certificate = reader.string();
             continue;
           }
-          case 2: {
-            if (tag !== 16) {
+          case 3: {
+            if (tag !== 26) {
               break;
             }
 
-            message.canStore = reader.bool();
+            message.fileId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.sourceExpiresMs = reader.uint64() as bigint;
             continue;
           }
         }
@@ -170,7 +199,10 @@ export const CertificateRenewRequest: MessageFns<CertificateRenewRequest> = {
   fromPartial(object: DeepPartial<CertificateRenewRequest>): CertificateRenewRequest {
     const message = createBaseCertificateRenewRequest();
     message.certificate = object.certificate ?? "";
-    message.canStore = object.canStore ?? false;
+    message.fileId = object.fileId ?? "";
+    message.sourceExpiresMs = (object.sourceExpiresMs !== undefined && object.sourceExpiresMs !== null)
+      ? BigInt(object.sourceExpiresMs)
+      : 0n;
     return message;
   },
 };
@@ -256,8 +288,132 @@ export const CertificateRenewResponse: MessageFns<CertificateRenewResponse> = {
   },
 };
 
+function createBaseCertificateStoredRequest(): CertificateStoredRequest {
+  return { certificate: "", fileId: "" };
+}
+
+export const CertificateStoredRequest: MessageFns<CertificateStoredRequest> = {
+  encode(message: CertificateStoredRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.certificate !== "") {
+      writer.uint32(10).string(message.certificate);
+    }
+    if (message.fileId !== "") {
+      writer.uint32(18).string(message.fileId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateStoredRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateStoredRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.fileId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateStoredRequest>): CertificateStoredRequest {
+    return CertificateStoredRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateStoredRequest>): CertificateStoredRequest {
+    const message = createBaseCertificateStoredRequest();
+    message.certificate = object.certificate ?? "";
+    message.fileId = object.fileId ?? "";
+    return message;
+  },
+};
+
+function createBaseCertificateStoredResponse(): CertificateStoredResponse {
+  return { header: undefined };
+}
+
+export const CertificateStoredResponse: MessageFns<CertificateStoredResponse> = {
+  encode(message: CertificateStoredResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateStoredResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateStoredResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateStoredResponse>): CertificateStoredResponse {
+    return CertificateStoredResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateStoredResponse>): CertificateStoredResponse {
+    const message = createBaseCertificateStoredResponse();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    return message;
+  },
+};
+
 function createBaseCertificateRecordRequest(): CertificateRecordRequest {
-  return { user: "", serialNumber: "", expiresMs: 0n, isRenewable: false, keyId: "" };
+  return { user: "", serialNumber: "", expiresMs: 0n, isRenewable: false, keyId: "", caIds: [] };
 }
 
 export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
@@ -279,6 +435,9 @@ export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
     }
     if (message.keyId !== "") {
       writer.uint32(42).string(message.keyId);
+    }
+    for (const v of message.caIds) {
+      writer.uint32(50).string(v!);
     }
     return writer;
   },
@@ -336,6 +495,14 @@ export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
             message.keyId = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.caIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -358,6 +525,7 @@ export const CertificateRecordRequest: MessageFns<CertificateRecordRequest> = {
     message.expiresMs = (object.expiresMs !== undefined && object.expiresMs !== null) ? BigInt(object.expiresMs) : 0n;
     message.isRenewable = object.isRenewable ?? false;
     message.keyId = object.keyId ?? "";
+    message.caIds = object.caIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -1072,6 +1240,15 @@ export const CertificatesDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Reports that a renewal is in the client's file, so that a restart would use it. It has the same requirements. */
+    certificateStored: {
+      name: "CertificateStored",
+      requestType: CertificateStoredRequest as typeof CertificateStoredRequest,
+      requestStream: false,
+      responseType: CertificateStoredResponse as typeof CertificateStoredResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Records a certificate that was issued from a PKI directory. Requires the root role, like the methods below. */
     certificateRecord: {
       name: "CertificateRecord",
@@ -1116,6 +1293,11 @@ export interface CertificatesServiceImplementation<CallContextExt = {}> {
     request: CertificateRenewRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CertificateRenewResponse>>;
+  /** Reports that a renewal is in the client's file, so that a restart would use it. It has the same requirements. */
+  certificateStored(
+    request: CertificateStoredRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<CertificateStoredResponse>>;
   /** Records a certificate that was issued from a PKI directory. Requires the root role, like the methods below. */
   certificateRecord(
     request: CertificateRecordRequest,
@@ -1143,6 +1325,11 @@ export interface CertificatesClient<CallOptionsExt = {}> {
     request: DeepPartial<CertificateRenewRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<CertificateRenewResponse>;
+  /** Reports that a renewal is in the client's file, so that a restart would use it. It has the same requirements. */
+  certificateStored(
+    request: DeepPartial<CertificateStoredRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<CertificateStoredResponse>;
   /** Records a certificate that was issued from a PKI directory. Requires the root role, like the methods below. */
   certificateRecord(
     request: DeepPartial<CertificateRecordRequest>,

@@ -61,7 +61,8 @@ async function replaceAndReload(text: string, options: RenderedFileOptions): Pro
   if (previous !== undefined && previous !== text) {
     await replaceFile(path, previous, { mode, owner });
     const secondFailure = await reload(options);
-    if (secondFailure !== undefined) warn(`failed to reload the previous ${options.path}: the command ${secondFailure}`);
+    if (secondFailure !== undefined)
+      warn(`failed to reload the previous ${options.path}: the command ${secondFailure}`);
     else if (canMark) await rm(marker, { force: true });
   }
   throw new CommandError(`failed to reload ${options.path}: the command ${failure}`);

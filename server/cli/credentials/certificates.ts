@@ -4,6 +4,7 @@ import { statSync } from "node:fs";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { renewableUnit } from "../../../sdk/internal/renewable-certificate.ts";
+import { caIdOf } from "../../pki/client-certificates.ts";
 import { expiryMsOf, isNotYetValid, PkiDir } from "../../pki/pki-dir.ts";
 import { sealCas } from "../../pki/recovery.ts";
 import { keyIdOf } from "../../pki/revocation.ts";
@@ -81,7 +82,8 @@ export async function issueCertificate(
   const { serialNumber } = certificate;
   if (client !== undefined && known !== undefined) {
     const expiresMs = BigInt(expiryMsOf(certificate));
-    const record = { user, serialNumber, expiresMs, isRenewable, keyId: keyIdOf(certificate) };
+    const caIds = [...new Set([authority.certificate, ...dir.trusted("client")].map(caIdOf))];
+    const record = { user, serialNumber, expiresMs, isRenewable, keyId: keyIdOf(certificate), caIds };
     await client.raw.call(certificateRecord, record, context.callOptions).catch(warn);
   }
   return {

@@ -297,8 +297,23 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   quorate_client_certificate_expiry_timestamp_seconds: {
     kind: "gauge",
-    help: "Unix time at which the certificate of a connected client expires. Exported only in the last quarter of its lifetime, for at most 30 days and 100 clients.",
+    help: "Unix time at which the certificate expires that a client would use after a restart. The address is empty if no client is known. Exported only in the last quarter of its lifetime, for at most 30 days and 100 clients.",
     labels: ["user", "address"],
+  },
+  quorate_client_original_certificate_expiry_timestamp_seconds: {
+    kind: "gauge",
+    help: "Unix time at which a certificate expires whose clients have stored renewals, and with it every copy of the original file. Exported for the same period.",
+    labels: ["user"],
+  },
+  quorate_ca_rotation_step: {
+    kind: "gauge",
+    help: "1 for the last step of a CA rotation on this member: trust, sign, finish (until it restarts) or none. The label ca identifies its newest CA. Exported only with managed certificates.",
+    labels: ["ca", "step"],
+  },
+  quorate_client_on_old_ca: {
+    kind: "gauge",
+    help: "1 for each client, at most 100, that lacks trust in the newest CA or a certificate from it. The address is empty if no client is known.",
+    labels: ["user", "address", "missing"],
   },
   quorate_snapshot_has_cas: {
     kind: "gauge",

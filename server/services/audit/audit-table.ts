@@ -39,6 +39,7 @@ const auditTable: { readonly [P in RpcPath]: AuditCategory } = {
   "/quoratepb.JoinTokens/TokenRevoke": "admin",
 
   "/quoratepb.Certificates/CertificateRenew": "admin",
+  "/quoratepb.Certificates/CertificateStored": "admin",
   "/quoratepb.Certificates/CertificateRecord": "admin",
   "/quoratepb.Certificates/CertificateList": "read",
   "/quoratepb.Certificates/CertificateRevoke": "admin",

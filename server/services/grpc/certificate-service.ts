@@ -1,15 +1,9 @@
 // The Certificates service: renews, records and revokes client certificates, and stores the encrypted CAs for snapshots.
 
 import { ServerError, Status } from "nice-grpc-common";
-import {
-  type CertificateInfo,
-  type CertificateRenewRequest,
-  CertificatesDefinition,
-} from "../../../proto/gen/quoratepb/certificate.ts";
+import { type CertificateInfo, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
-import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { recoverySetting } from "../../core/state/cluster/settings-table.ts";
-import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import {
@@ -17,16 +11,17 @@ import {
   listCertificates,
   recordCertificate,
   recordRevokedFromMs,
-  renewCertificate,
+  survivesRestart,
 } from "../../pki/client-certificates.ts";
 import type { TokenAuthority } from "../../pki/join-token.ts";
-import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
+import type { PkiDir } from "../../pki/pki-dir.ts";
 import { recoveryKeyIdOf } from "../../pki/recovery.ts";
-import { credentialOf, keyIdOf, minIssuedMsOf, revokedFromMs } from "../../pki/revocation.ts";
+import { minIssuedMsOf } from "../../pki/revocation.ts";
 import { propose } from "../../pki/token-store.ts";
-import { addressOf } from "../../transport/call-context.ts";
+import { addressOf, type CallContext } from "../../transport/call-context.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
-import { maxCertificateBytes, revokeCertificates } from "./certificate-revocation.ts";
+import { type Renewer, recordStored, renew } from "./certificate-renewal.ts";
+import { revokeCertificates } from "./certificate-revocation.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
 export interface CertificateServiceOptions extends ServiceOptions {
@@ -37,59 +32,50 @@ export interface CertificateServiceOptions extends ServiceOptions {
 }
 
 const path = (method: string): string => `/${CertificatesDefinition.fullName}/${method}`;
+const maxCaIds = 16;
 const unmanaged = "the cluster does not manage its certificates";
 
 export function createCertificateService(options: CertificateServiceOptions): BoundService {
-  const { replica, header, interceptor, clock, logger, pki } = options;
+  const { replica, header, interceptor, clock, pki } = options;
   const refusal = (action: string, cause: string) =>
     new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${cause}`);
 
   /** One renewal per user is in flight, which limits the work that a client can cause. */
   const renewing = new Set<string>();
 
-  async function renew({ certificate: pem, canStore }: CertificateRenewRequest, user: string, address: string) {
-    const refuse = (cause: string) => refusal("renew the certificate", cause);
-    if (pki === undefined) throw refuse(unmanaged);
-    if (pem.length > maxCertificateBytes) throw refuse("it is too large");
-    // A partitioned member must not renew for a user that was deleted.
-    await replica.readBarrier();
-    if (replica.machine.auth.user(byteStringFrom(Buffer.from(user))) === undefined)
-      throw refuse("its user does not exist");
-    // A thief of the old CA keys can connect as any user until the rotation is complete.
-    if (pki.tokenAuthority().isRotating) throw refuse("the CAs are being replaced");
-    const [authority, issuedMs] = [pki.dir.authority("client"), clock.wallMs()];
-    const renewed = await renewCertificate(authority, pem, user, issuedMs);
-    if (typeof renewed === "string") throw refuse(renewed);
-    // The request may name another certificate than the connection's.
-    if (revokedFromMs(replica.machine.settings, credentialOf(renewed)) <= issuedMs) throw refuse("it is revoked");
-    const [{ serialNumber }, expiresMs] = [renewed, expiryMsOf(renewed)];
-    const renewal = { address, keyId: keyIdOf(renewed), isStored: canStore };
-    await recordCertificate(
-      replica,
-      { user, serialNumber, issuedMs, expiresMs, isRenewable: true, renewal },
-      systemUser,
-    );
-    const fields = { user, serialNumber, expires: new Date(expiresMs).toISOString(), address, isStored: canStore };
-    logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
-    return { header: header.fields(0), certificate: renewed.toString(), ca: authority.certificate.toString() };
+  async function asRenewer<T>({ connection, peer }: CallContext, work: (renewer: Renewer) => Promise<T>): Promise<T> {
+    const user = connection.clientCertificate?.commonName ?? "";
+    if (renewing.has(user)) throw new ReplicaError("too-many-requests");
+    renewing.add(user);
+    return work({ user, address: addressOf(peer) }).finally(() => renewing.delete(user));
   }
 
   return bindService(CertificatesDefinition, {
-    certificateRenew: interceptor.unary(path("CertificateRenew"), async (request, { connection, peer }) => {
-      const user = connection.clientCertificate?.commonName ?? "";
-      if (renewing.has(user)) throw new ReplicaError("too-many-requests");
-      renewing.add(user);
-      return renew(request, user, addressOf(peer)).finally(() => renewing.delete(user));
+    certificateRenew: interceptor.unary(path("CertificateRenew"), async (request, context) => {
+      const renewal = await asRenewer(context, (renewer) => renew(options, request, renewer));
+      return { header: header.fields(0), ...renewal };
+    }),
+    certificateStored: interceptor.unary(path("CertificateStored"), async (request, context) => {
+      await asRenewer(context, (renewer) => recordStored(options, request, renewer));
+      return { header: header.fields(0) };
     }),
     certificateRecord: interceptor.unary(path("CertificateRecord"), async (request, _context, caller) => {
       const { user, serialNumber, expiresMs, isRenewable } = request;
       const keyId = request.keyId || undefined;
       const isKeyIdValid = keyId === undefined || /^[0-9a-f]{32}$/.test(keyId);
-      if (!isKeyIdValid || !/^[0-9A-F]{1,40}$/.test(serialNumber) || user.length > 128 || expiresMs > 2n ** 48n) {
+      const areCaIdsValid = request.caIds.length <= maxCaIds && request.caIds.every((id: string) => /^[0-9a-f]{16}$/.test(id));
+      if (
+        !isKeyIdValid ||
+        !areCaIdsValid ||
+        !/^[0-9A-F]{1,40}$/.test(serialNumber) ||
+        user.length > 128 ||
+        expiresMs > 2n ** 48n
+      ) {
         throw new ServerError(Status.INVALID_ARGUMENT, "failed to record the certificate: a field is out of range");
       }
       const record = { user, serialNumber, issuedMs: clock.wallMs(), expiresMs: Number(expiresMs), isRenewable, keyId };
-      await recordCertificate(replica, record, caller.principal);
+      const caIds = request.caIds.length === 0 ? undefined : request.caIds;
+      await recordCertificate(replica, { ...record, caIds }, caller.principal);
       return { header: header.fields(0) };
     }),
     certificateList: interceptor.unary(path("CertificateList"), async ({ user = "" }, _context, caller) => {
@@ -130,7 +116,7 @@ function infoOf(record: CertificateRecord, revokedMs: number, nowMs: number): Ce
     expiresMs: BigInt(expiresMs),
     isRenewable,
     renewedBy: renewal?.address ?? "",
-    isStored: renewal?.isStored ?? false,
+    isStored: renewal !== undefined && survivesRestart(renewal),
     isRevoked,
     revocationDueMs: isRevoked || !Number.isFinite(revokedMs) ? 0n : BigInt(revokedMs),
   };

@@ -4,6 +4,7 @@ import type { Client } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { readTls } from "../../../sdk/internal.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
+import { checkCaRotation } from "./doctor/ca-rotation.ts";
 import { checkCertificates, checkRecoveryKey } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
@@ -47,6 +48,7 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkDescriptors,
   checkAddresses,
   checkCertificates,
+  checkCaRotation,
 ];
 
 /** Findings that a member's start or stop also causes briefly. They are reported only if a second sample agrees. */

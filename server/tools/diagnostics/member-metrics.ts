@@ -49,12 +49,18 @@ export interface MemberMetrics {
   readonly isDiskFull: boolean;
   /** The earliest expiry in each TLS file. `use` is `client`, `peer`, `peer-client`, `client-ca` or `peer-ca`. */
   readonly certificates: readonly { readonly use: string; readonly endsAtMs: number }[];
-  /** The certificates of connected clients that expire soon. */
+  /** The certificates that clients need and that expire soon. `address` is empty if no client is known. */
   readonly clientCertificates: readonly {
     readonly user: string;
     readonly address: string;
     readonly endsAtMs: number;
   }[];
+  /** The certificates that expire soon, but whose clients have stored renewals. */
+  readonly originalCertificates: readonly { readonly user: string; readonly endsAtMs: number }[];
+  /** The member's last step of a CA rotation, or `none`, and its newest CA. `undefined` without managed certificates. */
+  readonly caRotation: { readonly step: string; readonly ca: string } | undefined;
+  /** `missing` is `trust` or `certificate`. */
+  readonly clientsOnOldCa: readonly { readonly user: string; readonly address: string; readonly missing: string }[];
   /** Whether the member manages its certificates, but snapshots do not contain the CAs. */
   readonly lacksRecoveryKey: boolean;
   /** `undefined` if the member has no backup location. */
@@ -158,20 +164,39 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
       return freeBytes === undefined || !totalBytes ? [] : [{ freeBytes, totalBytes }];
     }),
     isDiskFull: first("quorate_disk_full") === 1,
-    certificates: (samples.get("quorate_certificate_expiry_timestamp_seconds") ?? [])
-      .filter(({ value }) => value > 0)
-      .map(({ labels, value }) => ({ use: labelOf(labels, "use") ?? "", endsAtMs: value * 1000 })),
-    clientCertificates: (samples.get("quorate_client_certificate_expiry_timestamp_seconds") ?? []).map(
-      ({ labels, value }) => ({
-        user: labelOf(labels, "user") ?? "",
-        address: labelOf(labels, "address") ?? "",
-        endsAtMs: value * 1000,
-      }),
-    ),
+    ...certificatesOf(samples),
     lacksRecoveryKey: first("quorate_snapshot_has_cas") === 0,
     backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles } : undefined,
     prefixQuotas: prefixQuotasOf(samples),
     rejectedPrefixes: [...byPrefix(samples, "rejections_total").keys()],
+  };
+}
+
+function certificatesOf(samples: Samples) {
+  const seriesOf = (name: string) =>
+    (samples.get(name) ?? []).map(({ labels, value }) => ({
+      label: (label: string): string => labelOf(labels, label) ?? "",
+      value,
+    }));
+  const [rotation] = seriesOf("quorate_ca_rotation_step");
+  return {
+    certificates: seriesOf("quorate_certificate_expiry_timestamp_seconds")
+      .filter(({ value }) => value > 0)
+      .map(({ label, value }) => ({ use: label("use"), endsAtMs: value * 1000 })),
+    clientCertificates: seriesOf("quorate_client_certificate_expiry_timestamp_seconds").map(({ label, value }) => ({
+      user: label("user"),
+      address: label("address"),
+      endsAtMs: value * 1000,
+    })),
+    originalCertificates: seriesOf("quorate_client_original_certificate_expiry_timestamp_seconds").map(
+      ({ label, value }) => ({ user: label("user"), endsAtMs: value * 1000 }),
+    ),
+    caRotation: rotation && { step: rotation.label("step"), ca: rotation.label("ca") },
+    clientsOnOldCa: seriesOf("quorate_client_on_old_ca").map(({ label }) => ({
+      user: label("user"),
+      address: label("address"),
+      missing: label("missing"),
+    })),
   };
 }
 

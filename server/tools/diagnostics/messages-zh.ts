@@ -226,8 +226,20 @@ export const messagesZh = {
   "certificate.untrusted": "本机不信任 {url} 的证书：{reason}。请用 --cacert 指定集群的 CA 证书。",
   "certificate.name": "{url} 的证书与其主机名不匹配，它适用于：{names}。请使用其中一个名称，或重新签发证书。",
   "certificate.client":
-    "位于 {address} 的客户端 {user} 所用证书的有效期只到 {date}，此后它将无法重新连接。请为它换发证书；若已换发，重启它即可消除此项。",
+    "位于 {address} 的客户端 {user} 所持证书的有效期只到 {date}，此后它将无法启动。该证书没有续期，或者重启会丢失续期结果，例如文件只读或每次部署时被复制。请为它换发证书；若已换发，重启它或吊销旧证书即可消除此项。",
+  "certificate.issued":
+    "签发给 {user} 的证书有效期只到 {date}，且没有客户端为它续期。请替换它；若已不再使用，请吊销它。",
+  "certificate.original":
+    "签发给 {user} 的文件有效期只到 {date}。其客户端已保存续期后的证书，因此只有在部署原始文件的副本时才需要替换原始文件。",
   "certificate.own": "客户端证书将于 {date} 过期，还剩 {leftSeconds}。请签发新证书。",
   "certificate.ownExpired": "客户端证书已于 {date} 过期。请签发新证书。",
   "certificate.good": "证书正常。最早过期的是 {url} 的证书，日期为 {date}。",
+
+  "rotation.unfinished":
+    "CA 轮换尚未完成，因此成员无法加入，客户端证书也不会续期。下一步是 quorate cert rotate-ca {step}，它尚未在 {members} 上生效。",
+  "rotation.restart": "CA 轮换尚未完成，因为使用旧证书的连接可能仍然存在。请逐个重启 {members}。",
+  "rotation.trust": "客户端 {client} 的文件不信任新的 CA。请在 sign 步骤之前为它换发文件。",
+  "rotation.certificate": "客户端 {client} 的证书由旧 CA 签发。请在 sign 步骤之后、finish 步骤之前为它换发证书。",
+  "rotation.lockedOut":
+    "客户端 {client} 的文件依赖已被替换的 CA，因此无法再次连接。请为它换发文件；若已不再使用，请吊销其证书。",
 } as const satisfies { readonly [code in Code]: string };

@@ -254,10 +254,24 @@ export const texts = {
   "certificate.name":
     "The certificate at {url} does not match its hostname; it is valid for {names}. Use one of these names, or reissue it.",
   "certificate.client":
-    "The client {user} at {address} is connected with a certificate that is valid only until {date}, and cannot reconnect after that. Give it a new one. If you have, restart it to clear this finding.",
+    "The client {user} at {address} has a certificate that is valid only until {date}, and cannot start after that. It is not renewed, or a restart loses the renewal, as with a read-only or copied file. Give it a new one. If you have, restart it or revoke the old one to clear this finding.",
+  "certificate.issued":
+    "The certificate that was issued to {user} is valid only until {date}, and no client has renewed it. Replace it, or revoke it if it is no longer used.",
+  "certificate.original":
+    "The file that was issued to {user} is valid only until {date}. Its clients have stored renewals, so this matters only if you deploy copies of the original file; then replace that.",
   "certificate.own": "The client certificate expires on {date}, in {leftSeconds}. Issue a new one.",
   "certificate.ownExpired": "The client certificate expired on {date}. Issue a new one.",
   "certificate.good": "All certificates are valid. The first to expire is at {url}, on {date}.",
+
+  "rotation.unfinished":
+    "The replacement of the CAs is unfinished, so no member can join and no client certificate is renewed. The next step is quorate cert rotate-ca {step}, which has not taken effect on {members}.",
+  "rotation.restart":
+    "The replacement of the CAs is unfinished, because connections with old certificates may still be open. Restart {members}, one at a time.",
+  "rotation.trust": "The files of the client {client} do not trust the new CA. Give it new ones before the step sign.",
+  "rotation.certificate":
+    "The client {client} has a certificate from the old CA. Give it a new one after the step sign and before the step finish.",
+  "rotation.lockedOut":
+    "The files of the client {client} depend on a CA that was replaced, so it cannot connect again. Give it new ones, or revoke its certificate if it is no longer used.",
 } as const;
 
 export type Code = keyof typeof texts;

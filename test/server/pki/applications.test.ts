@@ -1,10 +1,14 @@
 // `quorate app create`, and the renewal of the certificate that it issues.
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { X509Certificate } from "node:crypto";
-import { chownSync, cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import fs, { chownSync, cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
-import { test } from "node:test";
+import { mock, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { Counter, Mutex, Registry } from "../../../recipes/index.ts";
 import { method } from "../../../sdk/call/methods.ts";
@@ -12,17 +16,35 @@ import { type ClientOptions, type Clock, clientOptionsFromEnv, connect } from ".
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { readTls } from "../../../sdk/internal.ts";
 import { certificateList } from "../../../server/tools/diagnostics/credentials.ts";
+import type { Finding } from "../../../server/tools/diagnostics/finding.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node } from "./managed-cluster.ts";
+import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node, untilPresented } from "./managed-cluster.ts";
 
 const { methods } = CertificatesDefinition;
 const renew = method(CertificatesDefinition, methods.certificateRenew, "write");
 const inUse = (user: string): string =>
   `quorate_client_certificate_expiry_timestamp_seconds{user="${user}",address="127.0.0.1"}`;
+
+/** The SDK takes a file on overlayfs for a temporary one, and the tests may run in a container themselves. */
+const fileSystem = { type: 0 };
+mock.method(fs.promises, "statfs", async () => fileSystem);
+syncBuiltinESMExports();
+
+/** Returns the findings of doctor whose code starts with `prefix`. */
+async function findingsOf(node: Node, prefix: string): Promise<string[]> {
+  const { stdout } = await runInProcess([`--pki-dir=${node.pki.path}`, "doctor", "-w", "json"]);
+  const findings: Finding[] = JSON.parse(stdout.toString()).findings;
+  return findings
+    .filter(({ code }) => code.startsWith(prefix))
+    .map(({ level, code, values }) =>
+      [level, code, values["client"] ?? values["user"], values["step"]].join(" ").trim(),
+    )
+    .sort();
+}
 
 const optionsOf = (path: string): ClientOptions => clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: path });
 const expiryMsOf = (pem: string | Uint8Array | undefined): number =>
@@ -252,8 +274,145 @@ test("a renewal that cannot be stored is used, and doctor names the client", asy
   assert(storedExpiryMs(second) > storedExpiryMs(path) + 69 * dayMs);
   assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
   const { stdout } = await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor", "-w", "simple"]);
-  assert.match(stdout.toString(), /The client "shop" at 127\.0\.0\.1 is connected with a certificate/);
+  assert.match(stdout.toString(), /The client "shop" at 127\.0\.0\.1 has a certificate/);
   assert.doesNotMatch(stdout.toString(), /All certificates are valid|client "root"/);
+});
+
+test("files that are mounted alone are renewed and rendered, and survive a full disk", {
+  skip: process.geteuid?.() !== 0 && "requires root",
+}, async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const path = await createApp(cluster, founder, "shop");
+  // As with Compose, the file belongs to a user of the host, and the container runs as root.
+  chownSync(path, 65_534, 65_534);
+  const before = storedExpiryMs(path);
+  await cluster.advance(46 * dayMs);
+  const script = `set -e
+    mkdir app etc disk; touch app/context.json app/full etc/rendered; echo old > rendered
+    mount -t tmpfs -o size=16k none disk; printf kept > disk/full
+    mount --bind etc etc; mount -o remount,bind,ro etc
+    mount --bind shop.json app/context.json; mount --bind rendered etc/rendered; mount --bind disk/full app/full
+    "$@" app/context.json etc/rendered app/full ${46 * dayMs}; cat disk/full`;
+  const client = fileURLToPath(import.meta.resolve("./mounted-client.js"));
+  const args = ["--mount", "sh", "-c", script, "sh", process.execPath, client];
+  const { stdout } = await promisify(execFile)("unshare", args, { cwd: cluster.dir });
+  assert(storedExpiryMs(path) > before + 45 * dayMs);
+  assert.equal(readFileSync(join(cluster.dir, "rendered"), "utf8"), "new");
+  assert.match(stdout, /^failed to write app\/full: ENOSPC.*\nkept$/);
+  assert.equal(await mustRunCli(`--context=${path}`, "put", "services/shop/a", "1"), "OK\n");
+});
+
+test("doctor and the metric name each certificate that a restart would need, until it is replaced", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const run = async (options: ClientOptions) =>
+    (await connect({ ...options, ...controlled(cluster).options })).close({ timeout: "1m" });
+  const deploy = (original: string, name: string): Promise<void> => {
+    cpSync(original, join(cluster.dir, name));
+    return run(optionsOf(join(cluster.dir, name)));
+  };
+  const create = (name: string) => createApp(cluster, founder, name);
+  const [healthy, copied, image, secret] = [
+    await create("healthy"),
+    await create("copied"),
+    await create("image"),
+    await create("secret"),
+  ];
+  await create("idle");
+  await create("deleted");
+  await asRoot(founder, "app", "delete", "deleted");
+  const rootCopy = join(cluster.dir, "root.pem");
+  cpSync(join(founder.pki.path, "root.pem"), rootCopy);
+
+  await cluster.advance(46 * dayMs);
+  await deploy(healthy, "host-a.json");
+  await deploy(copied, "deployed.json");
+  fileSystem.type = 0x794c7630;
+  await deploy(image, "in-container.json");
+  fileSystem.type = 0;
+  const fromSecret = { endpoints: founder.clientUrl, tls: JSON.parse(readFileSync(secret, "utf8")).tls };
+  await run(fromSecret);
+  await cluster.advance(3600_000);
+  await deploy(healthy, "host-b.json");
+  await deploy(copied, "deployed.json");
+  assert.deepEqual(await findingsOf(founder, "certificate."), ["good certificate.good"]);
+
+  await cluster.advance(24 * dayMs);
+  // This connection has the renewal, which is only in memory.
+  const running = await connect({ ...fromSecret, ...controlled(cluster).options });
+  const { ca } = fromSecret.tls;
+  await using _admin = await connect({
+    endpoints: founder.clientUrl,
+    tls: { ca, certFile: rootCopy, keyFile: rootCopy },
+  });
+  assert.deepEqual(await findingsOf(founder, "certificate."), [
+    'note certificate.original "healthy"',
+    'warning certificate.client "copied"',
+    'warning certificate.client "image"',
+    'warning certificate.client "root"',
+    'warning certificate.client "secret"',
+    'warning certificate.issued "idle"',
+  ]);
+  assert.equal(await metricOf(founder.metricsUrl, inUse("secret")), storedExpiryMs(secret) / 1000);
+
+  await running.close();
+  await cluster.advance(1000);
+  await asRoot(founder, "cert", "issue", "secret", `--output=${cluster.dir}/next`);
+  await asRoot(founder, "cert", "revoke", copied);
+  for (const user of ["secret", "copied"])
+    await waitFor(`${user} is cleared`, async () => Number.isNaN(await metricOf(founder.metricsUrl, inUse(user))));
+});
+
+test("doctor follows a CA rotation, and names the members and clients on the old CA", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder, token } = await cluster.init();
+  const second = await cluster.join(founder, token);
+  const issue = async (user: string) => {
+    const files = JSON.parse(await asRoot(founder, "cert", "issue", user, `--output=${cluster.dir}/${user}`));
+    return { endpoints: second.clientUrl, tls: { caFile: files.cacert, certFile: files.cert, keyFile: files.key } };
+  };
+  for (const user of ["web", "cron"]) await asRoot(founder, "user", "add", user, "--no-password");
+  await issue("cron");
+  const web = await connect(await issue("web"));
+  const next = `${cluster.dir}/next`;
+  await mustRunCli("cert", "create-ca", next);
+  const rotate = async (step: string, ...nodes: Node[]): Promise<void> => {
+    for (const node of nodes) await asRoot(node, "cert", "rotate-ca", step, next);
+    await cluster.advance(1000);
+  };
+  const findings = () => findingsOf(founder, "rotation.");
+  assert.deepEqual(await findings(), []);
+
+  await rotate("trust", second);
+  assert.deepEqual(await findings(), [
+    'warning rotation.trust "cron"',
+    'warning rotation.trust "web" (127.0.0.1)',
+    "warning rotation.unfinished  trust",
+  ]);
+  await rotate("trust", founder);
+  await web.close();
+  await issue("web");
+  await waitFor("the connection has closed", async () => (await findings()).length === 3);
+  assert.deepEqual(await findings(), [
+    'note rotation.certificate "web"',
+    'warning rotation.trust "cron"',
+    "warning rotation.unfinished  sign",
+  ]);
+  await rotate("sign", founder, second);
+  const { publicKey } = founder.pki.authority("client").certificate;
+  await untilPresented([founder, second], (leaf, side) => side === "peer" || leaf.verify(publicKey));
+  assert.deepEqual(await findings(), [
+    'problem rotation.lockedOut "cron"',
+    'warning rotation.certificate "web"',
+    "warning rotation.unfinished  finish",
+  ]);
+  await issue("web");
+  await issue("cron");
+  await rotate("finish", founder, second);
+  await cluster.stop(second);
+  await cluster.start(second);
+  assert.deepEqual(await findings(), ["warning rotation.restart  restart"]);
 });
 
 test("root stores no renewal under a directory of another user", {
@@ -302,7 +461,7 @@ test("a member renews only a current, renewable certificate of the caller, and n
       "utf8",
     );
   await using client = await connect(optionsOf(path));
-  const attempt = (certificate: string) => client.raw.call(renew, { certificate, canStore: false });
+  const attempt = (certificate: string) => client.raw.call(renew, { certificate, fileId: "", sourceExpiresMs: 0n });
 
   const short = await issue("--renewable", "--ttl=1h");
   await assert.rejects(attempt(short), { message: /less than a third/ });

@@ -21,6 +21,20 @@ const fileFlags: { readonly [use: string]: string } = {
 export const checkRecoveryKey = ({ report }: CheckContext): readonly Finding[] =>
   report.members.some(({ metrics }) => metrics?.lacksRecoveryKey) ? [finding("warning", "backup.noCas", {})] : [];
 
+/**
+ * Merges the clients that the members report. A member to which a client has not connected reports it without an address.
+ *
+ * @param keyOf Identifies a client's certificate, apart from the address.
+ */
+export function distinctClients<T extends { readonly address: string }>(
+  clients: readonly T[],
+  keyOf: (client: T) => string,
+): T[] {
+  const located = new Set(clients.filter(({ address }) => address !== "").map(keyOf));
+  const kept = clients.filter((client) => client.address !== "" || !located.has(keyOf(client)));
+  return [...new Map(kept.map((client) => [`${client.address} ${keyOf(client)}`, client])).values()];
+}
+
 export function checkCertificates(context: CheckContext): readonly Finding[] {
   const { report, certificates, skipsVerification, ownCertificateEndsAtMs } = context;
   const addresses = [...report.deadEndpoints, ...report.members.flatMap((member) => member.addresses)];
@@ -64,16 +78,15 @@ export function checkCertificates(context: CheckContext): readonly Finding[] {
       if (expiry !== undefined) findings.push(finding(expiry.level, "certificate.file", values));
     }
   }
-  // A client may be connected to several members.
   const clients = report.members.flatMap(({ metrics }) => metrics?.clientCertificates ?? []);
-  for (const { user, address, endsAtMs } of new Map(
-    clients.map((one) => [`${one.address} ${one.user}`, one]),
-  ).values()) {
+  for (const { user, address, endsAtMs } of distinctClients(clients, (one) => `${one.user} ${one.endsAtMs}`)) {
     const level = expiryOf(endsAtMs)?.level ?? "warning";
-    findings.push(
-      finding(level, "certificate.client", { user: JSON.stringify(user), address, date: dateOf(endsAtMs) }),
-    );
+    const values = { user: JSON.stringify(user), address, date: dateOf(endsAtMs) };
+    findings.push(finding(level, address === "" ? "certificate.issued" : "certificate.client", values));
   }
+  const originals = report.members.flatMap(({ metrics }) => metrics?.originalCertificates ?? []);
+  for (const [user, endsAtMs] of new Map(originals.map(({ user, endsAtMs }) => [user, endsAtMs])))
+    findings.push(finding("note", "certificate.original", { user: JSON.stringify(user), date: dateOf(endsAtMs) }));
   const own =
     ownCertificateEndsAtMs === undefined ? undefined : expiryOf(ownCertificateEndsAtMs, clusterTimeMs(report));
   if (own?.isOver) findings.push(finding("problem", "certificate.ownExpired", own.values));

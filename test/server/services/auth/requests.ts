@@ -278,6 +278,7 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.JoinTokens/TokenRevoke",
   // In test/server/pki/applications.test.ts.
   "/quoratepb.Certificates/CertificateRenew",
+  "/quoratepb.Certificates/CertificateStored",
   "/quoratepb.Certificates/CertificateRecord",
   "/quoratepb.Certificates/CertificateList",
   "/quoratepb.Certificates/CertificateRevoke",

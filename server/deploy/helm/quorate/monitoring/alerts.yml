@@ -213,7 +213,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of the client {{ $labels.user }} at {{ $labels.address }} expires within 14 days, or has expired."
+          summary: "The certificate that the client {{ $labels.user }}{{ with $labels.address }} at {{ . }}{{ end }} needs for a restart expires within 14 days, or has expired."
           runbook_url: docs/operations/runbooks.md#quorateclientcertificateexpiring
 
       - alert: QuorateAuditLogFailing

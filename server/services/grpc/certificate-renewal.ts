@@ -1,0 +1,101 @@
+// The requests with which a client renews its certificate: CertificateRenew and CertificateStored.
+import type { X509Certificate } from "node:crypto";
+import { ServerError, Status } from "nice-grpc-common";
+import type { CertificateRenewRequest, CertificateStoredRequest } from "../../../proto/gen/quoratepb/certificate.ts";
+import { systemUser } from "../../core/state/auth/auth-command.ts";
+import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
+import {
+  caIdOf,
+  findRenewal,
+  hasLostRenewal,
+  parseRenewable,
+  type Renewal,
+  recordCertificate,
+  renewCertificate,
+} from "../../pki/client-certificates.ts";
+import { expiryMsOf } from "../../pki/pki-dir.ts";
+import { credentialOf, keyIdOf, revokedFromMs } from "../../pki/revocation.ts";
+import type { Authority } from "../../pki/x509.ts";
+import { maxCertificateBytes } from "./certificate-revocation.ts";
+import type { CertificateServiceOptions } from "./certificate-service.ts";
+
+/** The user of the connection's certificate, and the client's address. */
+export interface Renewer {
+  readonly user: string;
+  readonly address: string;
+}
+
+const refusal = (action: string, cause: string): ServerError =>
+  new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${cause}`);
+
+/** Checks that the caller may renew the certificate in the request. */
+async function verify(
+  { replica, pki, clock }: CertificateServiceOptions,
+  { certificate: pem, fileId }: CertificateStoredRequest,
+  { user, address }: Renewer,
+  action: string,
+) {
+  if (pki === undefined) throw refusal(action, "the cluster does not manage its certificates");
+  if (pem.length > maxCertificateBytes) throw refusal(action, "it is too large");
+  if (!/^([0-9a-f]{16})?$/.test(fileId)) throw refusal(action, "the file ID is malformed");
+  // A partitioned member must not renew for a user that was deleted.
+  await replica.readBarrier();
+  if (replica.machine.auth.user(nameOfText(user)) === undefined) throw refusal(action, "its user does not exist");
+  // A thief of the old CA keys can connect as any user until the rotation is complete.
+  if (pki.tokenAuthority().isRotating) throw refusal(action, "the CAs are being replaced");
+  const authority = pki.dir.authority("client");
+  const parsed = parseRenewable(authority, pem, user);
+  if (typeof parsed === "string") throw refusal(action, parsed);
+  // The request may name another certificate than the connection's.
+  if (revokedFromMs(replica.machine.settings, credentialOf(parsed.current)) <= clock.wallMs())
+    throw refusal(action, "it is revoked");
+  return { ...parsed, authority, place: { address, keyId: keyIdOf(parsed.current), fileId: fileId || undefined } };
+}
+
+const recordOf = (user: string, certificate: X509Certificate, authority: Authority, renewal: Renewal) => ({
+  user,
+  serialNumber: certificate.serialNumber,
+  expiresMs: expiryMsOf(certificate),
+  isRenewable: true,
+  caIds: [caIdOf(authority.certificate)],
+  renewal,
+});
+
+/** The renewal counts as not stored until the client reports otherwise. */
+export async function renew(options: CertificateServiceOptions, request: CertificateRenewRequest, renewer: Renewer) {
+  const { replica, clock, logger } = options;
+  const { user, address } = renewer;
+  const action = "renew the certificate";
+  const { current, ttlMs, authority, place } = await verify(options, request, renewer, action);
+  const issuedMs = clock.wallMs();
+  const renewed = await renewCertificate(authority, current, { user, ttlMs }, issuedMs);
+  if (typeof renewed === "string") throw refusal(action, renewed);
+  const sourceExpiresMs = Math.min(Number(request.sourceExpiresMs) || Number.POSITIVE_INFINITY, expiryMsOf(current));
+  const renewal = { ...place, sourceExpiresMs, isStored: false };
+  const wasLost = hasLostRenewal(replica.machine.settings, renewal, ttlMs, issuedMs);
+  const record = { ...recordOf(user, renewed, authority, { ...renewal, wasLost }), issuedMs };
+  await recordCertificate(replica, record, systemUser);
+  const fields = {
+    user,
+    serialNumber: record.serialNumber,
+    expires: new Date(record.expiresMs).toISOString(),
+    address,
+  };
+  logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
+  return { certificate: renewed.toString(), ca: authority.certificate.toString() };
+}
+
+/** The client may have no record yet, because another process that shares its file has renewed the certificate. */
+export async function recordStored(
+  options: CertificateServiceOptions,
+  request: CertificateStoredRequest,
+  renewer: Renewer,
+): Promise<void> {
+  const { replica } = options;
+  const { current, ttlMs, authority, place } = await verify(options, request, renewer, "record the stored certificate");
+  const earlier = findRenewal(replica.machine.settings, place);
+  if (earlier?.serialNumber === current.serialNumber && earlier.renewal?.isStored === true) return;
+  const record = recordOf(renewer.user, current, authority, { ...earlier?.renewal, ...place, isStored: true });
+  const issuedMs = Math.max(record.expiresMs - ttlMs, earlier?.issuedMs ?? 0);
+  await recordCertificate(replica, { ...record, issuedMs }, systemUser);
+}

@@ -1,0 +1,17 @@
+// An application in a container, whose files are mounted alone into a read-only or a writable directory.
+// Arguments: the context file, the rendered file, a rendered file on a full disk, and the offset of the clock.
+import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
+import { systemClock } from "../../../sdk/internal/clock.ts";
+import { updateFile } from "../../../server/cli/config/rendered-file.ts";
+
+const [context, rendered, full, offsetMs] = process.argv.slice(2) as [string, string, string, string];
+const clock = { ...systemClock, wallMs: () => Date.now() + Number(offsetMs) };
+const client = await connect({ ...clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: context }), clock });
+await client.close({ timeout: "1m" });
+
+const options = { mode: 0o600, reloadTimeoutMs: 60_000, environment: process.env, warn: console.error };
+await updateFile("a longer text", { ...options, path: rendered, reloadCommand: "" });
+await updateFile("new", { ...options, path: rendered, reloadCommand: "true" });
+await updateFile("x".repeat(100_000), { ...options, path: full, reloadCommand: "" }).catch((error: Error) =>
+  console.log(error.message),
+);
