@@ -20,6 +20,7 @@ import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { Condition } from "../condition.ts";
+import { isDenied } from "../denied-lease.ts";
 import { anySignal, backoff, isFull, isRepairable, isRetryable } from "../waiting.ts";
 import { DesiredValue, isRejection } from "./desired-value.ts";
 
@@ -428,8 +429,8 @@ export class LeasedKeyReconciler<C> {
       const text = tombstone(this.#epoch, this.#desired.version);
       return await this.#ifOwn(session, known, op.put(key, text, { leaseId: session.id }));
     } catch (error) {
-      // A full store or prefix rejects puts but accepts deletes.
-      if (isFull(error)) return known;
+      // A full store or prefix rejects puts but accepts deletes. So does a lease with a key that the role cannot write.
+      if (isFull(error) || isDenied(error)) return known;
       throw error;
     }
   }
