@@ -63,7 +63,8 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
       const { user, serialNumber, expiresMs, isRenewable } = request;
       const keyId = request.keyId || undefined;
       const isKeyIdValid = keyId === undefined || /^[0-9a-f]{32}$/.test(keyId);
-      const areCaIdsValid = request.caIds.length <= maxCaIds && request.caIds.every((id: string) => /^[0-9a-f]{16}$/.test(id));
+      const areCaIdsValid =
+        request.caIds.length <= maxCaIds && request.caIds.every((id: string) => /^[0-9a-f]{16}$/.test(id));
       if (
         !isKeyIdValid ||
         !areCaIdsValid ||

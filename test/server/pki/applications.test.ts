@@ -37,7 +37,7 @@ syncBuiltinESMExports();
 /** Returns the findings of doctor whose code starts with `prefix`. */
 async function findingsOf(node: Node, prefix: string): Promise<string[]> {
   const { stdout } = await runInProcess([`--pki-dir=${node.pki.path}`, "doctor", "-w", "json"]);
-  const findings: Finding[] = JSON.parse(stdout.toString()).findings;
+  const findings: Finding[] = JSON.parse(stdout.toString());
   return findings
     .filter(({ code }) => code.startsWith(prefix))
     .map(({ level, code, values }) =>

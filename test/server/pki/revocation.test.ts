@@ -51,7 +51,10 @@ async function issueUntimed(node: Node, user: string): Promise<Tls> {
 
 async function renew(node: Node, tls: Tls, certificate = tls.cert): Promise<Tls> {
   await using client = await connect({ endpoints: node.clientUrl, tls, ...longTimeouts });
-  return { ...tls, cert: (await client.raw.call(renewMethod, { certificate, canStore: false })).certificate };
+  return {
+    ...tls,
+    cert: (await client.raw.call(renewMethod, { certificate, fileId: "", sourceExpiresMs: 0n })).certificate,
+  };
 }
 
 async function open(node: Node, tls: Tls): Promise<TLSSocket> {
