@@ -154,8 +154,10 @@ const reissue: Command = {
     // The file names the namespace and the service prefix. With others than the role's, it would not work.
     const registration = `${namespace}${parseServicePrefix(flags.string("service-prefix"))}${name}/`;
     if (!flags.isSet("service-prefix") && !permissions.some(({ key }) => key === registration)) {
+      const hasNoPrefix = permissions.some(({ key }) => key === `${user}/`);
+      const prefixFlag = hasNoPrefix ? "--service-prefix (probably none)" : "--service-prefix";
       throw new CommandError(
-        `failed to ${action} ${user}: its role does not grant ${registration}; set the --namespace and --service-prefix that it was created with`,
+        `failed to ${action} ${user}: its role does not grant ${registration}; set the --namespace and ${prefixFlag} that it was created with`,
       );
     }
     const lockout = `${user} gets a new password, so its earlier files stop working`;

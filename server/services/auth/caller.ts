@@ -83,9 +83,12 @@ export class AuthenticatedUser implements Caller {
   #checkPassword(): void {
     const { auth } = this.#state;
     const current = auth.permissionsOf(this.principal)?.user.passwordHash;
-    // A JWT with the current auth revision was issued for the stored password, so remember that hash. Only such a JWT
-    // can access keys, so the hash is known for every watch, and a later password change ends it.
-    if (Number.isFinite(this.#authRevision) && this.#authRevision >= auth.revision) this.#passwordHash = current;
+    if (Number.isFinite(this.#authRevision)) {
+      // A JWT that is not older than the stored password was issued for it. Remember that hash, so that the caller's
+      // watches outlast the installation of a snapshot, after which the password's age is unknown.
+      if (this.#authRevision >= auth.passwordRevisionOf(this.principal)) this.#passwordHash = current;
+      else if (this.#passwordHash === undefined) throw new AccessError("invalid-token");
+    }
     if (this.#passwordHash !== undefined && this.#passwordHash !== current) throw new AccessError("invalid-token");
   }
 }

@@ -72,8 +72,11 @@ export function revokeCertificates(
       revoked = { user, keptKeyId: kept?.keyId };
     }
     const effective = new Date(Math.max(nowMs, dueMs)).toISOString();
-    logger.log("info", "revoked client certificates", { audit: "certificate.revoke", ...revoked, effective });
-    return { user: revoked.user, dueMs };
+    const { user, ...keys } = revoked;
+    // In an audit event, `user` is the caller.
+    const fields = { audit: "certificate.revoke", commonName: user, ...keys, effective };
+    logger.log("info", "revoked client certificates", fields);
+    return { user, dueMs };
   });
 }
 

@@ -217,7 +217,7 @@ test("an evicted connection starts no request, and a member replaces its revoked
     await waitFor("root.pem is replaced", isValid, 20_000);
     await asRoot(founder, "cert", "revoke", ...args);
   }
-  assert.match(cluster.log.join("\n"), /revoked client certificates.*"audit":"certificate.revoke","user":"root"/);
+  assert.match(cluster.log.join("\n"), /revoked client certificates.*"audit":"certificate.revoke","commonName":"root"/);
 });
 
 test("a cluster with members that would ignore a revocation rejects it, and the name of a deleted user", async () => {

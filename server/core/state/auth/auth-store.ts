@@ -28,6 +28,9 @@ export class AuthStore {
   #roles = new OrderedMap<Role>();
   /** Cache of effective permissions by user name. Cleared on every change. */
   readonly #granted = new Map<ByteString, UserPermissions>();
+  /** The auth revision at which the tables were loaded, and that of each password that was set since. */
+  #loadedRevision = 0;
+  readonly #passwordRevisions = new Map<ByteString, number>();
 
   constructor(backend: Backend) {
     this.#backend = backend;
@@ -37,6 +40,8 @@ export class AuthStore {
   /** Loads the state from the tables. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#position = readAuthPosition(this.#backend);
+    this.#loadedRevision = this.#position.revision;
+    this.#passwordRevisions.clear();
     this.#granted.clear();
     this.#users = new OrderedMap();
     this.#roles = new OrderedMap();
@@ -95,7 +100,17 @@ export class AuthStore {
     });
   }
 
+  /**
+   * Returns an auth revision since which the user has had its current password. It is not stored, so it differs between
+   * members and must not affect how a command is applied.
+   */
+  passwordRevisionOf(name: ByteString): number {
+    return this.#passwordRevisions.get(name) ?? this.#loadedRevision;
+  }
+
   setUser(user: User): void {
+    if (this.#users.get(user.name)?.passwordHash !== user.passwordHash)
+      this.#passwordRevisions.set(user.name, this.revision + 1);
     this.#users.set(user.name, user);
     this.#backend.set("authUsers", user.name, encodeCheckedRow(user.name, encodeUser(user)));
   }
@@ -103,6 +118,7 @@ export class AuthStore {
   /** Removes an existing user. */
   removeUser(name: ByteString): void {
     this.#users.delete(name);
+    this.#passwordRevisions.delete(name);
     this.#backend.remove("authUsers", name);
   }
 

@@ -125,6 +125,16 @@ test("a JWT authenticates its user until the auth revision changes", async (t) =
     error: "etcdserver: revision of auth store is old",
   });
   assert("header" in (await call("KV/Put", { key, value: key }, await login("root", "r"))));
+
+  // This token is first presented after the password has changed, and a new user of the same name does not revive it.
+  for (const replace of [["UserChangePassword"], ["UserDelete", "UserAdd"]]) {
+    const [name, password] = [`admin${replace.length}`, "p"];
+    await call("Auth/UserAdd", { name, password }, token);
+    const leaked = await login(name, password);
+    for (const method of replace) await call(`Auth/${method}` as "Auth/UserAdd", { name, password: "new" }, token);
+    await call("Auth/UserGrantRole", { user: name, role: "root" }, token);
+    assert.deepEqual(await call("Auth/UserChangePassword", { name, password }, leaked), invalid);
+  }
 });
 
 test("password login fails without a token provider", async (t) => {
