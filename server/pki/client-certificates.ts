@@ -39,6 +39,9 @@ export interface Renewal {
 
 type Settings = Pick<SettingsTable, "get" | "list">;
 
+/** Limits a certificate in a request, in PEM. */
+export const maxCertificateBytes = 4096;
+
 const prefix = "certificate/";
 /** Leaves room for other cluster settings. */
 const maxRecords = 2000;

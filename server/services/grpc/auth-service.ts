@@ -42,12 +42,7 @@ const path = (method: string): string => `/${AuthDefinition.fullName}/${method}`
 export function createAuthService(options: AuthServiceOptions): BoundService {
   const { replica, header, interceptor, passwords } = options;
   const { auth } = replica.machine;
-
-  async function change(command: AuthCommand, { principal }: Caller): Promise<{ header: ResponseHeader }> {
-    const { result } = await replica.proposeInternal(command, principal);
-    return { header: header.fields(expectResult(result, "auth").revision) };
-  }
-
+  const change = (command: AuthCommand, caller: Caller) => proposeChange(options, command, caller);
   /** Creates a handler that proposes a single auth command. */
   const changing = <Request>(method: string, toCommand: (request: Request) => AuthCommand) =>
     interceptor.unary(path(method), async (request: Request, _context, caller) => change(toCommand(request), caller));
@@ -140,6 +135,15 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
       range: keyRangeOf(byteStringFrom(key), byteStringFrom(rangeEnd)),
     })),
   });
+}
+
+async function proposeChange(
+  { replica, header }: AuthServiceOptions,
+  command: AuthCommand,
+  { principal }: Caller,
+): Promise<{ header: ResponseHeader }> {
+  const { result } = await replica.proposeInternal(command, principal);
+  return { header: header.fields(expectResult(result, "auth").revision) };
 }
 
 async function authenticate(

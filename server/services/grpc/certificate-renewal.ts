@@ -8,6 +8,7 @@ import {
   caIdOf,
   findRenewal,
   hasLostRenewal,
+  maxCertificateBytes,
   parseRenewable,
   type Renewal,
   recordCertificate,
@@ -16,7 +17,6 @@ import {
 import { expiryMsOf } from "../../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../../pki/revocation.ts";
 import type { Authority } from "../../pki/x509.ts";
-import { maxCertificateBytes } from "./certificate-revocation.ts";
 import type { CertificateServiceOptions } from "./certificate-service.ts";
 
 /** The user of the connection's certificate, and the client's address. */

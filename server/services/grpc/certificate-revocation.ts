@@ -1,19 +1,16 @@
 // The requests that revoke client certificates: CertificateRevoke, and the deletion and creation of a user.
-import { X509Certificate } from "node:crypto";
 import { ServerError, Status } from "nice-grpc-common";
 import type { CertificateRevokeRequest } from "../../../proto/gen/quoratepb/certificate.ts";
-import { renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { rootName } from "../../core/state/auth/auth-store.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { listCertificates, recordedKeyIdOf } from "../../pki/client-certificates.ts";
-import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
-import { credentialOf, immediately, keyIdOf, userPrefix } from "../../pki/revocation.ts";
+import type { PkiDir } from "../../pki/pki-dir.ts";
+import { credentialOf, immediately } from "../../pki/revocation.ts";
 import { RevocationError, RevocationStore } from "../../pki/revocation-store.ts";
-import { certificateNames } from "../../transport/tls/certificate.ts";
+import { checkKnownUser, keyOf, parseOwnCertificate, recordedKey } from "../../pki/revocation-target.ts";
 
 export interface RevocationOptions {
   readonly replica: Replica;
@@ -23,16 +20,7 @@ export interface RevocationOptions {
   readonly pki?: { readonly dir: PkiDir } | undefined;
 }
 
-interface RevokedKey {
-  readonly user: string;
-  readonly keyId: string;
-  readonly expiresMs: number;
-  /** The lifetime of each renewal; 0 if there can be none. */
-  readonly renewalTtlMs: number;
-}
-
 const maxOverlapMs = 365 * 24 * 3600_000;
-export const maxCertificateBytes = 4096;
 
 /** Returns the user of the revoked certificates, and the end of the overlap. */
 export function revokeCertificates(
@@ -57,15 +45,15 @@ export function revokeCertificates(
     let revoked: { readonly user: string; readonly keyId?: string; readonly keptKeyId?: string | undefined };
     if (request.user === "") {
       const { user, keyId, expiresMs, renewalTtlMs } =
-        certificate === "" ? recordedKey(replica, serialNumber) : keyOf(parseOwn(pki.dir, certificate));
+        certificate === "" ? recordedKey(replica, serialNumber) : keyOf(parseOwnCertificate(pki.dir, certificate));
       // The holder can renew the certificate until the revocation takes effect.
       const lastExpiryMs = Math.max(expiresMs, Math.max(nowMs, dueMs) + renewalTtlMs);
       await store.revokeKey(keyId, { effectiveMs: dueMs, expiresMs: lastExpiryMs });
       revoked = { user, keyId };
     } else {
       const { user } = request;
-      checkKnown(replica, user);
-      const kept = keptCertificate === "" ? undefined : credentialOf(parseOwn(pki.dir, keptCertificate));
+      checkKnownUser(replica, user);
+      const kept = keptCertificate === "" ? undefined : credentialOf(parseOwnCertificate(pki.dir, keptCertificate));
       if (keptCertificate !== "" && kept?.user !== user)
         throw new RevocationError("the certificate to keep is for another user");
       await store.revokeUser(user, dueMs, kept);
@@ -107,46 +95,4 @@ function explained<Result>(action: string, work: () => Promise<Result>): Promise
     if (!(error instanceof RevocationError)) throw error;
     throw new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${error.message}`);
   });
-}
-
-/** A misspelled name must not look like a successful revocation. */
-function checkKnown({ machine: { auth, settings } }: Replica, user: string): void {
-  const isKnown =
-    auth.user(nameOfText(user)) !== undefined ||
-    settings.get(userPrefix + user) !== undefined ||
-    listCertificates(settings).some((record) => record.user === user);
-  if (!isKnown) throw new RevocationError("the user does not exist and has no recorded certificate");
-}
-
-function parseOwn(dir: PkiDir, pem: string): X509Certificate {
-  if (pem.length > maxCertificateBytes) throw new RevocationError("the certificate is too large");
-  let certificate: X509Certificate;
-  try {
-    certificate = new X509Certificate(pem);
-  } catch {
-    throw new RevocationError("the certificate is malformed");
-  }
-  const isOwn = dir.trusted("client").some(({ publicKey }) => certificate.verify(publicKey));
-  if (!isOwn || credentialOf(certificate) === undefined)
-    throw new RevocationError("the certificate is not a client certificate of this cluster");
-  return certificate;
-}
-
-function keyOf(certificate: X509Certificate): RevokedKey {
-  const user = certificateNames(certificate).commonName;
-  // Clients do not learn of revocations, so they would still trust a revoked server certificate.
-  if (user === "" || certificate.ca)
-    throw new RevocationError("the certificate belongs to a member or a CA; replace the CAs instead");
-  const renewalTtlMs = renewalTtlMsOf(certificate) ?? 0;
-  return { user, keyId: keyIdOf(certificate), expiresMs: expiryMsOf(certificate), renewalTtlMs };
-}
-
-function recordedKey({ machine }: Replica, serialNumber: string): RevokedKey {
-  const wanted = serialNumber.replaceAll(":", "").toUpperCase();
-  const record = listCertificates(machine.settings).find((each) => each.serialNumber === wanted);
-  const keyId = record && recordedKeyIdOf(record);
-  if (record === undefined || keyId === undefined)
-    throw new RevocationError("no key is recorded for that serial number; revoke by file or by user instead");
-  const { user, issuedMs, expiresMs, isRenewable } = record;
-  return { user, keyId, expiresMs, renewalTtlMs: isRenewable ? expiresMs - issuedMs : 0 };
 }
