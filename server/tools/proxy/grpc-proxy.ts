@@ -19,6 +19,7 @@ import type { KeepaliveOptions } from "../../transport/http2/keepalive.ts";
 import { completeLimits, type TransportLimits } from "../../transport/limits.ts";
 import type { TlsContext } from "../../transport/tls/tls-context.ts";
 import { createNamespace } from "./grpc/namespace.ts";
+import { createCheckedCalls, NamespaceLeases, withoutPrefixSeries } from "./grpc/namespace-scope.ts";
 import { listProxies, memberListPath, register, withMembers } from "./grpc/registration.ts";
 import { createPassedServices, type OwnCall } from "./grpc/services.ts";
 import { isSerializable, SharedReads, toLinearizable } from "./grpc/shared-reads.ts";
@@ -82,17 +83,23 @@ export class GrpcProxy implements AsyncDisposable {
     const upstream = new Upstream(client);
     const resolverPrefix = resolver === undefined ? "" : `${Buffer.from(options.namespace)}${resolver.prefix}`;
     const namespace = options.namespace.length === 0 ? undefined : createNamespace(options.namespace);
-    const rewrites = namespace?.rewrites ?? new Map();
-    const { request: prefixRange = same, response: stripRange = same } = rewrites.get(rangePath) ?? {};
+    const leases = namespace && new NamespaceLeases(upstream, namespace);
+    const { request: prefixRange = same, response: stripRange = same } = namespace?.rewrites.get(rangePath) ?? {};
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
     const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes, queuePool });
-    const keepAlives = new KeepAliveService(upstream, clock);
+    const keepAlives = new KeepAliveService(upstream, clock, leases?.checkRenewal);
     metrics.beforeScrape(() => sampleCoalescing(metrics, reads, watches));
 
     const callMetrics = createCallMetrics(metrics);
     metrics.beforeScrape(callMetrics.initializeSeries);
-    const unguarded = createRoutes({ client, metrics, endpoints, tls: options.memberTls });
+    const unguarded = createRoutes({
+      client,
+      metrics,
+      endpoints,
+      tls: options.memberTls,
+      hasNamespace: namespace !== undefined,
+    });
     const routes = guardHttp(options.allowedSites ?? noOtherSites, unguarded);
     const grpc = new GrpcServer({
       limits: options.limits,
@@ -103,6 +110,7 @@ export class GrpcProxy implements AsyncDisposable {
       observer: callMetrics,
     });
     const own = new Map<string, OwnCall>([
+      ...(leases === undefined ? [] : createCheckedCalls(upstream, leases)),
       [
         rangePath,
         {
@@ -144,7 +152,7 @@ export class GrpcProxy implements AsyncDisposable {
         },
       ],
     ]);
-    const services = createPassedServices(upstream, own, rewrites, queuePool);
+    const services = createPassedServices(upstream, own, namespace, queuePool);
     for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
 
     const { tls } = options;
@@ -202,12 +210,13 @@ interface PagesOptions {
   readonly metrics: PrometheusMetrics;
   readonly endpoints: readonly string[];
   readonly tls: HttpTlsOptions | undefined;
+  readonly hasNamespace: boolean;
 }
 
 const maxBodyBytes = 64 * 1024;
 const healthMs = 5_000;
 
-function createRoutes({ client, metrics, endpoints, tls }: PagesOptions): HttpHandler {
+function createRoutes({ client, metrics, endpoints, tls, hasNamespace }: PagesOptions): HttpHandler {
   /** The cluster is healthy if it responds to a linearizable read. An auth error counts as a response. */
   const health = async (): Promise<HttpResponse> => {
     let reason = "";
@@ -226,7 +235,8 @@ function createRoutes({ client, metrics, endpoints, tls }: PagesOptions): HttpHa
   const memberMetrics = async (): Promise<HttpResponse> => {
     for (const endpoint of endpoints) {
       try {
-        const body = await httpGetText(endpoint, "/metrics", tls);
+        const text = await httpGetText(endpoint, "/metrics", tls);
+        const body = hasNamespace ? withoutPrefixSeries(text) : text;
         return { status: 200, headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8" }, body };
       } catch {
         // Try the next member.

@@ -23,8 +23,10 @@ export interface Rewrites {
 }
 
 export interface Namespace {
-  /** Keyed by gRPC path. Other calls are forwarded unchanged. */
+  /** Keyed by gRPC path. For other calls, see namespace-scope.ts. */
   readonly rewrites: ReadonlyMap<string, Rewrites>;
+  /** Whether a key, as the member has it, is inside the namespace. */
+  readonly includes: (key: Uint8Array) => boolean;
   toMemberWatch(range: KeyRange): KeyRange;
   toClientEvent(event: Uint8Array): Uint8Array;
 }
@@ -95,6 +97,7 @@ export function createNamespace(prefix: Uint8Array): Namespace {
       ["/v3electionpb.Election/Leader", { request: rewriting(LeaderRequest, prefixName), response: observed }],
       ["/v3electionpb.Election/Observe", { request: rewriting(LeaderRequest, prefixName), response: observed }],
     ]),
+    includes: (key) => Buffer.compare(key.subarray(0, prefix.length), prefix) === 0,
     // An empty watch key means the lowest key.
     toMemberWatch: ({ key, rangeEnd }) => prefixRange({ key: key.length === 0 ? new Uint8Array(1) : key, rangeEnd }),
     toClientEvent: rewriting(Event, (event) => ({

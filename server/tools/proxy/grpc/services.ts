@@ -8,7 +8,8 @@ import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import { isTransportContext } from "../../../transport/call-context.ts";
 import type { MethodDefinition, ServiceDefinition } from "../../../transport/grpc/grpc-method.ts";
-import type { Rewrites } from "./namespace.ts";
+import type { Namespace } from "./namespace.ts";
+import { isAllowedInNamespace, notForwardedError } from "./namespace-scope.ts";
 import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
 /** A handler that replaces plain forwarding for one method. */
@@ -26,18 +27,18 @@ export interface PassedService {
 const same = <Bytes>(bytes: Bytes): Bytes => bytes;
 
 /**
- * @param own Handlers keyed by gRPC path. All other methods are forwarded.
+ * @param own Handlers keyed by gRPC path. All other methods are forwarded, unless the namespace does not allow them.
  * @param queuePool The queued messages of all streams.
  */
 export function createPassedServices(
   upstream: Upstream,
   own: ReadonlyMap<string, OwnCall>,
-  rewrites: ReadonlyMap<string, Rewrites>,
+  namespace: Namespace | undefined,
   queuePool: MemoryBudget,
 ): readonly PassedService[] {
   // A namespace does not apply to Quorate's own services, some of which would reveal the keys outside it.
   const passed = serviceDefinitions
-    .filter(({ fullName }) => rewrites.size === 0 || !fullName.startsWith("quoratepb."))
+    .filter(({ fullName }) => namespace === undefined || !fullName.startsWith("quoratepb."))
     // The lease would be bound to the proxy's connection.
     .filter(({ fullName }) => fullName !== "quoratepb.LeaseBinding");
   return passed.map(({ fullName, methods }) => {
@@ -45,7 +46,7 @@ export function createPassedServices(
     const implementation: { [method: string]: (request: never, context: CallContext) => unknown } = {};
     for (const [key, { name, requestStream, responseStream }] of Object.entries(methods)) {
       const path = `/${fullName}/${name}`;
-      const { request = same, response = same } = rewrites.get(path) ?? {};
+      const { request = same, response = same } = namespace?.rewrites.get(path) ?? {};
       const handled = own.get(path);
       definition[key] = {
         path,
@@ -55,7 +56,11 @@ export function createPassedServices(
         responseSerialize: same,
       };
       if (handled !== undefined) implementation[key] = handled.answer;
-      else if (responseStream) {
+      else if (namespace !== undefined && !isAllowedInNamespace(namespace, path)) {
+        implementation[key] = () => {
+          throw notForwardedError(name);
+        };
+      } else if (responseStream) {
         implementation[key] = (message, context) => passStream(upstream, path, message, context, response, queuePool);
       } else {
         implementation[key] = async (message, context) => response(await upstream.unary(path, message, context));

@@ -54,14 +54,23 @@ interface LeaseQueue {
   next: PendingRenewal[];
 }
 
+/** Rejects if a lease must not be renewed. Returns undefined if it may be renewed at once. */
+type RenewalCheck = (id: bigint, context: CallContext) => Promise<void> | undefined;
+
 /** One client's keepalive stream. */
 class ClientKeepAlives {
   readonly responseStream: ResponseStream<EncodedMessage>;
   readonly #renewals: PendingRenewal[] = [];
   readonly #requestStream: RequestStream<KeepAlive> | undefined;
   #isHalfClosed = false;
+  #isEnded = false;
 
-  constructor(requests: AsyncIterable<KeepAlive>, context: CallContext, shared: SharedKeepAlives) {
+  constructor(
+    requests: AsyncIterable<KeepAlive>,
+    context: CallContext,
+    shared: SharedKeepAlives,
+    check: RenewalCheck | undefined,
+  ) {
     this.responseStream = new ResponseStream({
       signal: context.signal,
       next: () => (this.#renewals[0]?.answer === undefined ? undefined : this.#renewals.shift()!.answer),
@@ -70,6 +79,7 @@ class ClientKeepAlives {
         this.#finishIfDone();
       },
       onEnd: () => {
+        this.#isEnded = true;
         this.#requestStream?.stop();
         shared.leave(this);
       },
@@ -78,7 +88,12 @@ class ClientKeepAlives {
       take: (keepAlive) => {
         const renewal: PendingRenewal = { client: this, answer: undefined };
         this.#renewals.push(renewal);
-        shared.ask(keepAlive, renewal);
+        const ask = (): void => {
+          if (!this.#isEnded) shared.ask(keepAlive, renewal);
+        };
+        const checked = check?.(keepAlive.id, context);
+        if (checked === undefined) ask();
+        else checked.then(ask, (error: unknown) => this.responseStream.end(error));
         return this.#renewals.length < maxWaiting;
       },
       onEnd: (error) => {
@@ -123,8 +138,12 @@ class SharedKeepAlives {
     return this.#leases.size > 0 && this.#clock.nowMs() - this.#silentSinceMs >= maxSilenceMs;
   }
 
-  join(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
-    const client = new ClientKeepAlives(requests, context, this);
+  join(
+    requests: AsyncIterable<KeepAlive>,
+    context: CallContext,
+    check: RenewalCheck | undefined,
+  ): AsyncIterable<EncodedMessage> {
+    const client = new ClientKeepAlives(requests, context, this, check);
     this.#clients.add(client);
     return client.responseStream;
   }
@@ -206,18 +225,20 @@ class SharedKeepAlives {
 export class KeepAliveService {
   readonly #upstream: Upstream;
   readonly #clock: Clock;
+  readonly #check: RenewalCheck | undefined;
   /** The groups that new clients join, by their credentials. */
   readonly #current = new Map<string, SharedKeepAlives>();
   /** All groups that have clients. */
   readonly #all = new Set<SharedKeepAlives>();
 
-  constructor(upstream: Upstream, clock: Clock) {
+  constructor(upstream: Upstream, clock: Clock, check?: RenewalCheck) {
+    this.#check = check;
     this.#upstream = upstream;
     this.#clock = clock;
   }
 
   keepAlive(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
-    return this.#groupFor(metadataOf(context)).join(requests, context);
+    return this.#groupFor(metadataOf(context)).join(requests, context, this.#check);
   }
 
   #groupFor(metadata: Metadata): SharedKeepAlives {

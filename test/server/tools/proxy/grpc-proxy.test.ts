@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { hostname } from "node:os";
+import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import {
@@ -16,6 +17,7 @@ import {
 import { type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
 import type { RunningMember } from "../../../../server/server.ts";
 import type { GrpcProxy } from "../../../../server/tools/proxy/grpc-proxy.ts";
+import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
@@ -225,6 +227,44 @@ test("stalled range streams are dropped when the queues are full", async (t) => 
   await waitFor("the streams above the limit are reset", () => open() <= 2, 30_000);
   const { status, sizeBytes } = await raw.call(rangeStreamPath, request);
   assert.deepEqual([status, sizeBytes > 9e6], [0, true]);
+});
+
+test("a namespace rejects the calls that reach outside it", async (t) => {
+  const url = (await startMemberHere(t)).clientUrls[0]!;
+  const proxy = await startProxy(t, url, { namespace: Buffer.from("staging/") });
+  const [direct, client] = [await connectTo(t, url), await connectTo(t, proxy.url)];
+  const [outside, inside] = [await direct.lease.grant({ ttl: "1h" }), await direct.lease.grant({ ttl: "1h" })];
+  await direct.kv.put("production/a", "", { leaseId: outside.id });
+  await client.kv.put("a", "", { leaseId: inside.id });
+  const run = (endpoint: string, args: string) => runInProcess([`--endpoints=${endpoint}`, ...args.split(" ")]);
+  await run(url, "quota set production/ --max-keys=5");
+  const id = outside.id.toString(16);
+  for (const command of [
+    `snapshot save ${join(tempDir(t), "snapshot.db")}`,
+    "endpoint hashkv",
+    "compaction 2",
+    "lease list",
+    `lease revoke ${id}`,
+    `lease keep-alive --once ${id}`,
+    "role list",
+    "user add intruder:secret",
+    "member add m2 --learner --peer-urls=http://127.0.0.1:1",
+  ]) {
+    const { status, stderr } = await run(proxy.url, command);
+    assert.notEqual(status, 0, command);
+    assert.match(stderr, /outside the proxy's namespace/, command);
+  }
+  const alarm = client.raw.call(rpcMethods.maintenance.alarm, { action: 1, alarm: 1, memberID: 1n });
+  await assert.rejects(alarm, { code: "PERMISSION_DENIED" });
+  assert.doesNotMatch(await (await fetch(`${proxy.url}/metrics`)).text(), /production/);
+
+  assert.equal((await run(proxy.url, "endpoint health")).status, 0);
+  await client.lease.keepAliveOnce(inside.id);
+  await client.lease.revoke(inside.id);
+  assert.deepEqual(
+    (await direct.kv.keys({ prefix: "" })).map(({ key }) => key),
+    ["production/a"],
+  );
 });
 
 test("MemberList returns the registered proxies, and /health reports the cluster", async (t) => {
