@@ -5,21 +5,33 @@ import type { Command, Operation, TxnOperation } from "../state/command.ts";
 import { type KeyRange, rangeEndOf, startOf } from "../state/key-range.ts";
 import type { OperationResult } from "../state/outcome.ts";
 
-/** Longer keys and names are truncated, because clients choose them. */
-export const maxLoggedBytes = 256;
-const maxLoggedOperations = 16;
-/** Range deletes have their own limit, the default of --max-txn-ops, so that other writes cannot hide them. */
-const maxLoggedRangeDeletes = 128;
+/**
+ * - `complete`: every write and whole keys, for a request that may have changed something. Its size is proportional to the request's.
+ * - `brief`: of bounded size, for anything that any client can cause at no cost.
+ */
+export type Detail = "brief" | "complete";
 
-/** Converts a key or name to text of bounded length. Invalid UTF-8 becomes U+FFFD. */
-export function loggedText(bytes: ByteString): string {
-  const text = Buffer.from(bytes.slice(0, maxLoggedBytes), "latin1").toString();
-  return bytes.length > maxLoggedBytes ? `${text}…` : text;
+/** In a brief description, longer keys and names are truncated, because clients choose them. */
+export const maxLoggedBytes = 256;
+const maxBriefWrites = 16;
+
+/** Converts a key or name to text. Invalid UTF-8 becomes U+FFFD. */
+export function loggedText(bytes: ByteString, detail: Detail = "brief"): string {
+  const isTruncated = detail === "brief" && bytes.length > maxLoggedBytes;
+  const text = Buffer.from(isTruncated ? bytes.slice(0, maxLoggedBytes) : bytes, "latin1").toString();
+  return isTruncated ? `${text}…` : text;
 }
 
-export const describeRange = (range: KeyRange): LogFields => ({
-  key: loggedText(startOf(range)),
-  ...(range.kind === "key" ? {} : { rangeEnd: loggedText(rangeEndOf(range)) }),
+/** Returns the field `name`. If its text does not identify the key, a complete description also has it in hexadecimal. */
+export function describeKey(name: string, key: ByteString, detail: Detail): LogFields {
+  const text = loggedText(key, detail);
+  if (detail === "brief" || !text.includes("\ufffd")) return { [name]: text };
+  return { [name]: text, [`${name}Hex`]: Buffer.from(key, "latin1").toString("hex") };
+}
+
+export const describeRange = (range: KeyRange, detail: Detail = "brief"): LogFields => ({
+  ...describeKey("key", startOf(range), detail),
+  ...(range.kind === "key" ? {} : describeKey("rangeEnd", rangeEndOf(range), detail)),
 });
 
 /** Whether an operation can delete more than one key at once, in either branch and at any depth of a txn. */
@@ -37,15 +49,18 @@ export function hasDeletedRange(operation: Operation, result: OperationResult): 
 }
 
 /** Returns the keys and IDs that a command refers to. For a txn, `key` is the first key. */
-export function describeCommand(command: Command | Operation): LogFields {
+export function describeCommand(command: Command | Operation, detail: Detail = "brief"): LogFields {
   switch (command.kind) {
     case "put":
-      return { key: loggedText(command.key), ...(command.lease === 0n ? {} : { lease: hex(command.lease) }) };
+      return {
+        ...describeKey("key", command.key, detail),
+        ...(command.lease === 0n ? {} : { lease: hex(command.lease) }),
+      };
     case "range":
     case "delete-range":
-      return describeRange(command.range);
+      return describeRange(command.range, detail);
     case "txn":
-      return describeTxn(command);
+      return describeTxn(command, detail);
     case "compact":
       return { revision: command.revision };
     case "lease-grant":
@@ -64,28 +79,41 @@ export function describeCommand(command: Command | Operation): LogFields {
       return { version: command.version };
     case "setting":
       return { name: command.name, isDeleted: command.value === undefined };
+    case "user-add":
+    case "role-add":
+      return { name: loggedText(command.name) };
+    case "user-grant-role":
+      return { name: loggedText(command.name), role: loggedText(command.role) };
+    case "role-grant-permission":
+      return {
+        name: loggedText(command.name),
+        permType: command.permission.type,
+        ...describeRange(command.permission.range),
+      };
     default:
       return {};
   }
 }
 
 /** Lists the writes of both branches, since the request does not determine which one runs. */
-function describeTxn(txn: TxnOperation): LogFields {
+function describeTxn(txn: TxnOperation, detail: Detail): LogFields {
   const writes: LogFields[] = [];
   let writeCount = 0;
-  let rangeDeleteCount = 0;
+  let firstWrite: ByteString | undefined;
   let firstRead = txn.compares[0]?.range;
   const visit = (operation: Operation): void => {
     if (operation.kind === "txn") for (const branch of [operation.success, operation.failure]) branch.forEach(visit);
     else if (operation.kind === "range") firstRead ??= operation.range;
     else if (operation.kind !== "empty") {
-      const isEarly = writeCount++ < maxLoggedOperations;
-      if ((deletesRange(operation) && rangeDeleteCount++ < maxLoggedRangeDeletes) || isEarly)
-        writes.push({ kind: operation.kind, ...describeCommand(operation) });
+      writeCount++;
+      firstWrite ??= operation.kind === "put" ? operation.key : startOf(operation.range);
+      if (detail === "complete" || writeCount <= maxBriefWrites)
+        writes.push({ kind: operation.kind, ...describeCommand(operation, detail) });
     }
   };
   visit(txn);
-  return { key: writes[0]?.["key"] ?? (firstRead && loggedText(startOf(firstRead))), writeCount, writes };
+  const key = firstWrite ?? (firstRead && startOf(firstRead));
+  return { key: key && loggedText(key), writeCount, writes };
 }
 
 /** Formats an ID as the CLI does. */

@@ -5,7 +5,7 @@ import type { CallObserver, ObservedCall } from "../../transport/grpc/call-obser
 import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";
 import { isUnknownCaller } from "../basic-auth.ts";
-import type { AuditEvent } from "./audit-log.ts";
+import { type AuditEvent, isIndeterminate } from "./audit-log.ts";
 import { auditCategoryOf } from "./audit-table.ts";
 import { requestFieldsOf, wireRequestOf } from "./request-fields.ts";
 
@@ -14,6 +14,21 @@ const isDenial = (status: GrpcStatus): boolean =>
   status.code === Status.PERMISSION_DENIED ||
   isUnknownCaller(status) ||
   status.details.startsWith("auth: authentication failed");
+
+/** The statuses of requests that were rejected before they had any effect. */
+const rejectionCodes: ReadonlySet<Status> = new Set([
+  Status.INVALID_ARGUMENT,
+  Status.NOT_FOUND,
+  Status.OUT_OF_RANGE,
+  Status.FAILED_PRECONDITION,
+  Status.RESOURCE_EXHAUSTED,
+]);
+
+/** Without a user, a request can also fail before it is authorized, so only some failures count. */
+function mayHaveBeenApplied(status: GrpcStatus, { user }: ObservedCall): boolean {
+  if (status.code === Status.OK || isIndeterminate(status.details)) return true;
+  return user !== undefined && !isDenial(status) && !rejectionCodes.has(status.code);
+}
 
 /**
  * Range deletes are audited even if writes are not: the history names their author only until the next compaction. A
@@ -45,7 +60,7 @@ export function auditCalls(
       const isDenied = !isOk && isDenial(status);
       if (!isDenied && !isAudited(method) && !isRangeDelete(call)) return;
       const action = method.path.slice(method.path.lastIndexOf(".") + 1);
-      const details = requestFieldsOf(call.request);
+      const details = requestFieldsOf(call.request, mayHaveBeenApplied(status, call) ? "complete" : "brief");
       const listsAlarms = action === "Maintenance/Alarm" && details["action"] === "GET";
       const isReadOnlyTxn = action === "KV/Txn" && details["writeCount"] === 0;
       if (!isDenied && (listsAlarms || isReadOnlyTxn)) return;

@@ -29,7 +29,30 @@ const maxEventsPerSource = 20;
 /** Further sources of a period share one limit. */
 const maxSources = 100;
 
-const overLimit = /^\w+: quorate: (rate limit|prefix quota) exceeded/;
+const overLimit = /^\w+: quorate: (rate limit|prefix quota|lease limit) exceeded/;
+
+/** Whether an error means that the request was proposed, and was or may still be applied. */
+export const isIndeterminate = (error: string): boolean =>
+  /^(\w+: )?etcdserver: (request timed out|the request was applied)/.test(error);
+
+/** Log collectors drop or cut long lines, so a txn's further writes continue on another line after about this many characters. */
+const maxWritesLength = 8 * 1024;
+
+/** Groups the writes of a txn into lines, in order. */
+function splitWrites(writes: readonly LogFields[]): LogFields[][] {
+  const parts: LogFields[][] = [];
+  let length = Number.POSITIVE_INFINITY;
+  for (const write of writes) {
+    const { length: writeLength } = JSON.stringify(write);
+    if (length + writeLength > maxWritesLength) {
+      parts.push([]);
+      length = 0;
+    }
+    parts.at(-1)?.push(write);
+    length += writeLength;
+  }
+  return parts;
+}
 
 interface Source {
   count: number;
@@ -50,13 +73,14 @@ export class AuditLog {
   }
 
   /**
-   * Successes and the failures of authenticated users are never suppressed, so a flood cannot hide them. The exception
-   * is a rejection by a quota or rate limit, which had no effect and which nothing else limits.
+   * Requests that may have been applied and the failures of authenticated users are never suppressed, so a flood cannot
+   * hide them. The exception is a rejection by a quota or limit, which had no effect and which nothing else limits.
    */
   record(event: AuditEvent): void {
+    const { outcome, user, error = "" } = event;
+    const isAnonymousRejection = user === undefined && !isIndeterminate(error);
     const isLimited =
-      event.outcome === "denied" ||
-      (event.outcome === "failure" && (event.user === undefined || overLimit.test(event.error ?? "")));
+      outcome === "denied" || (outcome === "failure" && (isAnonymousRejection || overLimit.test(error)));
     if (isLimited && this.#count(event) > maxEventsPerSource) this.#suppressed.add(1);
     else this.#write(event);
   }
@@ -75,7 +99,14 @@ export class AuditLog {
 
   #write(event: AuditEvent & { readonly suppressed?: number }): void {
     this.#written.add(1);
-    this.#options.write({ ...event });
+    const { details } = event;
+    const parts = Array.isArray(details["writes"]) ? splitWrites(details["writes"]) : [];
+    if (parts.length <= 1) {
+      this.#options.write({ ...event });
+      return;
+    }
+    for (const [index, writes] of parts.entries())
+      this.#options.write({ ...event, details: { ...details, part: index + 1, parts: parts.length, writes } });
   }
 
   /** Ends the period: writes the last suppressed event of each source, with the number of those it stands for. */

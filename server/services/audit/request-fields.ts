@@ -1,7 +1,7 @@
 // Selects the fields of a request that may be logged. It is an allowlist by field name, so that a new RPC is audited
 // without further code and a new secret is not.
 
-import { describeCommand, hex, loggedText, maxLoggedBytes } from "../../core/replica/describe-command.ts";
+import { type Detail, describeCommand, describeKey, hex, maxLoggedBytes } from "../../core/replica/describe-command.ts";
 import type { Operation } from "../../core/state/command.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { LogFields } from "../../lib/logger.ts";
@@ -26,7 +26,7 @@ const enumNames: { readonly [field: string]: readonly string[] } = {
   alarm: ["NONE", "NOSPACE", "CORRUPT"],
 };
 
-const maxListItems = 8;
+const maxBriefListItems = 8;
 
 /** Returns the operation of a KV request, which is decoded into a command; undefined for any other request. */
 export const wireRequestOf = (request: unknown): WireRequest<Operation> | undefined =>
@@ -35,20 +35,26 @@ export const wireRequestOf = (request: unknown): WireRequest<Operation> | undefi
     : undefined;
 
 /** Returns the loggable fields of a decoded request. */
-export function requestFieldsOf(request: unknown): LogFields {
+export function requestFieldsOf(request: unknown, detail: Detail = "brief"): LogFields {
   if (typeof request !== "object" || request === null) return {};
   const operation = wireRequestOf(request)?.operation;
-  if (operation !== undefined) return describeCommand(operation);
+  if (operation !== undefined) return describeCommand(operation, detail);
   const entries = Object.entries(request).filter(([name]) => loggedFields.has(name));
   const nameOf = (name: string): string => (name === "action" && "alarm" in request ? "alarmAction" : name);
-  return Object.fromEntries(entries.map(([name, value]) => [name, loggedValue(nameOf(name), value)]));
+  const fieldsOf = ([name, value]: [string, unknown]): LogFields =>
+    value instanceof Uint8Array
+      ? describeKey(name, byteStringFrom(detail === "brief" ? value.subarray(0, maxLoggedBytes + 1) : value), detail)
+      : { [name]: loggedValue(nameOf(name), value, detail) };
+  return Object.assign({}, ...entries.map(fieldsOf));
 }
 
-function loggedValue(name: string, value: unknown): unknown {
-  if (typeof value === "string") return value.length > maxLoggedBytes ? `${value.slice(0, maxLoggedBytes)}…` : value;
+function loggedValue(name: string, value: unknown, detail: Detail): unknown {
+  const isBrief = detail === "brief";
+  if (typeof value === "string")
+    return isBrief && value.length > maxLoggedBytes ? `${value.slice(0, maxLoggedBytes)}…` : value;
   if (typeof value === "bigint") return idFields.has(name) ? hex(value) : value.toString();
   if (typeof value === "number") return enumNames[name]?.[value] ?? value;
-  if (value instanceof Uint8Array) return loggedText(byteStringFrom(value.subarray(0, maxLoggedBytes + 1)));
-  if (Array.isArray(value)) return value.slice(0, maxListItems).map((item) => loggedValue(name, item));
-  return typeof value === "object" ? requestFieldsOf(value) : value;
+  if (Array.isArray(value))
+    return (isBrief ? value.slice(0, maxBriefListItems) : value).map((item) => loggedValue(name, item, detail));
+  return typeof value === "object" ? requestFieldsOf(value, detail) : value;
 }

@@ -229,6 +229,45 @@ test("writes are audited by option, in the server log by default", async (t) => 
   );
 });
 
+test("every write of an applied txn is audited with its whole key, and a rejected txn is abbreviated", async (t) => {
+  const logger = createMemoryLogger();
+  await using member = await startLocalMember(tempDir(t), undefined, ["--audit-log-writes"], logger);
+  await using client = await connect({ endpoints: member.clientUrls });
+  const keys = Array.from({ length: 300 }, (_, i) => `${"long/".repeat(60)}${i}`);
+  const nested = [0, 100, 200].map((from) =>
+    client
+      .txn()
+      .then(...keys.slice(from, from + 100).map((key) => op.put(key, "SECRET")))
+      .asOp(),
+  );
+  const takeEvents = () =>
+    logger.lines
+      .splice(0)
+      .flatMap(({ fields }) => (fields["action"] === "KV/Txn" ? [fields["details"] as LogFields] : []));
+  await client
+    .txn()
+    .then(...nested, op.delete(Uint8Array.of(0xff)))
+    .commit();
+  const parts = takeEvents();
+  assert.deepEqual(
+    parts.flatMap(({ writes }) => writes),
+    [...keys.map((key) => ({ kind: "put", key })), { kind: "delete-range", key: "\ufffd", keyHex: "ff" }],
+  );
+  for (const [index, details] of parts.entries()) {
+    assert.deepEqual([details["part"], details["parts"], details["writeCount"]], [index + 1, parts.length, 301]);
+    assert(JSON.stringify(details).length < 10_000);
+  }
+
+  await assert.rejects(
+    client
+      .txn()
+      .then(...nested, op.put("a", "", { leaseId: 1n }))
+      .commit(),
+  );
+  const rejected = takeEvents().map(({ writeCount, writes }) => [writeCount, (writes as LogFields[]).length]);
+  assert.deepEqual(rejected, [[301, 16]]);
+});
+
 test("a change is audited with its real outcome even if the client cancels the call", async (t) => {
   const logger = createMemoryLogger();
   await using member = await startLocalMember(tempDir(t), undefined, ["--bcrypt-cost=4"], logger);
