@@ -1,8 +1,10 @@
 // Transactions on one persistent instance. Its endpoint key is derived from its record and heartbeats: the key exists
 // only while the instance is routable, and is written in the same transaction as the change that makes it so. Every
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
+
 import { bytesCodec, type Client, compare, type KeyValue, type Op, op, QuorateError } from "../../../sdk/index.ts";
 import type { Leadership } from "../../election/election.ts";
+import { isDenied } from "../../internal/denied-lease.ts";
 import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";
 import { encodeEndpoint, type Instance, instancePrefix, readEndpoint } from "./endpoint-record.ts";
@@ -121,17 +123,30 @@ export async function changeState(
 
 /** Restarts the TTL of a check, on a new lease if the previous one has expired or has another TTL. */
 export async function renewHeartbeat(
-  { lease }: Client,
+  client: Client,
   ttlMs: number,
   previous: Heartbeat | undefined,
   { status, output }: CheckResult,
   signal: AbortSignal,
 ): Promise<Heartbeat> {
-  const isRenewed =
-    previous?.ttlMs === ttlMs &&
-    (await unlessLeaseExpired(lease.keepAliveOnce(previous.leaseId, { signal }))) !== undefined;
+  const isRenewed = previous?.ttlMs === ttlMs && (await tryRenew(client, previous.leaseId, signal));
   const ttl = `${Math.ceil(ttlMs / 1000)}s` as const;
-  return { status, output, ttlMs, leaseId: isRenewed ? previous.leaseId : (await lease.grant({ ttl, signal })).id };
+  return {
+    status,
+    output,
+    ttlMs,
+    leaseId: isRenewed ? previous.leaseId : (await client.lease.grant({ ttl, signal })).id,
+  };
+}
+
+/** Returns false if the lease has expired, or is another user's and has lost its key since that was read. */
+async function tryRenew({ lease }: Client, id: bigint, signal: AbortSignal): Promise<boolean> {
+  try {
+    return (await unlessLeaseExpired(lease.keepAliveOnce(id, { signal }))) !== undefined;
+  } catch (error) {
+    if (isDenied(error)) return false;
+    throw error;
+  }
 }
 
 /** Resolves to `undefined` if the call failed because its lease no longer exists. */

@@ -107,7 +107,7 @@ test("Hash covers the snapshot's contents except its origin and the Raft positio
     read: (offset, length) => bytes.subarray(offset, offset + length),
   });
   const summed: Buffer[] = [];
-  for (const bucket of file.bucketNames.filter((name) => name !== "quorate")) {
+  for (const bucket of file.bucketNames.filter((name) => !name.startsWith("quorate"))) {
     summed.push(Buffer.from(bucket));
     for (const { key, value } of file.rows(bucket)) {
       const isPosition = bucket === "meta" && ["consistent_index", "term"].includes(String(key));

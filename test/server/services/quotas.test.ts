@@ -26,7 +26,7 @@ test("quotas and rate limits", async (t) => {
     child: () => logger,
   };
   const clock = new TestClock();
-  const config = { ...memberConfigOf("http://127.0.0.1:1", {}), enableV2: true };
+  const config = { ...memberConfigOf("http://127.0.0.1:1", {}), enableV2: true, memoryBudgetBytes: 128 * 2 ** 20 };
   const member = await startMemberOn(new MemoryEnv(clock), config, {
     logger,
     onFailed: (error) => assert.fail(String(error)),
@@ -163,6 +163,25 @@ test("quotas and rate limits", async (t) => {
     );
     for (const prefix of ["", " big/", " app"])
       assert.match((await run("app", `top${prefix}`)).stderr, /read permission on the whole prefix/);
+  });
+
+  await t.test("a user cannot take all leases or revoke another's, and its deletion removes its own", async () => {
+    await must("root", "user add staging:secret");
+    const staging = await login("staging");
+    const before = (await root.lease.list()).length;
+    const { id } = await app.lease.grant({ ttl: "1h" });
+    await assert.rejects(staging.lease.revoke(id), { code: "PERMISSION_DENIED" });
+    await assert.rejects(staging.lease.keepAliveOnce(id), { code: "PERMISSION_DENIED" });
+    const grantAll = async (): Promise<void> => {
+      for (let count = 0; count < 200; count++) await staging.lease.grant({ ttl: "1h" });
+    };
+    const limited = { code: "QUOTA_EXCEEDED", outcome: "notApplied", message: /"staging" is limited to 1228\d leases/ };
+    await Promise.all(Array.from({ length: 128 }, () => assert.rejects(grantAll(), limited)));
+    assertLogged(/lease limit exceeded {"user":"staging","leases":1228\d/);
+    for (const client of [app, root]) await client.lease.revoke((await client.lease.grant({ ttl: "1h" })).id);
+    await app.lease.revoke(id);
+    await must("root", "user delete staging");
+    assert.equal((await root.lease.list()).length, before);
   });
 
   await t.test("only root changes or exports limits, and an export can be imported", async () => {
