@@ -16,7 +16,7 @@ export const guaranteedLeases = 256;
  * Other commands wait while a user's deletion removes its leases. Above this many, that is left to the checkpoints, which
  * take a thousand at a time.
  */
-const maxLeasesPerDeletion = 100_000;
+const maxLeasesPerDeletion = 50_000;
 
 const hasRootRole = (auth: AuthStore, user: ByteString): boolean => auth.user(user)?.roles.includes(rootName) === true;
 
