@@ -25,7 +25,7 @@ import {
 } from "./normalise.ts";
 import { normaliseHttp } from "./normalise-json.ts";
 import { emptyV2, fromHere, v2State } from "./v2-store.ts";
-import { type CallResult, WireClient, type WireStream } from "./wire-client.ts";
+import { type Bypass, type CallResult, WireClient, type WireStream } from "./wire-client.ts";
 
 /** The result of each step that has one, and the final state. */
 export interface CaseResults {
@@ -116,6 +116,7 @@ const digestOf = (lines: readonly string[]): string =>
 /** The endpoint, and a restart function if the runner owns the server. */
 export interface Place {
   readonly endpoint: string;
+  readonly bypass?: Bypass | undefined;
   readonly restart?: () => Promise<void>;
 }
 
@@ -127,7 +128,7 @@ export class Connection {
 
   constructor(place: Place) {
     this.#place = place;
-    this.#client = new WireClient(place.endpoint);
+    this.#client = new WireClient(place.endpoint, place.bypass);
   }
 
   get endpoint(): string {
@@ -148,7 +149,7 @@ export class Connection {
     if (this.#place.restart === undefined) throw new Error("this server is not ours to restart");
     this.close();
     await this.#place.restart();
-    this.#client = new WireClient(this.endpoint);
+    this.#client = new WireClient(this.endpoint, this.#place.bypass);
   }
 
   close(): void {

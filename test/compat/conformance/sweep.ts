@@ -4,6 +4,7 @@ import { isRecordedFrom, lineOf } from "./recorded.ts";
 import { type CaseResults, Connection, factsOf, runCase } from "./runner.ts";
 import { type Program, type RunningServer, startServer } from "./server-process.ts";
 import { caseName } from "./table.ts";
+import type { Bypass } from "./wire-client.ts";
 
 export type Outcome = { readonly answers: CaseResults } | { readonly problem: string };
 
@@ -132,11 +133,12 @@ export async function sweepEndpoint(
   endpoint: string,
   groups: readonly Group[],
   wanted: Wanted,
+  bypass?: Bypass,
 ): Promise<Sweep & { readonly leftOut: readonly string[] }> {
   const outcomes = new Map<string, Outcome>();
   const leftOut: string[] = [];
   let version = "";
-  const connection = new Connection({ endpoint });
+  const connection = new Connection({ endpoint, bypass });
   const inOrder = [...groups.filter((group) => group.fresh === true), ...groups.filter((group) => !group.fresh)];
   for (const group of inOrder) {
     if (!group.cases.some((item) => wanted(caseName(group, item)))) continue;

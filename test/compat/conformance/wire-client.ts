@@ -206,12 +206,20 @@ export class WireStream {
   }
 }
 
+/** Sends the unary calls of some methods to another endpoint. */
+export interface Bypass {
+  readonly endpoint: string;
+  readonly methods: readonly string[];
+}
+
 export class WireClient {
   readonly #client: Client;
+  readonly #bypass: { readonly client: WireClient; readonly methods: readonly string[] } | undefined;
   #isClosed = false;
 
   /** @param endpoint host:port, without TLS */
-  constructor(endpoint: string) {
+  constructor(endpoint: string, bypass?: Bypass) {
+    this.#bypass = bypass && { client: new WireClient(bypass.endpoint), methods: bypass.methods };
     this.#client = new Client(endpoint, credentials.createInsecure(), {
       "grpc.max_receive_message_length": -1,
       "grpc.max_send_message_length": -1,
@@ -220,6 +228,7 @@ export class WireClient {
   }
 
   call(name: string, request: object, options: CallOptions = {}): Promise<CallResult> {
+    if (this.#bypass?.methods.includes(name)) return this.#bypass.client.call(name, request, options);
     const method = methodOf(name);
     // Report an error status instead of throwing, as for a stopped member. A caller may have just selected this client.
     if (this.#isClosed)
@@ -253,5 +262,6 @@ export class WireClient {
   close(): void {
     this.#isClosed = true;
     this.#client.close();
+    this.#bypass?.client.close();
   }
 }

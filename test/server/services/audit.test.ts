@@ -44,7 +44,9 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
     (await runInProcess([`--endpoints=${url}`, ...line.split(" ")])).stdout.toString();
   // One client for the setup: only the first 20 slow requests are logged, including those for connecting and probing.
   // A background read of the member list would add a denial at a random point.
-  const options = { endpoints: url, followMembership: false };
+  // Liveness probes would use up those 20 on a slow machine.
+  const liveness = { probeAfter: "1m", deadAfter: "2m" } as const;
+  const options = { endpoints: url, followMembership: false, liveness };
   await using plain = await connect(options);
   await plain.auth.users.add("root", "SECRET1");
   await plain.auth.users.grantRole("root", "root");

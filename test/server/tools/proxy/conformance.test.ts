@@ -1,7 +1,6 @@
 // Runs the conformance cases that the proxy affects through the proxy, with and without a namespace.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { inspect } from "node:util";
 import { problemsOf } from "../../../compat/conformance/compare.ts";
 import { sweepEndpoint } from "../../../compat/conformance/sweep.ts";
 import { caseName, groups } from "../../../compat/conformance/table.ts";
@@ -22,13 +21,8 @@ const ofOpenRanges: ReadonlySet<string> = new Set([
   "kv-txn: one key put, deleted and put again in one revision",
 ]);
 
-const cases = new Map(groups.flatMap((group) => group.cases.map((item) => [caseName(group, item), item])));
-
-/** A proxy with a namespace rejects compaction. */
-const compacts = (name: string): boolean => inspect(cases.get(name), { depth: null }).includes("KV/Compact");
-
-const isWanted = (names: readonly string[], namespace: string) => (name: string) =>
-  names.includes(name.slice(0, name.indexOf(":"))) && !ofOpenRanges.has(name) && (namespace === "" || !compacts(name));
+const isWanted = (names: readonly string[]) => (name: string) =>
+  names.includes(name.slice(0, name.indexOf(":"))) && !ofOpenRanges.has(name);
 
 test("responses through the proxy match a member's", { concurrency: true }, async (t) => {
   await Promise.all(
@@ -37,7 +31,11 @@ test("responses through the proxy match a member's", { concurrency: true }, asyn
         const member = await startLocalMember(tempDir(t));
         t.after(() => member.close());
         const proxy = await startProxy(t, member.clientUrls[0]!, { namespace: Buffer.from(namespace, "latin1") });
-        const { outcomes } = await sweepEndpoint(proxy.url.replace("http://", ""), groups, isWanted(names, namespace));
+        // A namespace rejects the calls that cover the whole cluster.
+        const methods = namespace === "" ? [] : ["KV/Compact", "Lease/LeaseLeases"];
+        const bypass = { endpoint: new URL(member.clientUrls[0]!).host, methods };
+        const { outcomes } = await sweepEndpoint(proxy.url.replace("http://", ""), groups, isWanted(names), bypass);
+        const cases = new Map(groups.flatMap((group) => group.cases.map((item) => [caseName(group, item), item])));
         const problems = [...outcomes].flatMap(([name, outcome]) =>
           "problem" in outcome
             ? [`${name}: ${outcome.problem}`]
