@@ -52,6 +52,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/pki/",
     may: [
+      "sdk/internal/atomic-file.ts",
       "sdk/internal/loopback.ts",
       "server/peers/line-reader.ts",
       "server/peers/peer-listener.ts",

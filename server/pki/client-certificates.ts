@@ -86,6 +86,20 @@ export const listCertificates = (settings: Settings): CertificateRecord[] =>
     .map(([, value]): CertificateRecord => JSON.parse(value))
     .sort((a, b) => a.expiresMs - b.expiresMs);
 
+export const renewalRecordOf = (
+  user: string,
+  certificate: X509Certificate,
+  authority: Authority,
+  renewal: Renewal,
+): Omit<CertificateRecord, "issuedMs"> => ({
+  user,
+  serialNumber: certificate.serialNumber,
+  expiresMs: expiryMsOf(certificate),
+  isRenewable: true,
+  caIds: [caIdOf(authority.certificate)],
+  renewal,
+});
+
 export const findRenewal = (settings: Settings, place: RenewalPlace): CertificateRecord | undefined =>
   parseSetting<CertificateRecord>(settings.get(renewalSetting(place)));
 

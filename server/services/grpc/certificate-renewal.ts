@@ -1,23 +1,31 @@
 // The requests with which a client renews its certificate: CertificateRenew and CertificateStored.
-import type { X509Certificate } from "node:crypto";
 import { ServerError, Status } from "nice-grpc-common";
 import type { CertificateRenewRequest, CertificateStoredRequest } from "../../../proto/gen/quoratepb/certificate.ts";
+import type { Replica } from "../../core/replica/replica.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
 import {
-  caIdOf,
   findRenewal,
   hasLostRenewal,
   maxCertificateBytes,
   parseRenewable,
-  type Renewal,
   recordCertificate,
+  renewalRecordOf,
   renewCertificate,
 } from "../../pki/client-certificates.ts";
-import { expiryMsOf } from "../../pki/pki-dir.ts";
+import type { TokenAuthority } from "../../pki/join-token.ts";
+import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../../pki/revocation.ts";
-import type { Authority } from "../../pki/x509.ts";
-import type { CertificateServiceOptions } from "./certificate-service.ts";
+
+export interface RenewalOptions {
+  readonly replica: Replica;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Undefined without managed certificates. */
+  readonly pki?: { readonly dir: PkiDir; readonly tokenAuthority: () => TokenAuthority } | undefined;
+}
 
 /** The user of the connection's certificate, and the client's address. */
 export interface Renewer {
@@ -30,7 +38,7 @@ const refusal = (action: string, cause: string): ServerError =>
 
 /** Checks that the caller may renew the certificate in the request. */
 async function verify(
-  { replica, pki, clock }: CertificateServiceOptions,
+  { replica, pki, clock }: RenewalOptions,
   { certificate: pem, fileId }: CertificateStoredRequest,
   { user, address }: Renewer,
   action: string,
@@ -52,17 +60,8 @@ async function verify(
   return { ...parsed, authority, place: { address, keyId: keyIdOf(parsed.current), fileId: fileId || undefined } };
 }
 
-const recordOf = (user: string, certificate: X509Certificate, authority: Authority, renewal: Renewal) => ({
-  user,
-  serialNumber: certificate.serialNumber,
-  expiresMs: expiryMsOf(certificate),
-  isRenewable: true,
-  caIds: [caIdOf(authority.certificate)],
-  renewal,
-});
-
 /** The renewal counts as not stored until the client reports otherwise. */
-export async function renew(options: CertificateServiceOptions, request: CertificateRenewRequest, renewer: Renewer) {
+export async function renew(options: RenewalOptions, request: CertificateRenewRequest, renewer: Renewer) {
   const { replica, clock, logger } = options;
   const { user, address } = renewer;
   const action = "renew the certificate";
@@ -73,7 +72,7 @@ export async function renew(options: CertificateServiceOptions, request: Certifi
   const sourceExpiresMs = Math.min(Number(request.sourceExpiresMs) || Number.POSITIVE_INFINITY, expiryMsOf(current));
   const renewal = { ...place, sourceExpiresMs, isStored: false };
   const wasLost = hasLostRenewal(replica.machine.settings, renewal, ttlMs, issuedMs);
-  const record = { ...recordOf(user, renewed, authority, { ...renewal, wasLost }), issuedMs };
+  const record = { ...renewalRecordOf(user, renewed, authority, { ...renewal, wasLost }), issuedMs };
   await recordCertificate(replica, record, systemUser);
   const fields = {
     user,
@@ -87,7 +86,7 @@ export async function renew(options: CertificateServiceOptions, request: Certifi
 
 /** The client may have no record yet, because another process that shares its file has renewed the certificate. */
 export async function recordStored(
-  options: CertificateServiceOptions,
+  options: RenewalOptions,
   request: CertificateStoredRequest,
   renewer: Renewer,
 ): Promise<void> {
@@ -95,7 +94,7 @@ export async function recordStored(
   const { current, ttlMs, authority, place } = await verify(options, request, renewer, "record the stored certificate");
   const earlier = findRenewal(replica.machine.settings, place);
   if (earlier?.serialNumber === current.serialNumber && earlier.renewal?.isStored === true) return;
-  const record = recordOf(renewer.user, current, authority, { ...earlier?.renewal, ...place, isStored: true });
+  const record = renewalRecordOf(renewer.user, current, authority, { ...earlier?.renewal, ...place, isStored: true });
   const issuedMs = Math.max(record.expiresMs - ttlMs, earlier?.issuedMs ?? 0);
   await recordCertificate(replica, { ...record, issuedMs }, systemUser);
 }

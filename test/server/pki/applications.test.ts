@@ -1,24 +1,24 @@
 // `quorate app create`, and the renewal of the certificate that it issues.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import fs, { chownSync, cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { mock, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { Counter, Mutex, Registry } from "../../../recipes/index.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { type ClientOptions, type Clock, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { readTls } from "../../../sdk/internal.ts";
+import { caIdOf } from "../../../server/pki/client-certificates.ts";
 import { certificateList } from "../../../server/tools/diagnostics/credentials.ts";
 import type { Finding } from "../../../server/tools/diagnostics/finding.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { mustRun } from "../../support/process.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -296,7 +296,7 @@ test("files that are mounted alone are renewed and rendered, and survive a full 
     "$@" app/context.json etc/rendered app/full ${46 * dayMs}; cat disk/full`;
   const client = fileURLToPath(import.meta.resolve("./mounted-client.js"));
   const args = ["--mount", "sh", "-c", script, "sh", process.execPath, client];
-  const { stdout } = await promisify(execFile)("unshare", args, { cwd: cluster.dir });
+  const { stdout } = await mustRun("unshare", args, { cwd: cluster.dir });
   assert(storedExpiryMs(path) > before + 45 * dayMs);
   assert.equal(readFileSync(join(cluster.dir, "rendered"), "utf8"), "new");
   assert.match(stdout, /^failed to write app\/full: ENOSPC.*\nkept$/);
@@ -355,6 +355,8 @@ test("doctor and the metric name each certificate that a restart would need, unt
     'warning certificate.issued "idle"',
   ]);
   assert.equal(await metricOf(founder.metricsUrl, inUse("secret")), storedExpiryMs(secret) / 1000);
+  const original = 'quorate_client_original_certificate_expiry_timestamp_seconds{user="healthy"}';
+  assert.equal(await metricOf(founder.metricsUrl, original), storedExpiryMs(healthy) / 1000);
 
   await running.close();
   await cluster.advance(1000);
@@ -390,6 +392,12 @@ test("doctor follows a CA rotation, and names the members and clients on the old
     'warning rotation.trust "web" (127.0.0.1)',
     "warning rotation.unfinished  trust",
   ]);
+  const ca = caIdOf(second.pki.trusted("client")[1]!);
+  assert.equal(await metricOf(second.metricsUrl, `quorate_ca_rotation_step{ca="${ca}",step="trust"}`), 1);
+  assert.equal(
+    await metricOf(second.metricsUrl, 'quorate_client_on_old_ca{user="cron",address="",missing="trust"}'),
+    1,
+  );
   await rotate("trust", founder);
   await web.close();
   await issue("web");
