@@ -21,9 +21,9 @@ import type { TlsContext } from "../../transport/tls/tls-context.ts";
 import { createNamespace } from "./grpc/namespace.ts";
 import { createCheckedCalls, NamespaceLeases, withoutPrefixSeries } from "./grpc/namespace-scope.ts";
 import { listProxies, memberListPath, register, withMembers } from "./grpc/registration.ts";
-import { createPassedServices, type OwnCall } from "./grpc/services.ts";
+import { createPassedServices } from "./grpc/services.ts";
 import { isSerializable, SharedReads, toLinearizable } from "./grpc/shared-reads.ts";
-import { revisionOf, Upstream } from "./grpc/upstream.ts";
+import { type OwnCall, revisionOf, Upstream } from "./grpc/upstream.ts";
 import { type KeepAlive, KeepAliveService, readKeepAlive } from "./lease/keep-alives.ts";
 import { WatchService } from "./watch/watch-service.ts";
 
@@ -93,13 +93,8 @@ export class GrpcProxy implements AsyncDisposable {
 
     const callMetrics = createCallMetrics(metrics);
     metrics.beforeScrape(callMetrics.initializeSeries);
-    const unguarded = createRoutes({
-      client,
-      metrics,
-      endpoints,
-      tls: options.memberTls,
-      hasNamespace: namespace !== undefined,
-    });
+    const hasNamespace = namespace !== undefined;
+    const unguarded = createRoutes({ client, metrics, endpoints, tls: options.memberTls, hasNamespace });
     const routes = guardHttp(options.allowedSites ?? noOtherSites, unguarded);
     const grpc = new GrpcServer({
       limits: options.limits,

@@ -13,8 +13,7 @@ import {
 import type { RpcPath } from "../../../services/auth/rpc-path.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { Namespace } from "./namespace.ts";
-import type { OwnCall } from "./services.ts";
-import type { Upstream } from "./upstream.ts";
+import type { OwnCall, Upstream } from "./upstream.ts";
 
 const grantPath = "/etcdserverpb.Lease/LeaseGrant" satisfies RpcPath;
 const revokePath = "/etcdserverpb.Lease/LeaseRevoke" satisfies RpcPath;

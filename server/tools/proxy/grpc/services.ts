@@ -10,14 +10,7 @@ import { isTransportContext } from "../../../transport/call-context.ts";
 import type { MethodDefinition, ServiceDefinition } from "../../../transport/grpc/grpc-method.ts";
 import type { Namespace } from "./namespace.ts";
 import { isAllowedInNamespace, notForwardedError } from "./namespace-scope.ts";
-import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
-
-/** A handler that replaces plain forwarding for one method. */
-export interface OwnCall {
-  /** Decodes a request. A thrown error is reported as an invalid request. Default: the raw bytes. */
-  readonly decode?: (request: Uint8Array) => unknown;
-  readonly answer: (request: never, context: CallContext) => unknown;
-}
+import { metadataOf, type OwnCall, toServerError, type Upstream } from "./upstream.ts";
 
 export interface PassedService {
   readonly definition: ServiceDefinition;

@@ -23,6 +23,13 @@ export function metadataOf(context: CallContext): Metadata {
 export const credentialsKeyOf = ({ token = "", authorization = "" }: Metadata): string =>
   JSON.stringify([token, authorization]);
 
+/** A handler that replaces plain forwarding for one method. */
+export interface OwnCall {
+  /** Decodes a request. A thrown error is reported as an invalid request. Default: the raw bytes. */
+  readonly decode?: (request: Uint8Array) => unknown;
+  readonly answer: (request: never, context: CallContext) => unknown;
+}
+
 export class Upstream {
   readonly #client: Client;
   #revision = 0;

@@ -43,6 +43,7 @@ export interface HttpCase {
 
 // A single member elects itself immediately. The election timeout here only extends the request timeout.
 const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--enable-v2", "--election-timeout=50000"];
+const peer = { id: 7n, name: "m", peerUrls: ["http://127.0.0.1:1"], isLearner: false };
 
 export class InProcessServices {
   readonly #calls: LocalCalls;
@@ -55,6 +56,7 @@ export class InProcessServices {
     this.passwords = passwords;
   }
 
+  /** Keeps the process alive until the test ends, because there is no socket, and timers and worker threads do not. */
   static async open(t: TestContext): Promise<InProcessServices> {
     const resolved = await resolveConfig(flags, {});
     assert(resolved.kind === "config");
@@ -62,10 +64,8 @@ export class InProcessServices {
     // Yield to the event loop like a real disk, so that busy callers do not starve it.
     const disk = new MemoryDisk({ random: createRandom(1), schedule: (_, complete) => setImmediate(complete) });
     disk.makeDir(folder);
-    const peer = { id: 7n, name: "m", peerUrls: ["http://127.0.0.1:1"], isLearner: false };
     const hasLeader = createDeferred<void>();
     const [clock, random, logger] = [systemClock, createRandom(2), silentLogger];
-    // There is no socket, and neither timers nor worker threads keep the process alive.
     const closers: (() => Promise<void> | void)[] = [keepProcessAlive()];
     t.after(async () => {
       for (const close of closers.reverse()) await close();
