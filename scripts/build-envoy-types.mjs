@@ -21,6 +21,7 @@ const files = [
   "extensions/filters/network/http_connection_manager/v3/http_connection_manager",
   "extensions/retry/host/previous_hosts/v3/previous_hosts",
   "extensions/retry/priority/previous_priorities/v3/previous_priorities_config",
+  "extensions/upstreams/http/v3/http_protocol_options",
 ];
 
 export function buildEnvoyTypes() {
@@ -40,6 +41,10 @@ export function buildEnvoyTypes() {
     // The package's validate.proto predates this validation option, which does not affect the encoding.
     const protocol = join(cwd, "envoy-api/envoy/config/core/v3/protocol.proto");
     writeFileSync(protocol, readFileSync(protocol, "utf8").replaceAll(" ignore_empty: true", ""));
+    // The package predates this field of Envoy 1.36, whose predecessor is deprecated.
+    const routes = join(cwd, "envoy-api/envoy/config/route/v3/route_components.proto");
+    const field = "google.protobuf.UInt64Value request_body_buffer_limit = 20;";
+    writeFileSync(routes, readFileSync(routes, "utf8").replace("message Route {", `$& ${field}`));
     execFileSync(process.execPath, args, { cwd, stdio: ["ignore", "ignore", "inherit"] });
   } finally {
     rmSync(cwd, { recursive: true });

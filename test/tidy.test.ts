@@ -200,7 +200,9 @@ const rules: readonly Rule[] = [
     prefix: "server/tools/discovery/xds/",
     may: [
       "recipes/registry/calls/destination.ts",
+      "recipes/registry/records/envoy-settings.ts",
       "recipes/registry/resolver/locality.ts",
+      "sdk/internal/abort.ts",
       "server/lib/",
       "package:@bufbuild/protobuf",
       "package:@grpc/grpc-js",
@@ -252,7 +254,13 @@ const rules: readonly Rule[] = [
   { prefix: "server/tools/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
   {
     prefix: "server/tools/diagnostics/explain/xds.ts",
-    may: ["recipes/", "server/tools/discovery/instance.ts", "server/tools/discovery/xds/selection.ts", "node:"],
+    may: [
+      "recipes/",
+      "server/tools/discovery/instance.ts",
+      "server/tools/discovery/xds/selection.ts",
+      "server/tools/discovery/xds/service-settings.ts",
+      "node:",
+    ],
   },
   { prefix: "server/tools/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/internal/heap.ts", "sdk/index.ts", "node:"] },

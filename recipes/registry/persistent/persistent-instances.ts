@@ -14,7 +14,7 @@ import {
   toPersistentCheck,
   ttlOf,
 } from "../records/check-options.ts";
-import { checkedId, checkedService, checkedWeight, metadataWithZone } from "../records/endpoint-record.ts";
+import { checkedId, checkedMetadata, checkedService, checkedWeight } from "../records/endpoint-record.ts";
 import {
   changeState,
   type Heartbeat,
@@ -40,7 +40,10 @@ export interface PersistentInstanceOptions extends CallOptions {
   readonly port?: number | undefined;
   /** Instance ID, without slashes. Default: the address. */
   readonly id?: string | undefined;
-  /** Metadata for clients. Must be JSON-serializable. */
+  /**
+   * Metadata for clients. Must be JSON-serializable. The fields `envoy-affinity`, `envoy-timeout`,
+   * `envoy-attempt-timeout` and `envoy-idle-timeout` configure Envoy, and an invalid `envoy-*` field is rejected.
+   */
   readonly metadata?: unknown;
   /** Availability zone, stored as `metadata.zone`. */
   readonly zone?: string | undefined;
@@ -88,7 +91,7 @@ export class PersistentInstances {
     const checks = checkedChecks(options.checks ?? []);
     for (const check of checks) checkHost(check, address);
     const weight = options.weight === undefined ? undefined : checkedWeight(options.weight);
-    const metadata = metadataWithZone(options.metadata, options.zone);
+    const metadata = checkedMetadata(options.metadata, options.zone);
     const { annotations = {} } = options;
     if (Object.values(annotations).some((value) => typeof value !== "string")) {
       throw new InvalidArgumentError("invalid annotations: expected an object of strings");

@@ -7,12 +7,13 @@
 //
 // `services/` is the default of the client's `servicePrefix`.
 //
-// The only metadata fields that are interpreted are `zone` and `ports`, regardless of which client wrote them.
+// The only metadata fields that are interpreted are `zone`, `ports` and `envoy-*`, regardless of which client wrote them.
 //
 // Service names can nest: the instances of `user/admin` are also under `user/`. Permissions apply to keys, so the key
 // alone decides the service; see `serviceOf`.
 import { type Codec, InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../../sdk/index.ts";
 import { validate } from "../../../sdk/internal.ts";
+import { readEnvoySettings } from "./envoy-settings.ts";
 
 /** Identifies the process that wrote a record. Absent from records of other client libraries. */
 export interface Instance {
@@ -153,8 +154,9 @@ export function isInstanceOf(scope: RegistryScope, service: string, key: string,
   );
 }
 
-/** Returns `metadata` with `zone` added, if one is given. */
-export function metadataWithZone(metadata: unknown, zone: string | undefined): unknown {
+/** Validates the metadata of a registration, and returns it with `zone` added, if one is given. */
+export function checkedMetadata(metadata: unknown, zone: string | undefined): unknown {
+  readEnvoySettings(metadata);
   if (zone === undefined) return metadata;
   if (zone === "")
     throw new InvalidArgumentError(

@@ -19,12 +19,12 @@ import type { Sessions } from "../../session/session-source.ts";
 import { advertisedAddress } from "../records/address.ts";
 import {
   checkedId,
+  checkedMetadata,
   checkedService,
   checkedWeight,
   encodeEndpoint,
   type Instance,
   instancePrefix,
-  metadataWithZone,
   readEndpoint,
   sharedKey,
 } from "../records/endpoint-record.ts";
@@ -46,7 +46,10 @@ export interface RegisterOptions extends CallOptions {
   readonly address: string;
   /** The port, if `address` does not include one. */
   readonly port?: number | undefined;
-  /** Metadata for clients. Must be JSON-serializable. */
+  /**
+   * Metadata for clients. Must be JSON-serializable. The fields `envoy-affinity`, `envoy-timeout`,
+   * `envoy-attempt-timeout` and `envoy-idle-timeout` configure Envoy, and an invalid `envoy-*` field is rejected.
+   */
   readonly metadata?: unknown;
   /**
    * The instance's availability zone or data center, used by resolvers with `preferredZones`. Stored as `metadata.zone`, so other
@@ -175,7 +178,7 @@ export class Registration
       key,
       others,
       content: {
-        metadata: metadataWithZone(options.metadata, options.zone),
+        metadata: checkedMetadata(options.metadata, options.zone),
         weight: checkedWeight(options.weight),
       },
       value: (content, epoch, version) => this.#encode(content, epoch, version, "listed"),
@@ -254,7 +257,7 @@ export class Registration
     checkOptions(change, ["metadata", "weight"], "update");
     const changed: Partial<Content> = {
       ...(change.weight === undefined ? {} : { weight: checkedWeight(change.weight) }),
-      ...("metadata" in change ? { metadata: metadataWithZone(change.metadata, this.#zone) } : {}),
+      ...("metadata" in change ? { metadata: checkedMetadata(change.metadata, this.#zone) } : {}),
     };
     const updating = this.#reconciler.setValue((content) => ({ ...content, ...changed }));
     // The status key follows the change even if the caller stops waiting.

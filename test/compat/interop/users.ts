@@ -224,7 +224,7 @@ export const users: readonly User[] = [
   xdsClient("xds-python", "grpcio", ["python3"], prepareXdsPython),
   xdsClient("xds-java", "grpc-java", ["java", "mvn"], prepareXdsJava),
   xdsClient("xds-node", "@grpc/grpc-js-xds", [], prepareXdsNode),
-  xdsClient("xds-envoy", "Envoy", ["python3", "curl"], prepareXdsEnvoy),
+  xdsClient("xds-envoy", "Envoy", ["python3", "curl", "npm"], prepareXdsEnvoy),
   outage,
   patroni,
 ];

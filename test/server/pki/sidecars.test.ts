@@ -9,6 +9,7 @@ import { test } from "node:test";
 import { connect } from "node:tls";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { leafFileOf } from "../../../server/pki/pki-paths.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { cleanEnvironment, runInProcess } from "../../e2e/cli/run-program.ts";
@@ -145,7 +146,9 @@ test("a replaced certificate is served without a restart, and an unusable one is
   const files = [`--cert-file=${certFile}`, `--key-file=${keyFile}`];
   await using web = launchQuorate(dir, "console", `--addr=127.0.0.1:${ports[0]}`, ...files);
   const listeners = ["--dns-addr=", `--http-addr=127.0.0.1:${ports[1]}`, `--xds-addr=127.0.0.1:${xdsPort}`];
-  await using consul = launchQuorate(dir, "registry", "serve", ...listeners, ...files);
+  // The xDS port rejects connections until the registry is loaded.
+  await using store = await startTestServer();
+  await using consul = launchQuorate(dir, "registry", "serve", `--endpoints=${store.endpoint}`, ...listeners, ...files);
   await Promise.all([web, consul].map((child) => child.waitForOutput("listening on https:")));
   const expectServed = async (pem: string | Buffer): Promise<void> => {
     for (const port of ports) assert.equal(await fingerprintAt(port), new X509Certificate(pem).fingerprint256);
@@ -157,7 +160,10 @@ test("a replaced certificate is served without a restart, and an unusable one is
   writeFileSync(keyFile, second.keyPem);
   await expectServed(readFileSync(certFile));
   const { fingerprint256 } = new X509Certificate(second.certificatePem);
-  await waitFor("xDS has the new certificate", async () => (await fingerprintAt(xdsPort!)) === fingerprint256);
+  await waitFor(
+    "xDS has the new certificate",
+    async () => (await fingerprintAt(xdsPort!).catch(String)) === fingerprint256,
+  );
 });
 
 test("the sidecars' TLS flags are rejected if they are incomplete or have no effect", async () => {

@@ -2,6 +2,7 @@
 import { isIP } from "node:net";
 import type { ServiceInstance } from "../../../../recipes/index.ts";
 import { formatDestination } from "../../../../recipes/registry/calls/destination.ts";
+import { envoyFieldsOf } from "../../../../recipes/registry/records/envoy-settings.ts";
 import { type Instance, toInstance } from "../../discovery/instance.ts";
 import {
   type Backend,
@@ -12,6 +13,7 @@ import {
   type Protocol,
   targetNameOf,
 } from "../../discovery/xds/selection.ts";
+import { chooseSettings } from "../../discovery/xds/service-settings.ts";
 import { type Finding, finding } from "../finding.ts";
 import { maxListed } from "./explanation.ts";
 
@@ -42,7 +44,23 @@ export function xdsFindings(service: string, all: readonly ServiceInstance[]): r
   return [
     ...(grpc.length === 0 ? [] : [finding("note", "xds.grpc", { target, shares: sharesOf(grpc) })]),
     ...(http.length === 0 ? [] : [envoyFinding(service, http)]),
+    ...settingsFindings(all),
     ...remarks.slice(0, maxListed),
+  ];
+}
+
+function settingsFindings(all: readonly ServiceInstance[]): readonly Finding[] {
+  const { agreeing, overruled, invalid } = chooseSettings(all.filter((source) => toInstance(source) !== undefined));
+  const settings = envoyFieldsOf(agreeing[0]?.metadata).map(([name, value]) => `${name}=${value}`);
+  const ignored = [
+    ...invalid.map(({ instance: { address }, reason }) =>
+      finding("warning", "xds.invalidSettings", { address, reason }),
+    ),
+    ...overruled.map(({ address }) => finding("warning", "xds.otherSettings", { address })),
+  ];
+  return [
+    ...(settings.length === 0 ? [] : [finding("note", "xds.settings", { settings: settings.join(", ") })]),
+    ...ignored.slice(0, maxListed),
   ];
 }
 

@@ -4,11 +4,13 @@
 // resources have changed, so a slow client needs no queue, and gets the latest state when it catches up.
 import { ServerError, Status } from "nice-grpc";
 import type { Clock } from "../../../lib/clock.ts";
+import type { RegistryView } from "../registry-view.ts";
 import { outlierDetectionKey } from "./bootstrap.ts";
 import { type DiscoveryRequest, encodeResponse, type ResourceType, resourceTypes, typeUrlOf } from "./envoy-types.ts";
 import { type Preferences, type Resource, type ResourceCache, type Subscriber, wildcard } from "./resource-cache.ts";
 
 export interface AdsStreamOptions {
+  readonly view: RegistryView;
   readonly cache: ResourceCache;
   /** A stream that needs a subscription or a large response fails while the cache uses more memory than this. */
   readonly maxCacheBytes: number;
@@ -46,6 +48,8 @@ const largeResponseBytes = 64 * 1024;
 /** Encoding new resources yields to other clients after this long. */
 const timeSliceMs = 5;
 
+const javaUserAgent = "gRPC Java";
+
 const typesByUrl = new Map(resourceTypes.map((type) => [typeUrlOf(type), type]));
 
 /** A response with listeners or clusters must contain all of them, because the client deletes those that it omits. */
@@ -58,6 +62,8 @@ export class AdsStream {
   readonly #options: AdsStreamOptions;
   readonly #subscriptions: readonly Subscription[];
   #client: { readonly node: DiscoveryRequest["node"]; readonly preferences: Preferences } | undefined;
+  /** The clusters that had affinity in the last response. */
+  #affinityClusters: ReadonlySet<string> = new Set();
   #responseCount = 0;
   #wake: (() => void) | undefined;
   #end: { readonly error: unknown } | undefined;
@@ -82,6 +88,10 @@ export class AdsStream {
         isUpdating: false,
       };
     });
+  }
+
+  get isJava(): boolean {
+    return this.#client?.node?.userAgentName === javaUserAgent;
   }
 
   /** Reads the requests and yields the encoded responses, until the stream ends. */
@@ -117,6 +127,7 @@ export class AdsStream {
       const subscription = this.#subscriptions.find(({ type }) => type === requested);
       // An error for another type, such as secrets, would also end the updates of the supported ones.
       if (subscription === undefined) continue;
+      this.#checkVersion(request);
       if (request.responseNonce === subscription.nonce) {
         this.#acknowledge(subscription);
         // The rejected resources count as sent, so they are sent again only when they change.
@@ -126,6 +137,17 @@ export class AdsStream {
       }
       await this.#subscribe(subscription, request.resourceNames, this.#client.preferences);
       if (subscription.unsent.size > 0) this.#wake?.();
+    }
+  }
+
+  /**
+   * A version is an index of the view, and clients report their last one to the next server. A stale server must not
+   * replace what a client got from a more recent one.
+   */
+  #checkVersion({ versionInfo }: DiscoveryRequest): void {
+    const { view } = this.#options;
+    if (view.isStale && Number(versionInfo) > view.horizon) {
+      throw failure(Status.FAILED_PRECONDITION, "this registry server is stale, and the client has a newer list");
     }
   }
 
@@ -179,6 +201,17 @@ export class AdsStream {
     }
   }
 
+  /** Envoy uses a changed cluster only after it has received its endpoints again. Only affinity changes a cluster. */
+  #resendEndpoints(affinityClusters: ReadonlySet<string>): void {
+    const before = this.#affinityClusters;
+    this.#affinityClusters = affinityClusters;
+    const { resources, unsent } = this.#subscriptions.find(({ type }) => type === "endpoints")!;
+    for (const name of [...before, ...affinityClusters]) {
+      const resource = resources.get(name);
+      if (before.has(name) !== affinityClusters.has(name) && resource?.bytes !== undefined) unsent.add(resource);
+    }
+  }
+
   #nextResponse(): Uint8Array | undefined {
     const subscription = this.#subscriptions.find(
       ({ unsent, nonce, isUpdating }) => unsent.size > 0 && nonce === undefined && !isUpdating,
@@ -191,9 +224,10 @@ export class AdsStream {
     this.#options.cache.account(sizeBytes);
     subscription.unackedBytes += sizeBytes;
     unsent.clear();
+    if (type === "cluster") this.#resendEndpoints(resources.get(wildcard)?.affinityClusters ?? new Set());
     subscription.nonce = String(++this.#responseCount);
     this.#options.onResponse(type);
-    return encodeResponse(type, subscription.nonce, encoded);
+    return encodeResponse(type, String(this.#options.view.index), subscription.nonce, encoded);
   }
 }
 
@@ -212,6 +246,6 @@ function preferencesOf({ node }: DiscoveryRequest): Preferences {
   return {
     zones: zones.split(",").filter(Boolean),
     hasOutlierDetection: node?.metadata?.[outlierDetectionKey] === true,
-    ignoresEmptyList: node?.userAgentName === "gRPC Java",
+    ignoresEmptyList: node?.userAgentName === javaUserAgent,
   };
 }

@@ -28,6 +28,8 @@ export const typeUrlOf = (type: ResourceType): string => `type.googleapis.com/${
 export interface DiscoveryRequest {
   readonly typeUrl: string;
   readonly resourceNames: readonly string[];
+  /** The version of the last response of this type that the client has accepted, from any server. */
+  readonly versionInfo: string;
   /** The nonce of the last response of this type that the client has processed. */
   readonly responseNonce: string;
   /** Set if the client rejected that response. */
@@ -55,7 +57,12 @@ export const encodeResource = (type: ResourceType, value: Uint8Array): Uint8Arra
   toBinary(responseType, create(responseType, { resources: [{ typeUrl: typeUrlOf(type), value }] }));
 
 /** @param resources Results of {@link encodeResource}, which are copied but not encoded again. */
-export function encodeResponse(type: ResourceType, nonce: string, resources: readonly Uint8Array[]): Uint8Array {
-  const header = create(responseType, { typeUrl: typeUrlOf(type), versionInfo: nonce, nonce });
+export function encodeResponse(
+  type: ResourceType,
+  versionInfo: string,
+  nonce: string,
+  resources: readonly Uint8Array[],
+): Uint8Array {
+  const header = create(responseType, { typeUrl: typeUrlOf(type), versionInfo, nonce });
   return Buffer.concat([toBinary(responseType, header), ...resources]);
 }

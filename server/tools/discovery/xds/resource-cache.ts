@@ -1,13 +1,16 @@
 // The encoded resources that clients subscribe to. A resource exists while it has a subscriber, and is encoded once for
 // all of them.
 import { isIP } from "node:net";
+import { isDeepStrictEqual } from "node:util";
+import type { EnvoySettings } from "../../../../recipes/registry/records/envoy-settings.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { encodeFields, encodeResource, type ResourceType } from "./envoy-types.ts";
 import { HostResolver, type Lookup } from "./host-resolver.ts";
-import { cluster, grpcListener, loadAssignment, virtualHost } from "./resources.ts";
+import { cluster, envoyCluster, grpcListener, loadAssignment, virtualHost } from "./resources.ts";
 import { type Backend, backendsOf, clusterNameOf, servicesByHost, targetOf } from "./selection.ts";
+import { chooseSettings } from "./service-settings.ts";
 
 /** The preferences of a client, from its bootstrap file. */
 export interface Preferences {
@@ -20,6 +23,8 @@ export interface Preferences {
 export interface Resource {
   /** The encoded resource, or all that a wildcard covers. `undefined` while it waits for lookups. */
   readonly bytes: Uint8Array | undefined;
+  /** For the wildcard of clusters, the names of those with affinity. An update replaces the set. */
+  readonly affinityClusters: ReadonlySet<string> | undefined;
 }
 
 /** Called when the bytes of a resource have changed. */
@@ -27,6 +32,7 @@ export type Subscriber = (resource: Resource) => void;
 
 interface Entry extends Resource {
   bytes: Uint8Array | undefined;
+  affinityClusters: ReadonlySet<string> | undefined;
   readonly key: string;
   readonly type: ResourceType;
   readonly name: string;
@@ -39,7 +45,13 @@ interface Entry extends Resource {
   /** Set while the first list of endpoints waits for lookups. */
   lookupWait: Timer | undefined;
   /** For a resource that lists all services, the encoded part of each. */
-  parts: ReadonlyMap<string, Uint8Array> | undefined;
+  parts: ReadonlyMap<string, Part> | undefined;
+}
+
+interface Part {
+  readonly bytes: Uint8Array;
+  /** The settings that it was encoded with. */
+  readonly settings: EnvoySettings | undefined;
 }
 
 export interface ResourceCacheOptions {
@@ -56,6 +68,7 @@ export const coalesceMs = 50;
 export const lookupIntervalMs = 5_000;
 /** Envoy accepts no new cluster while it waits for the endpoints of another, so the wait for lookups must be short. */
 export const maxLookupWaitMs = 1_000;
+const maxReasonLength = 1024;
 /** Estimates of the memory that an entry and a subscription need, besides the encoded bytes. */
 const [entryBytes, subscriptionBytes] = [1024, 128];
 
@@ -69,6 +82,7 @@ const sizeOf = ({ bytes, key, parts }: Entry): number =>
 export class ResourceCache {
   readonly #view: RegistryView;
   readonly #clock: Clock;
+  readonly #logger: Logger;
   readonly #hosts: HostResolver;
   readonly #unsubscribe: () => void;
   readonly #entries = new Map<string, Entry>();
@@ -80,6 +94,10 @@ export class ResourceCache {
   readonly #changedHosts = new Set<string>();
   /** The services in the lists. */
   #services: ReadonlySet<string>;
+  /** The settings of the services that have any. An object is replaced only by a different one. */
+  readonly #settings = new Map<string, EnvoySettings>();
+  /** The services whose invalid settings were logged. */
+  readonly #invalid = new Set<string>();
   #sizeBytes = 0;
   #coalesceTimer: Timer | undefined;
   #lookupTimer: Timer;
@@ -87,7 +105,9 @@ export class ResourceCache {
   constructor({ view, lookup, clock, logger }: ResourceCacheOptions) {
     this.#view = view;
     this.#clock = clock;
+    this.#logger = logger;
     this.#services = new Set(view.allNames);
+    for (const service of this.#services) this.#updateSettings(service);
     this.#hosts = new HostResolver(lookup, logger, (host) => {
       this.#changedHosts.add(host);
       this.#publish();
@@ -151,7 +171,12 @@ export class ResourceCache {
     const isList = type === "route" || (type === "cluster" && name === wildcard);
     const entry: Entry = {
       ...{ key, type, name, preferences, service, subscribers: new Set(), hostNames: [] },
-      ...{ bytes: undefined, lookupWait: undefined, parts: isList ? new Map() : undefined },
+      ...{
+        bytes: undefined,
+        affinityClusters: undefined,
+        lookupWait: undefined,
+        parts: isList ? new Map() : undefined,
+      },
     };
     this.#entries.set(key, entry);
     if (isList) this.#lists.add(entry);
@@ -170,7 +195,13 @@ export class ResourceCache {
     for (const entry of this.#changedHosts.size > 0 ? this.#entries.values() : []) {
       if (entry.hostNames.some((host) => this.#changedHosts.has(host))) stale.add(entry);
     }
-    if (services.some((service) => this.#services.has(service) !== this.#view.allInstances(service).length > 0)) {
+    let areListsStale = false;
+    for (const service of services) {
+      const hasNewSettings = this.#updateSettings(service);
+      const exists = this.#view.allInstances(service).length > 0;
+      if (hasNewSettings || exists !== this.#services.has(service)) areListsStale = true;
+    }
+    if (areListsStale) {
       this.#services = new Set(this.#view.allNames);
       for (const entry of this.#lists) stale.add(entry);
     }
@@ -181,6 +212,23 @@ export class ResourceCache {
       this.#coalesceTimer = undefined;
       this.#publish();
     });
+  }
+
+  /** Returns whether the settings of the service have changed. */
+  #updateSettings(service: string): boolean {
+    const { settings, invalid } = chooseSettings(this.#view.allInstances(service));
+    const [first] = invalid;
+    if (first === undefined) {
+      this.#invalid.delete(service);
+    } else if (!this.#invalid.has(service)) {
+      this.#invalid.add(service);
+      const fields = { service, id: first.instance.id, reason: first.reason.slice(0, maxReasonLength) };
+      this.#logger.log("warn", "ignoring the invalid Envoy settings of an instance", fields);
+    }
+    if (isDeepStrictEqual(settings, this.#settings.get(service))) return false;
+    if (settings === undefined) this.#settings.delete(service);
+    else this.#settings.set(service, settings);
+    return true;
   }
 
   #refreshHosts(): void {
@@ -202,18 +250,16 @@ export class ResourceCache {
 
   #encode(entry: Entry): Uint8Array {
     const { type, name, preferences } = entry;
-    const clusterOf = (clusterName: string): Uint8Array =>
-      encodeResource(type, encodeFields(type, cluster(clusterName, preferences.hasOutlierDetection)));
     switch (type) {
       case "listener":
         // Envoy's listeners are in its bootstrap file.
         return name === wildcard ? new Uint8Array() : encodeResource(type, encodeFields(type, grpcListener(name)));
       case "cluster":
-        if (name !== wildcard) return clusterOf(name);
-        return Buffer.concat(this.#partsOf(entry, (service) => clusterOf(clusterNameOf("http", service))));
+        if (name === wildcard) return this.#encodeEnvoyClusters(entry);
+        return encodeResource(type, encodeFields(type, cluster(name, preferences.hasOutlierDetection)));
       case "route": {
-        const hosts = this.#partsOf(entry, (service, host) =>
-          encodeFields(type, { virtual_hosts: [virtualHost(service, host, name.toLowerCase())] }),
+        const hosts = this.#partsOf(entry, (service, settings, host) =>
+          encodeFields(type, { virtual_hosts: [virtualHost(service, host, name.toLowerCase(), settings)] }),
         );
         return encodeResource(type, Buffer.concat([encodeFields(type, { name }), ...hosts]));
       }
@@ -222,14 +268,30 @@ export class ResourceCache {
     }
   }
 
-  /** Returns a part for each service that Envoy routes to. Only those of new services are encoded. */
-  #partsOf(entry: Entry, encode: (service: string, host: string) => Uint8Array): Uint8Array[] {
-    const parts = new Map<string, Uint8Array>();
+  /** Returns a part for each service that Envoy routes to. Only new services and those with new settings are encoded. */
+  #partsOf(
+    entry: Entry,
+    encode: (service: string, settings: EnvoySettings | undefined, host: string) => Uint8Array,
+  ): Uint8Array[] {
+    const parts = new Map<string, Part>();
     for (const [host, service] of servicesByHost(this.#services)) {
-      parts.set(service, entry.parts?.get(service) ?? encode(service, host));
+      const settings = this.#settings.get(service);
+      const known = entry.parts?.get(service);
+      const isCurrent = known !== undefined && known.settings === settings;
+      parts.set(service, isCurrent ? known : { bytes: encode(service, settings, host), settings });
     }
     entry.parts = parts;
-    return [...parts.values()];
+    return [...parts.values()].map(({ bytes }) => bytes);
+  }
+
+  #encodeEnvoyClusters(entry: Entry): Uint8Array {
+    const withAffinity = [...this.#settings].filter(([, { affinity }]) => affinity !== undefined);
+    entry.affinityClusters = new Set(withAffinity.map(([service]) => clusterNameOf("http", service)));
+    const parts = this.#partsOf(entry, (service, settings) => {
+      const fields = envoyCluster(service, entry.preferences.hasOutlierDetection, settings?.affinity !== undefined);
+      return encodeResource("cluster", encodeFields("cluster", fields));
+    });
+    return Buffer.concat(parts);
   }
 
   #encodeEndpoints(entry: Entry): Uint8Array {

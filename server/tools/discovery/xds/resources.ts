@@ -1,6 +1,7 @@
 // Translates the registry into xDS resources. gRPC clients reject or ignore much that Envoy accepts; DESIGN.md lists the
 // rules that these resources follow.
 import type { JsonObject } from "@bufbuild/protobuf";
+import type { Affinity, EnvoySettings } from "../../../../recipes/registry/records/envoy-settings.ts";
 import { groupByZone, weighByShare, type ZoneGroup } from "../../../../recipes/registry/resolver/locality.ts";
 import { integerWeights } from "../integer-weights.ts";
 import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
@@ -14,11 +15,10 @@ export function grpcListener(name: string): JsonObject {
 }
 
 /**
- * Envoy does not avoid an instance that refuses connections. These retries are safe, because nothing was sent. Their
+ * Envoy does not avoid an instance that refuses connections, so a request needs a retry for each crashed instance. Their
  * number cannot follow the number of instances, because every change would send all routes again.
  */
 const retryPolicy = {
-  retry_on: "connect-failure,reset-before-request",
   num_retries: 30,
   // With the default of 25 to 250 ms, a request that meets ten dead instances would wait for a second.
   retry_back_off: { base_interval: "0.001s", max_interval: "0.010s" },
@@ -36,13 +36,54 @@ const retryPolicy = {
   },
 };
 
-/** Returns Envoy's route to a service, for `HOST` and `HOST.DOMAIN`. */
-export function virtualHost(service: string, host: string, domain: string): JsonObject {
+/** Envoy retries a request only while it has the whole body. Its default is 1 MiB. */
+const maxRetryBodyBytes = 16 * 1024 * 1024;
+
+/** Matches the requests that may be repeated after an instance has received them. */
+const safeMethods = { name: ":method", string_match: { safe_regex: { regex: "GET|HEAD|OPTIONS" } } };
+
+const duration = (ms: number): string => `${(ms / 1000).toFixed(3)}s`;
+
+function hashPolicyOf(affinity: Affinity): JsonObject {
+  if (affinity === "source-ip") return { connection_properties: { source_ip: true } };
+  // With a TTL of 0, Envoy sets a session cookie if the request has none.
+  if (affinity === "cookie") return { cookie: { name: "quorate-affinity", ttl: "0s", path: "/" } };
+  return { header: { header_name: affinity.slice("header:".length).toLowerCase() } };
+}
+
+/** @param retryOn The failures after which Envoy tries another instance. */
+function routeOf(service: string, settings: EnvoySettings | undefined, match: JsonObject, retryOn: string): JsonObject {
+  const { affinity, timeoutMs, attemptTimeoutMs, idleTimeoutMs } = settings ?? {};
+  const attemptTimeout = attemptTimeoutMs === undefined ? {} : { per_try_timeout: duration(attemptTimeoutMs) };
+  return {
+    match: { prefix: "/", ...match },
+    request_body_buffer_limit: maxRetryBodyBytes,
+    route: {
+      cluster: clusterNameOf("http", service),
+      // 0 disables Envoy's default of 15 s, which would cut off downloads and event streams.
+      timeout: duration(timeoutMs ?? 0),
+      retry_policy: { ...retryPolicy, ...attemptTimeout, retry_on: retryOn },
+      ...(idleTimeoutMs === undefined ? {} : { idle_timeout: duration(idleTimeoutMs) }),
+      ...(affinity === undefined ? {} : { hash_policy: [hashPolicyOf(affinity)] }),
+    },
+  };
+}
+
+/** Returns Envoy's routes to a service, for `HOST` and `HOST.DOMAIN`. */
+export function virtualHost(
+  service: string,
+  host: string,
+  domain: string,
+  settings: EnvoySettings | undefined,
+): JsonObject {
   // Such a host belongs to the service that it denotes below the domain.
   const domains = host.endsWith(`.${domain}`) ? [`${host}.${domain}`] : [`${host}.${domain}`, host];
-  // Envoy's default of 15 s would cut off downloads and event streams. Its idle timeout still applies.
-  const route = { cluster: clusterNameOf("http", service), timeout: "0s", retry_policy: retryPolicy };
-  return { name: service, domains, routes: [{ match: { prefix: "/" }, route }] };
+  // One route with `retriable_request_headers` would not retry the other methods at all.
+  const routes = [
+    routeOf(service, settings, { headers: [safeMethods] }, "connect-failure,reset"),
+    routeOf(service, settings, {}, "connect-failure,reset-before-request"),
+  ];
+  return { name: service, domains, routes };
 }
 
 /** Ejects an instance if half of its calls in a second fail. Envoy also ejects it after five errors in a row. */
@@ -75,6 +116,21 @@ export function cluster(name: string, hasOutlierDetection: boolean): JsonObject 
     common_lb_config: { locality_weighted_lb_config: {} },
     circuit_breakers: circuitBreakers,
     ...(hasOutlierDetection ? { outlier_detection: outlierDetection } : {}),
+  };
+}
+
+/** Node.js servers close a connection after 5 idle seconds, and a request that meets the close fails. */
+const upstreamOptions = typed("upstreams.http.v3.HttpProtocolOptions", {
+  common_http_protocol_options: { idle_timeout: "4s" },
+  explicit_http_config: { http_protocol_options: {} },
+});
+
+/** Returns Envoy's cluster of a service. gRPC clients never get it, and would reject its load balancing policy. */
+export function envoyCluster(service: string, hasOutlierDetection: boolean, hasAffinity: boolean): JsonObject {
+  return {
+    ...cluster(clusterNameOf("http", service), hasOutlierDetection),
+    typed_extension_protocol_options: { "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": upstreamOptions },
+    ...(hasAffinity ? { lb_policy: "MAGLEV" } : {}),
   };
 }
 

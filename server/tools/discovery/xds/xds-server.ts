@@ -1,18 +1,18 @@
 // The gRPC server for xDS clients.
-
-import { ServerCredentials } from "@grpc/grpc-js";
-import { type CallContext, createServer, type Server, ServerError, Status } from "nice-grpc";
-import { formatDestination } from "../../../../recipes/registry/calls/destination.ts";
+import { Server, type ServerDuplexStream } from "@grpc/grpc-js";
+import { ServerError, Status } from "nice-grpc";
+import { raceAbort } from "../../../../sdk/internal/abort.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { LogFields, Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
-import { bindHostOf, unmapped } from "../../../lib/system/system-dual-stack.ts";
-import type { KeyPair, KeyPairSource } from "../../../lib/system/system-https.ts";
+import { unmapped } from "../../../lib/system/system-dual-stack.ts";
+import type { KeyPairSource } from "../../../lib/system/system-https.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { AdsStream } from "./ads-stream.ts";
 import { type DiscoveryRequest, decodeRequest } from "./envoy-types.ts";
 import { type Lookup, systemLookup } from "./host-resolver.ts";
 import { ResourceCache } from "./resource-cache.ts";
+import { type Admission, XdsListener } from "./xds-listener.ts";
 
 export interface XdsOptions {
   /** Port 0 selects a free port. */
@@ -34,23 +34,10 @@ export interface XdsServerOptions extends XdsOptions {
   readonly lookup?: Lookup;
 }
 
-const notSent = (): never => {
-  throw new Error("a server does not encode requests or decode responses");
-};
+type AdsCall = ServerDuplexStream<DiscoveryRequest, Uint8Array>;
 
-/** Responses are already encoded. The incremental method is missing, so grpc-js responds to it with UNIMPLEMENTED. */
-const adsDefinition = {
-  stream: {
-    path: "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources",
-    requestStream: true,
-    responseStream: true,
-    requestDeserialize: decodeRequest,
-    responseSerialize: (bytes: Uint8Array) => bytes,
-    requestSerialize: notSent as (request: DiscoveryRequest) => Uint8Array,
-    responseDeserialize: notSent as (bytes: Uint8Array) => Uint8Array,
-    options: {},
-  },
-} as const;
+/** The incremental method is not registered, so grpc-js responds to it with UNIMPLEMENTED. */
+const adsPath = "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
 
 /** A connection has no stream limit: grpcio opens a stream for each target, and the excess ones would wait silently. */
 const channelOptions = {
@@ -67,83 +54,140 @@ const channelOptions = {
 const maxWarnings = 100;
 const warningIntervalMs = 3_600_000;
 const streamsPerTurn = 100;
-const certificateIntervalMs = 5_000;
+/** How often a stale server sheds its clients. They come back if they find no current server. */
+export const shedIntervalMs = 10_000;
+/** Each new stream gets all its resources again, so the interval grows to shed at most 100 streams per second. */
+const shedIntervalPerStreamMs = 10;
+/** The time between GOAWAY and the end of the streams, in which a stream that has just started gets its resources. */
+export const shedGraceMs = 1_000;
 
 export class XdsServer {
   readonly #options: XdsServerOptions;
   readonly #logger: Logger;
-  readonly #server: Server = createServer(channelOptions);
+  readonly #grpc = new Server(channelOptions);
+  readonly #listener: XdsListener;
   readonly #cache: ResourceCache;
-  readonly #credentials: ReloadingCredentials | undefined;
-  readonly #unsubscribe: () => void;
-  readonly #streams = new Set<AdsStream>();
+  readonly #unsubscribes: readonly (() => void)[];
+  /** The peer of each stream. */
+  readonly #streams = new Map<AdsStream, string>();
   readonly #scheduled = new Set<() => void>();
   #warnings = { reasons: new Set<string>(), untilMs: 0 };
-  #port = 0;
+  #shedTimer: Timer | undefined;
 
   private constructor(options: XdsServerOptions) {
     const { view, tls, clock, lookup = systemLookup } = options;
+    const logger = options.logger.child("discovery/xds");
     this.#options = options;
-    this.#logger = options.logger.child("discovery/xds");
-    this.#cache = new ResourceCache({ view, lookup, clock, logger: this.#logger });
-    this.#credentials = tls && new ReloadingCredentials(tls, clock);
-    // A view without access to the registry is empty, which must not reach the clients.
-    this.#unsubscribe = view.onChange(() => {
-      if (!view.isReady) this.#endStreams(this.#notReady());
-    });
-    this.#server.add(adsDefinition, { stream: (requests, context) => this.#serve(requests, context) });
+    this.#logger = logger;
+    this.#cache = new ResourceCache({ view, lookup, clock, logger });
+    this.#listener = new XdsListener({ grpc: this.#grpc, tls, admit: () => this.#admit(), clock, logger });
+    this.#unsubscribes = [view.onChange(() => this.#onViewChange()), view.onStaleChange(() => this.#shedIfStale())];
+    const serve = (call: AdsCall): void => void this.#serve(call);
+    // Responses are already encoded.
+    this.#grpc.register(adsPath, serve, (bytes: Uint8Array) => bytes as Buffer, decodeRequest, "bidi");
     options.metrics.gauge("quorate_registry_xds_streams").set(0);
+    this.#shedIfStale();
   }
 
-  /** @throws An error with the `code` of the Node.js error, such as `EADDRINUSE`, if listening fails. */
+  /** @throws The Node.js error if listening fails. */
   static async start(options: XdsServerOptions): Promise<XdsServer> {
     const xds = new XdsServer(options);
     try {
-      await xds.#listen();
+      await xds.#listener.listen(options.address);
       return xds;
-    } catch (cause) {
+    } catch (error) {
       await xds.close(0);
-      // grpc-js reports the cause only in its message.
-      const { message } = cause as Error;
-      const [reason = message, code = "ENOTFOUND"] = /listen (E[A-Z]+).*(?=\]$)/.exec(message) ?? [];
-      throw Object.assign(new Error(reason, { cause }), { code });
+      throw error;
     }
   }
 
   get port(): number {
-    return this.#port;
+    return this.#listener.port;
   }
 
   /** Ends the streams, whose clients keep their endpoints. Connections that remain after `timeoutMs` are destroyed. */
   async close(timeoutMs: number): Promise<void> {
-    const closed = this.#server.shutdown();
+    const closed = this.#listener.close(timeoutMs);
     this.#endStreams(new ServerError(Status.UNAVAILABLE, "the registry server is shutting down"));
-    this.#unsubscribe();
+    for (const unsubscribe of this.#unsubscribes) unsubscribe();
+    this.#shedTimer?.cancel();
     this.#cache.close();
-    this.#credentials?.close();
-    let timer: Timer | undefined;
-    await Promise.race([
-      closed,
-      new Promise<void>((resolve) => (timer = this.#options.clock.setTimer(timeoutMs, resolve))),
-    ]);
-    timer?.cancel();
-    this.#server.forceShutdown();
+    await closed;
+    this.#grpc.forceShutdown();
   }
 
-  async #listen(): Promise<void> {
-    const { host, port } = this.#options.address;
-    this.#port = await this.#server.listen(
-      formatDestination({ host: await bindHostOf(host), port }),
-      this.#credentials,
+  /** A server without a list rejects connections, so that clients also prefer a stale server to it. */
+  #admit(): Admission {
+    const { view } = this.#options;
+    if (!view.isReady) return "reject";
+    return view.isStale ? "delay" : "accept";
+  }
+
+  /** A view without access to the registry is empty, which must not reach the clients. */
+  #onViewChange(): void {
+    if (this.#options.view.isReady) return;
+    this.#listener.drain();
+    this.#endStreams(this.#notReady());
+  }
+
+  /** Makes the clients reconnect, now and for as long as the view is stale. */
+  #shedIfStale(): void {
+    const { view, clock } = this.#options;
+    this.#shedTimer?.cancel();
+    if (!view.isStale) return;
+    const streams = [...this.#streams];
+    const intervalMs = Math.max(shedIntervalMs, streams.length * shedIntervalPerStreamMs);
+    const error = new ServerError(
+      Status.UNAVAILABLE,
+      "the registry server is stale; reconnecting to find a current one",
     );
+    this.#listener.drain();
+    this.#shedTimer = clock.setTimer(shedGraceMs, () => {
+      for (const [stream, peer] of streams) {
+        // grpc-java would wait for a delayed handshake instead of trying its next address.
+        if (stream.isJava) this.#listener.evict(peer);
+        stream.end(error);
+      }
+      this.#shedTimer = clock.setTimer(intervalMs, () => this.#shedIfStale());
+    });
   }
 
-  async *#serve(requests: AsyncIterable<DiscoveryRequest>, { signal, peer }: CallContext): AsyncGenerator<Uint8Array> {
+  async #serve(call: AdsCall): Promise<void> {
+    const peer = call.getPeer();
+    const canceled = new AbortController();
+    const { signal } = canceled;
+    call.once("cancelled", () => canceled.abort());
+    try {
+      for await (const response of this.#responses(call.iterator({ destroyOnReturn: false }), peer, signal)) {
+        await raceAbort(new Promise((resolve) => call.write(response, resolve)), signal);
+      }
+      call.end();
+    } catch (error) {
+      if (signal.aborted) return;
+      if ((error as ServerError).code !== Status.UNAVAILABLE) this.#onFailure(error as Error, peer);
+      // grpc-js sends this as the status of the call.
+      call.emit("error", error);
+    }
+  }
+
+  /** The client would retry on the same connection forever, although another server may be able to serve it. */
+  #onFailure({ message }: Error, peer: string): void {
+    // The client keeps its endpoints, so nobody would otherwise notice that it gets no updates.
+    this.#warnOnce("an xDS stream failed", message, { peer: unmapped(peer) });
+    const hasOtherStreams = [...this.#streams.values()].includes(peer);
+    if (!hasOtherStreams) this.#listener.evict(peer);
+  }
+
+  async *#responses(
+    requests: AsyncIterable<DiscoveryRequest>,
+    peer: string,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
     const { view, metrics, clock, maxStreams = 10_000, maxCacheBytes = 512 * 1024 * 1024 } = this.#options;
     // Clients would trust an empty list. After an error, they keep what they have and try again.
     if (!view.isReady) throw this.#notReady();
     const stream = new AdsStream({
-      ...{ cache: this.#cache, maxCacheBytes, clock },
+      ...{ view, cache: this.#cache, maxCacheBytes, clock },
       schedule: (wake) => this.#schedule(wake),
       onResponse: (type) => metrics.counter("quorate_registry_xds_responses_total", { type }).add(1),
       onNack: (type, reason, node) => {
@@ -153,20 +197,14 @@ export class XdsServer {
       },
     });
     const gauge = metrics.gauge("quorate_registry_xds_streams");
-    gauge.set(this.#streams.add(stream).size);
+    gauge.set(this.#streams.set(stream, peer).size);
     signal.addEventListener("abort", () => stream.end());
     try {
       if (this.#streams.size > maxStreams) {
         const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more registry servers`;
         throw new ServerError(Status.RESOURCE_EXHAUSTED, message);
       }
-      if (!signal.aborted) yield* stream.run(requests);
-    } catch (error) {
-      // The client keeps its endpoints, so nobody would otherwise notice that it gets no updates.
-      if (!signal.aborted && (error as ServerError).code !== Status.UNAVAILABLE) {
-        this.#warnOnce("an xDS stream failed", (error as Error).message, { peer: unmapped(peer) });
-      }
-      throw error;
+      yield* stream.run(requests);
     } finally {
       stream.end();
       this.#streams.delete(stream);
@@ -196,7 +234,7 @@ export class XdsServer {
   }
 
   #endStreams(error: ServerError): void {
-    for (const stream of this.#streams) stream.end(error);
+    for (const stream of this.#streams.keys()) stream.end(error);
   }
 
   /** All clients of one kind fail for the same reason, and keep retrying, so only the first occurrence is logged. */
@@ -207,30 +245,5 @@ export class XdsServer {
     if (reasons.has(reason) || reasons.size >= maxWarnings) return;
     reasons.add(reason);
     this.#logger.log("warn", message, { reason, ...fields });
-  }
-}
-
-/** Server credentials that follow a renewed certificate. Those of `createSsl` are fixed. */
-class ReloadingCredentials extends ServerCredentials {
-  #timer: Timer | undefined;
-
-  constructor(source: KeyPairSource, clock: Clock) {
-    super({});
-    let current: KeyPair | undefined;
-    const reload = (): void => {
-      const next = source();
-      if (next !== current) this.updateSecureContextOptions(next);
-      current = next;
-      this.#timer = clock.setTimer(certificateIntervalMs, reload);
-    };
-    reload();
-  }
-
-  _equals(other: ServerCredentials): boolean {
-    return other === this;
-  }
-
-  close(): void {
-    this.#timer?.cancel();
   }
 }

@@ -4,11 +4,9 @@ import { fileURLToPath } from "node:url";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { sleep } from "../../../support/wait.ts";
 import { endpointsOf } from "../discovery-process.ts";
-import { type Fixture, freePort } from "./fixture.ts";
+import { type Case, type Fixture, freePort } from "./fixture.ts";
+import { cutOffBehindBalancer, cutOffWithTwoAddresses } from "./stale-cases.ts";
 import { Traffic } from "./traffic.ts";
-
-/** Resolves with the measured figures, if it has any. */
-export type Case = (fixture: Fixture) => Promise<unknown>;
 
 /** The outcome of a call that finds no usable instance. */
 const unavailable = ({ protocol }: Fixture): string => (protocol === "grpc" ? "UNAVAILABLE" : "503");
@@ -243,9 +241,12 @@ const outliers: Case = async (fixture) => {
 const tls: Case = async (fixture) => {
   const authority = fixture.pki.authority("authority");
   const { certFile, keyFile } = authority.issue({ commonName: "discovery", hosts: ["127.0.0.1"] });
-  const discovery = await fixture.startDiscovery(`--cert-file=${certFile}`, `--key-file=${keyFile}`);
+  const discovery = await fixture.startDiscovery([`--cert-file=${certFile}`, `--key-file=${keyFile}`]);
   await fixture.add("tls", "a");
-  const traffic = new Traffic(await fixture.startClient([`--xds-cacert=${authority.certFile}`], discovery), "tls");
+  const traffic = new Traffic(
+    await fixture.startClient([`--xds-cacert=${authority.certFile}`], discovery.xdsPort),
+    "tls",
+  );
   const { lacksTls } = fixture.implementation;
   await traffic.reaches(lacksTls ? "UNAVAILABLE" : "a");
   return lacksTls ? "this client lacks TLS" : undefined;
@@ -269,6 +270,8 @@ export const casesWith = (outageMs: number): Readonly<Record<string, Case>> => (
   "an instance with a host name": hostName,
   "outlier detection is opt-in": outliers,
   TLS: tls,
+  "stale servers behind a TCP balancer": cutOffBehindBalancer,
+  "stale servers at two addresses": cutOffWithTwoAddresses,
   "discovery restarts": disruption("restart", ({ discovery }) => discovery.restart("SIGTERM")),
   "the cluster is down": disruption("outage", outage(outageMs)),
   "discovery crashes while the cluster is down": disruption(

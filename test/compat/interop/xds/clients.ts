@@ -1,5 +1,5 @@
 // Starts the xDS clients under test, behind one interface.
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { Agent, get } from "node:http";
 import { createConnection } from "node:net";
 import { text } from "node:stream/consumers";
@@ -21,12 +21,16 @@ export interface CallResult {
 export interface XdsClient extends AsyncDisposable {
   /** Makes one call, without wait-for-ready or retries. `service` is a gRPC target without its scheme, or a `Host`. */
   call(service: string): Promise<CallResult>;
+  /** The port of Envoy's listener. */
+  readonly port?: number;
 }
 
 export interface Implementation {
   readonly protocol: Protocol;
   /** The TLS case then expects UNAVAILABLE, so that a fix of the client is noticed. */
   readonly lacksTls?: true;
+  /** How a gRPC client learns that the xDS server has several addresses. Default: from an `ipv4:` list. */
+  readonly resolvesWith?: "dnsServer" | "hostsFile";
   /** @param listenPort The port of the proxy's listener, for Envoy. */
   start(bootstrapFile: string, listenPort: number): Promise<XdsClient>;
 }
@@ -71,10 +75,12 @@ export const nodeClient: Implementation = {
 /** grpc-java ignores the CA file that the bootstrap file names, so this puts it in a trust store, as the guide says. */
 export const javaClient = (classPath: string): Implementation => ({
   protocol: "grpc",
+  resolvesWith: "hostsFile",
   async start(bootstrapFile, port) {
     const caFile = JSON.parse(readFileSync(bootstrapFile, "utf8")).xds_servers[0].channel_creds[0].config
       ?.ca_certificate_file;
     const args = ["-cp", classPath, "Client"];
+    if (existsSync(`${bootstrapFile}.hosts`)) args.unshift(`-Djdk.net.hosts.file=${bootstrapFile}.hosts`);
     if (caFile !== undefined) {
       const [store, password] = [`${bootstrapFile}.p12`, "changeit"];
       await mustRun("keytool", [
@@ -100,6 +106,7 @@ export const envoyClient = (program: string): Implementation => ({
     await waitUntilListening(envoy, port);
     const agent = new Agent({ keepAlive: true });
     return {
+      port,
       call: (host) =>
         new Promise((resolve, reject) => {
           get({ host: "127.0.0.1", port, agent, headers: { host } }, (response) => {

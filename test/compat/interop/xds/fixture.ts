@@ -9,10 +9,14 @@ import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { mustRun, type TestProcess } from "../../../support/process.ts";
 import type { ServerUnderTest } from "../../../support/server-under-test.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { startBackground } from "../background-program.ts";
 import { endpointsOf, tryGet } from "../discovery-process.ts";
 import { type BackendOptions, type Protocol, serve } from "./backend.ts";
 import { type Implementation, waitUntilListening, type XdsClient } from "./clients.ts";
+
+/** Resolves with the measured figures, if it has any. */
+export type Case = (fixture: Fixture) => Promise<unknown>;
 
 export const freePort = async (): Promise<number> => (await freePorts(1))[0]!;
 
@@ -24,11 +28,12 @@ export class Discovery {
   readonly #args: readonly string[];
   readonly #httpPort: number;
   readonly xdsPort: number;
+  readonly dnsPort: number;
 
-  constructor(members: readonly ServerUnderTest[], ports: readonly number[], flags: readonly string[]) {
-    [this.xdsPort, this.#httpPort] = ports as [number, number];
+  constructor(endpoints: readonly string[], ports: readonly number[], flags: readonly string[]) {
+    [this.xdsPort, this.#httpPort, this.dnsPort] = ports as [number, number, number];
     const addresses = ["xds", "http", "dns"].map((name, index) => `--${name}-addr=127.0.0.1:${ports[index]}`);
-    this.#args = [quorateProgram, "registry", "serve", `--endpoints=${endpointsOf(members)}`, ...addresses, ...flags];
+    this.#args = [quorateProgram, "registry", "serve", `--endpoints=${endpoints}`, ...addresses, ...flags];
   }
 
   /** Does not wait for the registry, because the cluster may be down. */
@@ -41,6 +46,12 @@ export class Discovery {
     this.#earlierNacks += await this.#sumOf("nacks_total");
     await this.#program!.kill(signal);
     await this.start();
+  }
+
+  /** Waits until `/ready` succeeds, or until it fails. */
+  untilReady(isReady: boolean): Promise<void> {
+    const isMet = async () => ((await tryGet(`http://127.0.0.1:${this.#httpPort}/ready`)) !== undefined) === isReady;
+    return waitFor(`/ready ${isReady ? "succeeds" : "fails"}`, isMet, 30_000, 100);
   }
 
   async assertNoNacks(): Promise<void> {
@@ -107,15 +118,15 @@ export class Fixture implements AsyncDisposable {
     }
   }
 
-  async startDiscovery(...flags: readonly string[]): Promise<Discovery> {
-    const discovery = new Discovery(this.members, await freePorts(3), flags);
+  async startDiscovery(flags: readonly string[] = [], endpoints = endpointsOf(this.members)): Promise<Discovery> {
+    const discovery = new Discovery(endpoints, await freePorts(3), flags);
     this.defer(() => discovery.stop());
     await discovery.start();
     return discovery;
   }
 
   /** Saves the output of `quorate registry xds-bootstrap`, and returns the path. */
-  async bootstrap(flags: readonly string[] = [], { xdsPort } = this.discovery): Promise<string> {
+  async bootstrap(flags: readonly string[] = [], xdsPort = this.discovery.xdsPort): Promise<string> {
     const kind = this.protocol === "grpc" ? "grpc" : "envoy";
     const args = [quorateProgram, "registry", "xds-bootstrap", `--for=${kind}`, `--xds-addr=127.0.0.1:${xdsPort}`];
     const file = join(this.pki.folder, `bootstrap-${this.#cleanups.length}.json`);
@@ -123,11 +134,20 @@ export class Fixture implements AsyncDisposable {
     return file;
   }
 
-  /** @param flags Flags of `quorate registry xds-bootstrap`. */
-  async startClient(flags: readonly string[] = [], discovery = this.discovery): Promise<XdsClient> {
+  /**
+   * @param flags Flags of `quorate registry xds-bootstrap`.
+   * @param edit Changes the bootstrap file, given its path.
+   */
+  async startClient(
+    flags: readonly string[] = [],
+    xdsPort?: number,
+    edit?: (file: string) => void,
+  ): Promise<XdsClient> {
     const port = await freePort();
     const listen = this.protocol === "http" ? [`--listen-addr=127.0.0.1:${port}`] : [];
-    const client = await this.implementation.start(await this.bootstrap([...flags, ...listen], discovery), port);
+    const file = await this.bootstrap([...flags, ...listen], xdsPort);
+    edit?.(file);
+    const client = await this.implementation.start(file, port);
     this.defer(() => client[Symbol.asyncDispose]());
     return client;
   }

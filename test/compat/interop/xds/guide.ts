@@ -5,9 +5,8 @@ import { delimiter, dirname, join } from "node:path";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { launch, mustRun } from "../../../support/process.ts";
 import { sources } from "../prepare.ts";
-import type { Case } from "./cases.ts";
 import { waitUntilListening } from "./clients.ts";
-import { type Fixture, freePort } from "./fixture.ts";
+import { type Case, type Fixture, freePort } from "./fixture.ts";
 
 /** Returns the first code block of the page that contains `text`. */
 function blockWith(text: string): string {

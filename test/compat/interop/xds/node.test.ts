@@ -6,7 +6,7 @@ import { nodeClient } from "./clients.ts";
 import { Fixture } from "./fixture.ts";
 
 /** Left to `npm run interop`, to save time. */
-const omitted = /^(fractional|spillover|ten instances|weight changes|outlier detection|TLS)/;
+const omitted = /^(fractional|spillover|ten instances|weight changes|outlier detection|TLS|stale servers)/;
 
 test("@grpc/grpc-js-xds follows the registry", async (t) => {
   await using member = await targets()[0]!.start();

@@ -157,8 +157,8 @@ eachServer((world) => {
     const service = `${world.prefix()}billing`;
     const { persistent } = new Registry(client);
     for (const instance of [
-      { address: "10.0.0.1:80", weight: 3, zone: "eu-1", metadata: { ports: { grpc: 81 } } },
-      { address: "10.0.0.2:80", weight: 0 },
+      { address: "10.0.0.1:80", weight: 3, zone: "eu-1", metadata: { ports: { grpc: 81 }, "envoy-timeout": "1s" } },
+      { address: "10.0.0.2:80", weight: 0, metadata: { "envoy-timeout": "2s" } },
       { address: "10.0.0.3" },
       { address: "unix:/run/billing", id: "socket" },
       { address: "web.test:80" },
@@ -166,10 +166,12 @@ eachServer((world) => {
       await persistent.add({ service, ...instance });
     const findings = (await explain(client, "service", service)).findings.filter(({ code }) => code.startsWith("xds."));
     assert.deepEqual(
-      findings.map(({ code, values }) => `${code} ${values["shares"] ?? values["address"]}`),
+      findings.map(({ code, values }) => `${code} ${values["shares"] ?? values["settings"] ?? values["address"]}`),
       [
         "xds.grpc 10.0.0.1:81 (75%, eu-1), web.test:80 (25%)",
         "xds.envoy 10.0.0.1:80 (75%, eu-1), web.test:80 (25%)",
+        "xds.settings envoy-timeout=1s",
+        "xds.otherSettings 10.0.0.2:80",
         "xds.noWeight 10.0.0.2:80",
         "xds.noPort 10.0.0.3",
         "xds.local unix:/run/billing",

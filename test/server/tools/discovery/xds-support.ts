@@ -15,6 +15,7 @@ export const adsPath = "/envoy.service.discovery.v3.AggregatedDiscoveryService/S
 
 export interface RawResponse {
   readonly typeUrl: string;
+  readonly versionInfo: string;
   readonly nonce: string;
   readonly resources: readonly Any[];
 }
@@ -34,6 +35,8 @@ export class XdsClient implements Disposable {
   #node: JsonObject | undefined;
   /** The responses that `next` has not returned yet. */
   readonly responses: RawResponse[] = [];
+  /** The version of the last response that `next` has returned. */
+  version = "";
   /** The error that has ended the stream. */
   error: ServiceError | undefined;
 
@@ -66,7 +69,8 @@ export class XdsClient implements Disposable {
   /** Returns the resources of the next response, in their JSON form. @throws Error if it has another type. */
   async next(expected: ResourceType): Promise<Json[]> {
     await waitFor(`a ${expected} response arrives`, () => this.responses.length > 0);
-    const { typeUrl, nonce, resources } = this.responses.shift()!;
+    const { typeUrl, versionInfo, nonce, resources } = this.responses.shift()!;
+    this.version = versionInfo;
     const type = resourceTypes.find((each) => typeUrlOf(each) === typeUrl);
     if (type !== expected) throw new Error(`expected a ${expected} response, got ${typeUrl}`);
     this.#nonces.set(type, nonce);

@@ -1,5 +1,6 @@
 // The xDS protocol and the translation of registrations. test/compat/interop runs real clients.
 import assert from "node:assert/strict";
+import { connect as connectHttp2 } from "node:http2";
 import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 import { Registry } from "../../../../recipes/index.ts";
@@ -9,19 +10,25 @@ import { type LogFields, type Logger, silentLogger } from "../../../../server/li
 import { discoveryDescriptions } from "../../../../server/lib/metrics/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../../server/lib/metrics/prometheus-metrics.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
-import { RegistryView } from "../../../../server/tools/discovery/registry-view.ts";
+import { RegistryView, type RegistryViewOptions } from "../../../../server/tools/discovery/registry-view.ts";
 import {
   coalesceMs,
   lookupIntervalMs,
   maxLookupWaitMs,
 } from "../../../../server/tools/discovery/xds/resource-cache.ts";
-import { XdsServer, type XdsServerOptions } from "../../../../server/tools/discovery/xds/xds-server.ts";
+import { evictionGraceMs, handshakeDelayMs } from "../../../../server/tools/discovery/xds/xds-listener.ts";
+import {
+  shedGraceMs,
+  shedIntervalMs,
+  XdsServer,
+  type XdsServerOptions,
+} from "../../../../server/tools/discovery/xds/xds-server.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { goValue } from "./http-support.ts";
 import { type Json, localitiesOf, XdsClient } from "./xds-support.ts";
 
-async function start(settings: Partial<XdsServerOptions> & { readonly prefix?: string } = {}) {
+async function start(settings: Partial<XdsServerOptions & RegistryViewOptions> = {}) {
   const store = await startTestServer();
   const client = await connect(store.endpoint);
   // The tests control the timers, but not the turns in which responses are sent.
@@ -50,6 +57,22 @@ async function start(settings: Partial<XdsServerOptions> & { readonly prefix?: s
     add: (service: string, address: string, options: object = {}) =>
       change(service, () => persistent.add({ service, address, ...options })),
     remove: (service: string, id: string) => change(service, () => persistent.remove({ service, id })),
+    /** Opens a connection without streams, and records the events that move a client. */
+    observe() {
+      const events: string[] = [];
+      const session = connectHttp2(`http://127.0.0.1:${server.port}`).on("error", () => undefined);
+      for (const name of ["remoteSettings", "goaway", "close"]) session.once(name, () => events.push(name));
+      return { events, sees: (name: string) => waitFor(`the event ${name}`, () => events.includes(name)) };
+    },
+    async setStale(isStale: boolean) {
+      view.staleForMs = () => (isStale ? 60_000 : 0);
+      await waitFor("the view notices", () => view.isStale === isStale);
+    },
+    /** Waits until the server delays a new connection, and ends the delay. */
+    async endDelay() {
+      await waitFor("a connection is delayed", () => clock.nextDueMs === clock.nowMs() + handshakeDelayMs);
+      await clock.advance(handshakeDelayMs);
+    },
     connect: (node?: Json) => clients[clients.push(new XdsClient(`127.0.0.1:${server.port}`, node)) - 1]!,
     async [Symbol.asyncDispose]() {
       for (const each of clients) each[Symbol.dispose]();
@@ -181,6 +204,82 @@ test("Envoy gets a cluster and a route for each service, and no host twice", asy
   await world.remove("user.rpc", "10.0.0.1:80");
   assert.equal((await xds.next("cluster")).length, 3);
   assert.equal((await xds.next("route"))[0].virtualHosts.length, 3);
+});
+
+test("Envoy repeats only safe methods after a reset, retries uploads, and closes idle connections first", async () => {
+  await using world = await start();
+  await world.add("web", "10.0.0.1:80");
+  const xds = world.connect();
+  const [{ virtualHosts }] = await xds.fetch("route", ["localhost"]);
+  assert.deepEqual(
+    virtualHosts[0].routes.map(({ match, route, requestBodyBufferLimit }: Json) => [
+      match.headers?.[0].stringMatch.safeRegex.regex,
+      route.retryPolicy.retryOn,
+      Number(requestBodyBufferLimit),
+    ]),
+    [
+      ["GET|HEAD|OPTIONS", "connect-failure,reset", 2 ** 24],
+      [undefined, "connect-failure,reset-before-request", 2 ** 24],
+    ],
+  );
+  const [cluster] = await xds.fetch("cluster");
+  const [options]: Json[] = Object.values(cluster.typedExtensionProtocolOptions);
+  assert.equal(options.commonHttpProtocolOptions.idleTimeout, "4s");
+});
+
+test("Envoy gets the most common settings of a service's instances, and gRPC clients get none", async () => {
+  await using world = await start();
+  await world.add("web", "10.0.0.1:80");
+  const xds = world.connect();
+  const actionOf = ([{ virtualHosts }]: Json[]): Json => virtualHosts[0].routes[1].route;
+  assert.equal((await xds.fetch("cluster"))[0].lbPolicy, undefined);
+  await xds.fetch("endpoints", ["http/web"]);
+  assert.equal(actionOf(await xds.fetch("route", ["localhost"])).timeout, "0s");
+  for (const type of ["cluster", "endpoints", "route"] as const) xds.request(type);
+  await xds.expectSilence();
+
+  const metadata = { "envoy-affinity": "header:X-User", "envoy-timeout": "10m", "envoy-attempt-timeout": 1500 };
+  await world.add("web", "10.0.0.1:80", { metadata });
+  assert.equal((await xds.next("cluster"))[0].lbPolicy, "MAGLEV");
+  assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
+  const { hashPolicy, timeout, idleTimeout, retryPolicy } = actionOf(await xds.next("route"));
+  assert.deepEqual(
+    [hashPolicy, timeout, idleTimeout, retryPolicy.perTryTimeout],
+    [[{ header: { headerName: "x-user" } }], "600s", "600s", "1.500s"],
+  );
+  assert.equal((await world.connect().fetch("cluster", ["grpc/web"]))[0].lbPolicy, undefined);
+
+  for (const id of "abc") {
+    const value = goValue("10.0.0.9:80", { "envoy-timeout": "1000000d" });
+    await world.change("web", () => world.client.kv.put(`services/web/${id}`, value));
+  }
+  for (const port of [81, 82]) await world.add("web", `10.0.0.2:${port}`, { metadata: { "envoy-timeout": "3s" } });
+  assert.equal(actionOf(await xds.fetch("route")).timeout, "3s");
+  assert.deepEqual(
+    world.logged.map(({ service, reason }) => [service, reason]),
+    [["web", 'invalid metadata.envoy-timeout: expected 1 ms to 24 h, got "1000000d"']],
+  );
+});
+
+test("an Envoy setting that cannot take effect is rejected", async () => {
+  await using world = await start();
+  const registry = new Registry(world.client);
+  const instance = { service: "web", address: "10.0.0.1:80" };
+  await using registration = await registry.register(instance);
+  for (const metadata of [
+    { "envoy-afinity": "cookie" },
+    { "envoy-affinity": "header:" },
+    { "envoy-timeout": "0s" },
+    { "envoy-idle-timeout": "30" },
+    { "envoy-attempt-timeout": "1s" },
+    { "envoy-attempt-timeout": "1s", "envoy-timeout": "1s" },
+    { "envoy-attempt-timeout": "2s", "envoy-timeout": "5s", "envoy-idle-timeout": "1s" },
+  ]) {
+    const expected = { code: "INVALID_ARGUMENT", message: /^invalid metadata\.envoy-/ };
+    await assert.rejects(registry.register({ ...instance, metadata }), expected);
+    await assert.rejects(registry.persistent.add({ ...instance, metadata }), expected);
+    await assert.rejects(registration.update({ metadata }), expected);
+  }
 });
 
 test("a client that has named its clusters and then drops them does not get all", async () => {
@@ -332,6 +431,9 @@ test("without access to the registry, streams fail instead of getting an empty l
   await world.client.auth.users.grantRole("root", "root");
   await world.client.auth.enable();
   await waitFor("the view is withdrawn", () => !world.view.isReady);
+  const rejected = world.observe();
+  await rejected.sees("close");
+  assert.deepEqual(rejected.events, ["close"]);
   const late = world.connect();
   late.request("endpoints", ["grpc/web"]);
   for (const each of [xds, late]) {
@@ -347,7 +449,63 @@ test("without access to the registry, streams fail instead of getting an empty l
   await root.kv.delete({ prefix: "services/web/" });
   await root.auth.disable();
   await waitFor("access returns", () => world.clock.advance(10_000).then(() => world.view.isReady));
+  // An open channel would make the next one wait for its reconnect backoff.
+  for (const each of [xds, late]) each[Symbol.dispose]();
   assert.deepEqual(await world.connect().fetch("cluster"), []);
+});
+
+test("a stale server sheds its clients, but serves those that have no newer list", async () => {
+  await using world = await start();
+  await world.add("web", "10.0.0.1:80");
+  const [first, connection] = [world.connect(), world.observe()];
+  await endpointsOf(first, "grpc/web");
+  await connection.sees("remoteSettings");
+  await world.setStale(true);
+  await connection.sees("goaway");
+  await world.clock.advance(shedGraceMs);
+  assert.equal((await first.failure()).code, status.UNAVAILABLE);
+
+  const [fresh, returning, ahead] = [world.connect(), world.connect(), world.connect()];
+  fresh.request("endpoints", ["grpc/web"]);
+  returning.request("endpoints", ["grpc/web"], { versionInfo: first.version });
+  ahead.request("endpoints", ["grpc/web"], { versionInfo: String(Number(first.version) + 1000) });
+  await world.endDelay();
+  for (const xds of [fresh, returning]) {
+    assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
+  }
+  await waitFor("the server reacts", () => ahead.error !== undefined || ahead.responses.length > 0);
+  assert.deepEqual([ahead.responses, ahead.error?.code], [[], status.FAILED_PRECONDITION]);
+  await world.clock.advance(shedIntervalMs + shedGraceMs);
+  assert.equal((await fresh.failure()).code, status.UNAVAILABLE);
+
+  await world.setStale(false);
+  const settled = world.connect();
+  await endpointsOf(settled, "grpc/web");
+  await world.clock.advance(2 * shedIntervalMs);
+  await settled.expectSilence();
+});
+
+test("grpc-java on a stale server, and a client whose stream fails, are sent to their next address", async () => {
+  await using world = await start();
+  const rejectsOneConnection = async (): Promise<void> => {
+    const rejected = world.observe();
+    await rejected.sees("close");
+    assert.deepEqual(rejected.events, ["close"]);
+    await world.observe().sees("remoteSettings");
+  };
+  const java = world.connect({ user_agent_name: "gRPC Java" });
+  await endpointsOf(java, "grpc/web");
+  await world.setStale(true);
+  await world.clock.advance(shedGraceMs);
+  await java.failure();
+  await world.setStale(false);
+  await rejectsOneConnection();
+
+  const greedy = world.connect();
+  greedy.request("route", [..."abcde"]);
+  assert.equal((await greedy.failure()).code, status.RESOURCE_EXHAUSTED);
+  await world.clock.advance(evictionGraceMs);
+  await rejectsOneConnection();
 });
 
 test("one connection can have a stream for each of many targets", async () => {

@@ -1,0 +1,167 @@
+// The xDS port. A client stays with a server for as long as its connection works, and reconnects to the first address
+// that responds. Moving clients to another server therefore takes control of the connections, not only of the streams.
+import { once } from "node:events";
+import { type AddressInfo, createServer, type Socket } from "node:net";
+import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Logger } from "../../../lib/logger.ts";
+import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
+import type { KeyPair, KeyPairSource } from "../../../lib/system/system-https.ts";
+
+/** What happens to a new connection. */
+export type Admission = "accept" | "delay" | "reject";
+
+export interface XdsListenerOptions {
+  readonly grpc: Server;
+  /** Default: plaintext. */
+  readonly tls: KeyPairSource | undefined;
+  readonly admit: () => Admission;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** gRPC tries its next address after 250 ms and uses the first that responds, so a delayed server is its last resort. */
+export const handshakeDelayMs = 1_000;
+/** A drained connection that its client has not closed after this long is destroyed. */
+const drainTimeoutMs = 5_000;
+/** An evicted connection stays open for this long, so that its client gets the status of its stream. */
+export const evictionGraceMs = 100;
+/** A client reconnects within this time after its first failure. */
+const reconnectMs = 2_000;
+const certificateIntervalMs = 5_000;
+
+export class XdsListener {
+  readonly #options: XdsListenerOptions;
+  readonly #server = createServer((socket) => this.#onConnection(socket));
+  readonly #credentials: ServerCredentials;
+  /** All connections, keyed by `ADDRESS:PORT`, which is how grpc-js names a peer. */
+  readonly #sockets = new Map<string, Socket>();
+  /** The connections whose handshake is being delayed. */
+  readonly #delayed = new Set<Socket>();
+  readonly #evicted = new WeakSet<Socket>();
+  /** For each address, the number of connections to reject. */
+  readonly #rejections = new Map<string, { count: number; readonly expiry: Timer }>();
+  /** The connections that were handed to gRPC since the last drain. */
+  readonly #serving = new Set<Socket>();
+  #injector: ConnectionInjector;
+
+  constructor(options: XdsListenerOptions) {
+    const { grpc, tls, clock } = options;
+    this.#options = options;
+    this.#credentials = tls === undefined ? ServerCredentials.createInsecure() : new ReloadingCredentials(tls, clock);
+    this.#injector = grpc.createConnectionInjector(this.#credentials);
+  }
+
+  /** @throws The Node.js error if listening fails. */
+  async listen({ host, port }: { readonly host: string; readonly port: number }): Promise<void> {
+    await once(this.#server.listen({ host: await bindHostOf(host), port }), "listening");
+    // Accept errors, such as EMFILE.
+    this.#server.on("error", (error) => this.#options.logger.log("warn", "failed to accept connection", { error }));
+  }
+
+  get port(): number {
+    return (this.#server.address() as AddressInfo).port;
+  }
+
+  /** Sends GOAWAY on all connections, so that the next stream of each client needs a new one. */
+  drain(): void {
+    // The injector's own `drain` would also destroy the connections that arrive during its grace period.
+    this.#injector.destroy();
+    this.#injector = this.#options.grpc.createConnectionInjector(this.#credentials);
+    for (const socket of this.#serving) this.#destroyAfter(socket, drainTimeoutMs);
+    this.#serving.clear();
+  }
+
+  /** Closes the connection of `peer` and rejects its next one, which makes any client try its next address. */
+  evict(peer: string): void {
+    const { clock } = this.#options;
+    const socket = this.#sockets.get(peer);
+    const address = socket?.remoteAddress;
+    if (socket === undefined || address === undefined || this.#evicted.has(socket)) return;
+    this.#evicted.add(socket);
+    this.#destroyAfter(socket, evictionGraceMs);
+    const earlier = this.#rejections.get(address);
+    earlier?.expiry.cancel();
+    const expiry = clock.setTimer(reconnectMs, () => this.#rejections.delete(address));
+    this.#rejections.set(address, { count: (earlier?.count ?? 0) + 1, expiry });
+  }
+
+  /** Stops listening and sends GOAWAY. Connections that remain after `timeoutMs` are destroyed. */
+  async close(timeoutMs: number): Promise<void> {
+    const closed = new Promise((resolve) => this.#server.close(resolve));
+    this.#injector.destroy();
+    if (this.#credentials instanceof ReloadingCredentials) this.#credentials.close();
+    for (const { expiry } of this.#rejections.values()) expiry.cancel();
+    for (const socket of this.#delayed) socket.destroy();
+    for (const socket of this.#sockets.values()) this.#destroyAfter(socket, timeoutMs);
+    await closed;
+  }
+
+  #destroyAfter(socket: Socket, delayMs: number): void {
+    const timer = this.#options.clock.setTimer(delayMs, () => socket.destroy());
+    socket.once("close", () => timer.cancel());
+  }
+
+  #admit({ remoteAddress }: Socket): Admission {
+    // A connection that is already reset has no address.
+    if (remoteAddress === undefined) return "reject";
+    const rejections = this.#rejections.get(remoteAddress);
+    if (rejections === undefined || rejections.count === 0) return this.#options.admit();
+    rejections.count--;
+    return "reject";
+  }
+
+  #onConnection(socket: Socket): void {
+    const admission = this.#admit(socket);
+    if (admission === "reject") return void socket.destroy();
+    const peer = `${socket.remoteAddress}:${socket.remotePort}`;
+    this.#sockets.set(peer, socket);
+    // A reset during the delay only closes the socket.
+    socket.on("error", () => undefined);
+    socket.once("close", () => {
+      if (this.#sockets.get(peer) === socket) this.#sockets.delete(peer);
+      this.#delayed.delete(socket);
+      this.#serving.delete(socket);
+    });
+    if (admission === "accept") {
+      this.#serve(socket);
+      return;
+    }
+    this.#delayed.add(socket);
+    const timer = this.#options.clock.setTimer(handshakeDelayMs, () => this.#serve(socket));
+    socket.once("close", () => timer.cancel());
+  }
+
+  #serve(socket: Socket): void {
+    this.#delayed.delete(socket);
+    // The client has given up, and the socket is about to close.
+    if (!socket.writable) return;
+    this.#serving.add(socket);
+    this.#injector.injectConnection(socket);
+  }
+}
+
+/** Server credentials that follow a renewed certificate. Those of `createSsl` are fixed. */
+class ReloadingCredentials extends ServerCredentials {
+  #timer: Timer | undefined;
+
+  constructor(source: KeyPairSource, clock: Clock) {
+    super({});
+    let current: KeyPair | undefined;
+    const reload = (): void => {
+      const next = source();
+      if (next !== current) this.updateSecureContextOptions(next);
+      current = next;
+      this.#timer = clock.setTimer(certificateIntervalMs, reload);
+    };
+    reload();
+  }
+
+  _equals(other: ServerCredentials): boolean {
+    return other === this;
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+}
