@@ -34,7 +34,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
   ["discovery/xds-serves-without-access", "server/tools/discovery/xds", "without access to the registry"],
-  ["pki/renewal-escapes-revocation", "server/pki/revocation", "a revocation covers renewals"],
+  ["pki/renewal-escapes-revocation", "server/pki/revocation", "a renewal is the same credential"],
   ["discovery/xds-stale-server-rolls-back", "server/tools/discovery/xds", "a stale server sheds its clients"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.

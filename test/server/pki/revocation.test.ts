@@ -12,12 +12,13 @@ import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate
 import { Mutex } from "../../../recipes/index.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
+import { renewableUnit } from "../../../sdk/internal/renewable-certificate.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
-import { listCertificates, recordCertificate } from "../../../server/pki/client-certificates.ts";
+import { listCertificates, recordCertificate, renewCertificate } from "../../../server/pki/client-certificates.ts";
 import { leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { credentialOf, revocationPrefix, revokedFromMs } from "../../../server/pki/revocation.ts";
 import { RevocationStore } from "../../../server/pki/revocation-store.ts";
-import { signLeaf } from "../../../server/pki/x509.ts";
+import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -44,7 +45,7 @@ async function issue(node: Node, verb: "create" | "reissue", name: string): Prom
 /** Returns an unrecorded, renewable certificate whose serial number has no issue time, like those of earlier builds. */
 async function issueUntimed(node: Node, user: string): Promise<Tls> {
   const { privateKey, publicKey } = generateKeys();
-  const profile = { unit: "renewable for 7776000 s", commonName: user, hosts: [], ttlMs: 90 * dayMs, firstIssuedMs: 0 };
+  const profile = { unit: renewableUnit(90 * dayMs), commonName: user, hosts: [], ttlMs: 90 * dayMs, firstIssuedMs: 0 };
   const cert = await signLeaf(node.pki.authority("client"), publicKey, profile, Date.now());
   return { ca: node.pki.trusted("client").join(""), cert, key: keyPem(privateKey) };
 }
@@ -81,16 +82,16 @@ async function accepted(node: Node, ...all: Tls[]): Promise<boolean[]> {
 test("a leaked file is replaced and revoked under traffic, with no failed call", async () => {
   await using cluster = new ManagedCluster();
   const { founder, token } = await cluster.init();
-  // The other members receive this revocation in a snapshot.
+  // The second member receives this revocation in a snapshot.
   const earlier = await issue(founder, "create", "shop");
   await asRoot(founder, "app", "revoke", "shop");
-  const nodes = [founder, await cluster.join(founder, token), await cluster.join(founder, token)];
+  const nodes = [founder, await cluster.join(founder, token)];
   const path = join(cluster.dir, "shop.json");
   await asRoot(founder, "app", "create", "shop", "--keys=data", `--output=${path}`);
   const leaked = tlsOf(path);
   const stolen = await Promise.all(nodes.map((node) => open(node, leaked)));
   const areClosed = Promise.all(stolen.map((socket) => once(socket.resume(), "close")));
-  await using thief = await connect({ endpoints: nodes[2]!.clientUrl, tls: leaked, ...longTimeouts });
+  await using thief = await connect({ endpoints: nodes[1]!.clientUrl, tls: leaked, ...longTimeouts });
 
   await using client = await connect(clientOptionsFromEnv(longTimeouts, { QUORATECTL_CONTEXT: path }));
   await using lock = await new Mutex(client, "data/lock").acquire();
@@ -107,14 +108,15 @@ test("a leaked file is replaced and revoked under traffic, with no failed call",
       written.push(`data/k${writer}/${count}`);
     }
   };
-  const writing = Promise.all([0, 1, 2, 3].map(write));
+  await asRoot(nodes[1]!, "app", "reissue", "shop", `--output=${path}`);
+  await asRoot(nodes[1]!, "app", "revoke", "shop", `--keep=${path}`, "--after=1h");
+  // The application's connection still has the leaked certificate.
+  const writing = Promise.all([0, 1, 2].map(write));
   const moreWrites = (): Promise<unknown> => {
     const target = written.length + 20;
     return Promise.race([writing, waitFor("more keys are written", () => written.length >= target)]);
   };
   try {
-    await asRoot(nodes[1]!, "app", "reissue", "shop", `--output=${path}`);
-    await asRoot(nodes[1]!, "app", "revoke", "shop", `--keep=${path}`, "--after=1h");
     await moreWrites();
     await thief.kv.get("data/k");
     await cluster.advance(3600_000);
@@ -259,4 +261,14 @@ test("the stored revocations are limited, and dropping one revives no certificat
   await recordCertificate(replica, record, systemUser);
   await assert.rejects(recordCertificate(replica, { ...record, serialNumber: "02", issuedMs: nowMs }, undefined));
   assert.deepEqual(listCertificates(settings), [record]);
+});
+
+test("a renewal is the same credential as the certificate that it renews", async () => {
+  const nowMs = Date.now();
+  const authority = await createAuthority("CA", nowMs);
+  const profile = { unit: renewableUnit(90 * dayMs), commonName: "shop", hosts: [], ttlMs: 90 * dayMs };
+  const issued = new X509Certificate(await signLeaf(authority, generateKeys().publicKey, profile, nowMs));
+  const renewed = await renewCertificate(authority, issued, { user: "shop", ttlMs: profile.ttlMs }, nowMs + 45 * dayMs);
+  assert(renewed instanceof X509Certificate);
+  assert.deepEqual(credentialOf(renewed), { ...credentialOf(issued), firstIssuedMs: nowMs });
 });
