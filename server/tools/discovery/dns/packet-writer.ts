@@ -42,6 +42,8 @@ export interface PacketParts {
   readonly isAuthoritative: boolean;
   /** Whether recursion is available (the RA flag). */
   readonly isRecursive: boolean;
+  /** Sets the TC flag even if all `records` fit. */
+  readonly isTruncated?: boolean;
 }
 
 /** Encodes a record without its owner name. */
@@ -119,7 +121,7 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
       // Echo the opcode and the RD flag.
       (requestFlags & (0x7800 | flag.wanted)) |
       (parts.isAuthoritative ? flag.authoritative : 0) |
-      (answers < records.length || chained.isTruncated ? flag.truncated : 0) |
+      (answers < records.length || chained.isTruncated || parts.isTruncated ? flag.truncated : 0) |
       (parts.isRecursive ? flag.available : 0) |
       (code & 0x0f),
     [questionEnd > headerBytes ? 1 : 0, answers + chained.count, authorities, additionals],

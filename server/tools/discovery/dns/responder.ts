@@ -253,8 +253,13 @@ const unique = (records: readonly DnsRecord[]): readonly DnsRecord[] => [
 ];
 
 async function forward(query: Query, isTcp: boolean, upstream: Upstream): Promise<Buffer> {
-  const failure: PacketParts = { code: responseCodes.failed, records: [], isAuthoritative: false, isRecursive: true };
-  return (await upstream.forward(query.bytes, isTcp)) ?? writePacket(query, failure);
+  const empty = { records: [], isAuthoritative: false, isRecursive: true };
+  const answer = await upstream.forward(query.bytes, isTcp);
+  if (answer === undefined) return writePacket(query, { ...empty, code: responseCodes.failed });
+  // The upstream server does not know this server's limit, and may ignore the client's. The client retries over TCP.
+  if (answer.length > query.maxBytes)
+    return writePacket(query, { ...empty, code: responseCodes.ok, isTruncated: true });
+  return answer;
 }
 
 /** Copies a cached response and sets the query's ID. The previous send may still be using its buffer. */

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
+import { createSocket } from "node:dgram";
 import { lookup, Resolver } from "node:dns/promises";
+import { once } from "node:events";
 import { test } from "node:test";
-import type { DecodedPacket } from "dns-packet";
+import { type DecodedPacket, decode, encode } from "dns-packet";
 import { Registry } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { testEachStore } from "../../../support/each-store.ts";
@@ -216,6 +218,35 @@ testEachStore("resolves other names and instance hostnames upstream", async (mem
   assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
   // Without an upstream server, the response is a CNAME, followed by the address that this server has for its target.
   assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan", "10.9.9.9"]);
+});
+
+testEachStore("a forwarded UDP response respects the limits of the server and the client", async (member) => {
+  await using client = await connect(member.endpoint);
+  // This upstream server ignores the client's limit. The first label is the number of addresses.
+  await using upstream = createSocket("udp4");
+  upstream.on("message", (bytes, { port }) => {
+    const { id, questions = [] } = decode(bytes);
+    const { name } = questions[0]!;
+    const answers = Array.from({ length: Number.parseInt(name, 10) }, (_, host) => ({
+      name,
+      type: "A" as const,
+      data: `10.0.0.${host}`,
+    }));
+    upstream.send(encode({ type: "response", id, questions, answers }), port, "127.0.0.1");
+  });
+  await once(upstream.bind(0, "127.0.0.1"), "listening");
+  await using dns = await startDns(client, { upstreamPort: upstream.address().port });
+  for (const [count, udpBytesMax, isTruncated] of [
+    [20, undefined, false],
+    [40, undefined, true],
+    [40, 600, true],
+    [40, 4096, false],
+    [150, 4096, true],
+  ] as const) {
+    const { flag_tc, answers, length } = await ask(dns.port, `${count}.lan`, "A", udpBytesMax ? { udpBytesMax } : {});
+    assert.deepEqual([flag_tc, answers!.length], [isTruncated, isTruncated ? 0 : count]);
+    assert(length <= Math.min(1232, udpBytesMax ?? 512));
+  }
 });
 
 testEachStore("an alias of another service has that service's addresses", async (member) => {
