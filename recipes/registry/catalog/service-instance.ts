@@ -88,12 +88,17 @@ type InstanceHealth = Pick<
 >;
 
 /** The instances that share an address, as one. It is `listed` as long as one of them is. */
-export interface MergedInstance extends ServiceEndpoint, InstanceHealth {}
+export interface MergedInstance extends ServiceEndpoint, InstanceHealth {
+  /** The revision at which the instance was registered. */
+  readonly createRevision: bigint;
+}
 
 /** A process or persistent instance. `stored` is its endpoint key, or the one that it would have if it were listed. */
 export interface Member {
   readonly stored: StoredInstance<unknown>;
   readonly health: InstanceHealth;
+  /** Set for a persistent instance, which is older than its endpoint key. */
+  readonly createRevision?: bigint;
 }
 
 const noChecks = { reason: undefined, checks: [], isCheckerMissing: false, annotations: {} } as const;
@@ -146,7 +151,10 @@ export function toMergedInstances(
     const state = (["listed", "unhealthy"] as const).find((one) => place.some(({ health }) => health.state === one));
     const shown = place.filter(({ health }) => health.state === (state ?? health.state));
     const stored = shown.map((member) => member.stored);
-    return { ...toEndpoints(scope, service, stored)[0]!, ...shown[0]!.health };
+    const createRevision = shown
+      .map((one) => one.createRevision ?? one.stored.createRevision)
+      .reduce((a, b) => (a < b ? a : b));
+    return { ...toEndpoints(scope, service, stored)[0]!, ...shown[0]!.health, createRevision };
   });
   return instances.sort((a, b) => (a.key < b.key ? -1 : 1));
 }
@@ -215,6 +223,7 @@ function persistentMember(
   const state = endpoint?.health.state ?? unlistedState;
   const failure = failures.map((check) => `${check.name ?? check.id}: ${check.output || check.status}`).join("; ");
   return {
+    createRevision: entry.createRevision,
     stored:
       state === "listed"
         ? withWeight(endpoint!.stored, record.weight)

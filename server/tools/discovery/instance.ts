@@ -1,6 +1,6 @@
 // A service instance as exposed through DNS, HTTP and xDS. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
-import type { CheckState } from "../../../recipes/index.ts";
+import type { CheckState, ServiceInstance } from "../../../recipes/index.ts";
 import type { MergedInstance } from "../../../recipes/internal.ts";
 import { warningWeightAnnotation, warningWeightOf } from "../../../recipes/registry/records/check-options.ts";
 import { fieldsOf, parseFields } from "../../lib/json-fields.ts";
@@ -22,6 +22,7 @@ export interface Instance {
   readonly metadata: unknown;
   /** Mod revision of the registration. */
   readonly revision: bigint;
+  readonly createRevision: bigint;
   readonly isPersistent: boolean;
   /** Only `listed` instances receive traffic. */
   readonly state: MergedInstance["state"];
@@ -43,6 +44,8 @@ export interface ConsulIdentity {
   readonly taggedAddresses: TaggedAddresses;
   /** The weight while a check is a warning. `undefined` if the definition has no weights. */
   readonly warningWeight: number | undefined;
+  /** Has no effect, but tools such as Ansible compare it with their definition. */
+  readonly enableTagOverride: boolean;
 }
 
 export interface TaggedAddresses {
@@ -50,12 +53,20 @@ export interface TaggedAddresses {
 }
 
 /** Returns the stored form of a Consul identity. */
-export const annotationsOf = ({ id, scope, version, taggedAddresses, warningWeight }: ConsulIdentity) => ({
+export const annotationsOf = ({
+  id,
+  scope,
+  version,
+  taggedAddresses,
+  warningWeight,
+  enableTagOverride,
+}: ConsulIdentity) => ({
   consulId: id,
   consulScope: scope,
   ...(version === undefined ? {} : { consulVersion: version }),
   ...(Object.keys(taggedAddresses).length === 0 ? {} : { consulTaggedAddresses: JSON.stringify(taggedAddresses) }),
   ...(warningWeight === undefined ? {} : { [warningWeightAnnotation]: String(warningWeight) }),
+  ...(enableTagOverride ? { consulEnableTagOverride: "true" } : {}),
 });
 
 /** Any client may have written the annotations, and one field of the wrong type makes Go clients reject a response. */
@@ -67,7 +78,8 @@ function consulIdentityOf(annotations: MergedInstance["annotations"]): ConsulIde
     return typeof Address === "string" ? [[tag, { Address, Port: isPort(Port) ? Port : 0 }] as const] : [];
   });
   const warningWeight = warningWeightOf(annotations);
-  return { id, scope, version, taggedAddresses: Object.fromEntries(tagged), warningWeight };
+  const enableTagOverride = annotations["consulEnableTagOverride"] === "true";
+  return { id, scope, version, taggedAddresses: Object.fromEntries(tagged), warningWeight, enableTagOverride };
 }
 
 const maxPort = 65_535;
@@ -76,7 +88,7 @@ const maxPort = 65_535;
  * Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach, and for a process that is
  * draining: clients that ignore health must also stop using it before it exits.
  */
-export function toInstance(source: MergedInstance): Instance | undefined {
+export function toInstance(source: MergedInstance | ServiceInstance): Instance | undefined {
   const { service, id, address, host, port, zone, weight, metadata, revision } = source;
   const { kind, state, reason, checks, isCheckerMissing, annotations } = source;
   if (address.startsWith("unix:") || host === "") return undefined;
@@ -94,6 +106,7 @@ export function toInstance(source: MergedInstance): Instance | undefined {
     weight,
     metadata,
     revision,
+    createRevision: "createRevision" in source ? source.createRevision : revision,
     isPersistent,
     state,
     reason,

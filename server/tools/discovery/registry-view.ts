@@ -34,9 +34,9 @@ export interface ServiceView {
 export type ViewListener = (changed: ReadonlySet<string>) => void;
 
 /** Index values per store revision. Changes caused by timers get indexes between those of two revisions. */
-const stepsPerRevision = 1000;
+export const stepsPerRevision = 64;
 
-/** After a snapshot restore an index can exceed 2^53, where adding 1 has no effect. */
+/** At the highest revisions an index exceeds 2^53, where adding 1 has no effect. */
 const nextIndex = (index: number): number => Math.max(index + 1, index * (1 + Number.EPSILON));
 
 /** Maximum number of removed services whose index is retained. */

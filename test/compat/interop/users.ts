@@ -1,6 +1,7 @@
 // The third-party etcd clients and applications under test, and how to build and run each.
 import { join } from "node:path";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { prepareConsul } from "./consul.ts";
 import { tryConsulGo, trySpringConsul } from "./consul-clients.ts";
 import { tryCoreDns } from "./coredns.ts";
 import { prepareReaders } from "./discovery.ts";
@@ -164,6 +165,13 @@ const springConsul: User = {
   },
 };
 
+const consul: User = {
+  name: "consul",
+  implementation: "Consul, as the reference for the responses of `quorate registry serve`",
+  missing: () => firstMissing("micromamba"),
+  prepare: prepareConsul,
+};
+
 const consulGo: User = {
   name: "consul-go",
   implementation: "Go's Consul client, on `quorate registry serve`",
@@ -216,6 +224,7 @@ export const users: readonly User[] = [
   coreDns,
   resolvers,
   discovery,
+  consul,
   springConsul,
   consulGo,
   haproxy,

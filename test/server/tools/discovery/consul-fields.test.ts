@@ -4,11 +4,34 @@ import { Registry } from "../../../../recipes/index.ts";
 import { startHttpTarget } from "../../../recipes/health-support.ts";
 import { testEachStore } from "../../../support/each-store.ts";
 import { waitFor } from "../../../support/wait.ts";
+import { readShapes, recordedShapes } from "./consul-shapes.ts";
 import { startConsul } from "./consul-support.ts";
 import { ask, startDns } from "./dns-support.ts";
 
 const register = "/v1/agent/service/register";
 const registerCheck = "/v1/agent/check/register";
+
+testEachStore("every response has the headers and fields of Consul's", async (store) => {
+  await using world = await startConsul(store);
+  await world.client.kv.put("config/color", "blue");
+  assert.deepEqual(await readShapes(world.discovery.url), recordedShapes());
+});
+
+testEachStore(
+  "a service keeps EnableTagOverride and its CreateIndex, and queries block on its ModifyIndex",
+  async (store) => {
+    await using world = await startConsul(store);
+    const { get } = world.discovery;
+    await world.put(register, { Name: "web", Port: 80, EnableTagOverride: true, Check: { TTL: "1h" } });
+    assert.equal((await get("/v1/agent/service/web")).json.EnableTagOverride, true);
+    const before = (await get("/v1/health/service/web")).json[0].Service;
+    const blocked = get(`/v1/health/service/web?index=${before.ModifyIndex}`);
+    await waitFor("the query blocks", async () => (await get("/metrics")).text.includes("_blocking_queries 1\n"));
+    await world.put("/v1/agent/check/pass/service:web");
+    const after = (await blocked).json[0].Service;
+    assert.deepEqual([after.CreateIndex, after.ModifyIndex > before.ModifyIndex], [before.CreateIndex, true]);
+  },
+);
 
 testEachStore("a check is registered after its service, as Vault does, and deregistered", async (store) => {
   await using world = await startConsul(store);

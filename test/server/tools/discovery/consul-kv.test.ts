@@ -4,7 +4,7 @@ import { testEachStore } from "../../../support/each-store.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { type ConsulWorld, startConsul } from "./consul-support.ts";
-import type { Reply } from "./http-support.ts";
+import { newestModifyIndex, type Reply } from "./http-support.ts";
 
 const prefix = "/v1/kv/config/app/?recurse";
 
@@ -91,6 +91,55 @@ testEachStore("the index of a prefix rises with each of its changes, and only th
   }
   // An index from before a snapshot restore does not block.
   assert.equal((await world.discovery.get(`${prefix}&index=${last.index * 1000}`)).status, 404);
+});
+
+testEachStore(
+  "a prefix query blocks on the newest ModifyIndex and sees deletions, as Micronaut needs",
+  async (store) => {
+    const clock = new VirtualClock();
+    await using world = await startConsul(store, {}, { clock });
+    await using other = await startConsul(store);
+    const { kv } = world.client;
+    for (const key of ["a", "b", "c", "d"]) await kv.put(`config/app/${key}`, "1");
+    const index = newestModifyIndex(await world.discovery.get(prefix));
+    assert.equal((await world.discovery.get("/v1/kv/config/app/d")).index, index);
+    const count = async ({ discovery }: ConsulWorld) => (await discovery.get(`${prefix}&index=${index}`)).json.length;
+    const compact = async () => kv.compact((await kv.put("config/unrelated", "x")).header.revision);
+    for (const [key, rest] of [
+      ["a", 3],
+      ["b", 2],
+    ] as const) {
+      const blocked = count(world);
+      await waitUntilBlocked(world, 1);
+      await kv.delete(`config/app/${key}`);
+      assert.equal(await blocked, rest);
+      assert.equal(await count(other), rest, "a client that was between two queries also sees the deletion");
+      // As in Consul, the index blocks again when the deletion has left the history.
+      await compact();
+    }
+    await kv.delete("config/app/c");
+    for (let repeat = 2; repeat < 10; repeat++) assert.equal(await count(world), 1);
+    const repeated = count(world);
+    await waitUntilBlocked(world, 1);
+    await clock.advance(1000);
+    assert.equal(await repeated, 1, "a client that keeps its index is slowed down");
+  },
+);
+
+testEachStore("deleting any number of keys changes the index of a prefix", async (store) => {
+  await using world = await startConsul(store);
+  const { kv } = world.client;
+  // These numbers leave the checksums of both kinds of index as they are.
+  for (const [name, count] of Object.entries({ a: 31, b: 32, c: 1 })) {
+    await Promise.all(Array.from({ length: count }, (_, key) => kv.put(`config/app/${name}/${key}`, "1")));
+  }
+  let { index } = await world.discovery.get(prefix);
+  for (const name of ["a", "b"]) {
+    await kv.delete({ prefix: `config/app/${name}/` });
+    const next = await world.discovery.get(`${prefix}&index=${index}&wait=1ms`);
+    assert(next.index > index);
+    index = next.index;
+  }
 });
 
 testEachStore("Spring's watch returns after a second with an unchanged index", async (store) => {

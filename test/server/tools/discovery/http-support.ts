@@ -84,3 +84,7 @@ export async function ask(url: string, options: RequestInit = {}): Promise<Reply
 /** A registration in the format of Go's naming/endpoints. */
 export const goValue = (address: string, metadata: unknown = null): string =>
   JSON.stringify({ Op: 0, Addr: address, Metadata: metadata });
+
+/** The index with which Micronaut blocks after this response to a KV query. */
+export const newestModifyIndex = ({ json }: Reply): number =>
+  Math.max(...json.map(({ ModifyIndex }: { ModifyIndex: number }) => ModifyIndex));

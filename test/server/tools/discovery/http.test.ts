@@ -55,7 +55,9 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
   const [one] = health.json;
   assert.deepEqual(one.Node.Meta, { zone: "eu-1" });
   assert.equal(one.Node.Node, "10.0.0.1");
-  assert.deepEqual(one.Service, {
+  const { CreateIndex, ModifyIndex, Proxy: _, Connect: __, ...service } = one.Service;
+  assert(CreateIndex > 0 && ModifyIndex === CreateIndex);
+  assert.deepEqual(service, {
     ID: "one",
     Service: "shop/billing",
     Tags: ["v1", "Prod"],
@@ -64,6 +66,7 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
     Meta: { zone: "eu-1", owner: '{"team":"money"}', build: "7" },
     Port: 8080,
     Weights: { Passing: 1, Warning: 1 },
+    EnableTagOverride: false,
   });
   assert.deepEqual(
     one.Checks.map((check: { Status: string }) => check.Status),
@@ -82,10 +85,8 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
     nodes.map(({ Node }: { Node: string }) => Node),
     ["10.0.0.1", "10.0.0.2"],
   );
-  assert.deepEqual(Object.keys((await get("/v1/catalog/node/10.0.0.1")).json.Services), [
-    "shop/billing/one",
-    "web/10.0.0.1:80",
-  ]);
+  const idsOnNode = async () => Object.keys((await get("/v1/catalog/node/10.0.0.1")).json.Services);
+  assert.deepEqual(await idsOnNode(), ["one", "10.0.0.1:80"]);
   assert.equal((await get("/v1/catalog/node/10.9.9.9")).json, null);
   assert.equal((await get("/v1/health/state/any")).json.length, 3);
   assert.deepEqual((await get("/v1/health/state/critical")).json, []);
@@ -103,6 +104,11 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
   const unknown = await get("/v1/health/service/nobody");
   assert.deepEqual([unknown.status, unknown.json], [200, []]);
   assert(unknown.index >= 1);
+  await world.client.kv.put("services/db/one", goValue("10.0.0.1:5432"));
+  await waitFor(
+    "equal IDs are told apart",
+    async () => `${await idsOnNode()}` === "shop/billing/one,10.0.0.1:80,db/one",
+  );
 });
 
 testEachStore("instances are chosen by tags, zone and filter", async (store) => {

@@ -11,7 +11,7 @@ import { tempDir } from "../../../support/temp-dir.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { startConsul } from "./consul-support.ts";
-import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-support.ts";
+import { connectWithProxy, goValue, newestModifyIndex, type Reply, startDiscovery } from "./http-support.ts";
 
 const path = "/v1/kv/config/color";
 const indexOf = ({ headers }: Reply): bigint => BigInt(headers.get("x-consul-index")!);
@@ -43,13 +43,15 @@ test("Consul indexes across a restore", async (t) => {
   {
     await using world = await startConsul(store);
     await world.client.kv.put("config/color", "blue");
+    for (const key of ["config/app/a", "config/app/b"]) await world.client.kv.put(key, "1");
     await quorate("snapshot", "save", site.snapshot, `--endpoints=${site.endpoint}`);
     await world.client.kv.put("config/color", "red");
     oldIndex = indexOf(await world.discovery.get(path));
   }
   await site.destroy();
-  // The revision of a restore in 2041.
-  await site.restore(["--max-session-ttl=0s", "--bump-revision=20000000000000", "--mark-compacted"]);
+  // The revision of a restore in 2041, a few revisions before the indexes wrap around.
+  const bump = 596_046 * (2 ** 25 - 1) - 20;
+  await site.restore(["--max-session-ttl=0s", `--bump-revision=${bump}`, "--mark-compacted"]);
   await using world = await startConsul(store);
   const { client, discovery } = world;
 
@@ -69,6 +71,40 @@ test("Consul indexes across a restore", async (t) => {
     await client.kv.put("config/color", "yellow");
     const next = await blocked;
     assert.deepEqual([next.text, indexOf(next) > indexOf(first)], ["yellow", true]);
+  });
+
+  await t.test("indexes fit in 32 bits, and queries block while they wrap around", async () => {
+    await using other = await startConsul(store);
+    const [prefix, service] = ["/v1/kv/config/app/?recurse", "/v1/health/service/db"];
+    const isBlocked = async () => (await other.discovery.get("/metrics")).text.includes("_blocking_queries 3\n");
+    const indexes: number[] = [];
+    for (let round = 0; round < 5; round++) {
+      const [keys, health] = [await discovery.get(prefix), await discovery.get(service)];
+      const paths = [`${prefix}&index=${keys.index}`, `${prefix}&index=${newestModifyIndex(keys)}`];
+      const ownIndex = round === 0 ? (await other.discovery.get(service)).index : health.index;
+      const blocked = [...paths, `${service}?index=${ownIndex}`].map((one) => other.discovery.get(one));
+      await waitFor("the queries block", isBlocked);
+      for (const key of ["x", "y", "z"]) await client.kv.put(key, "");
+      await client.kv.put(`config/app/${round}`, "1");
+      await client.kv.put(`services/db/${round}`, goValue(`10.0.1.${round}:80`));
+      const replies = await Promise.all(blocked);
+      assert.deepEqual(
+        replies.map(({ json }) => json.length),
+        [round + 3, round + 3, round + 1],
+      );
+      await waitFor("both servers have the instance", () => discovery.view.instances("db").length === round + 1);
+      for (const { index, text } of replies) {
+        indexes.push(
+          index,
+          ...[...text.matchAll(/(?:Create|Modify)Index":(\d+)/g)].map(([, digits]) => Number(digits)),
+        );
+      }
+    }
+    assert(
+      indexes.every((index) => index > 0 && index < 2 ** 31),
+      String(indexes),
+    );
+    assert(indexes[0]! > (await discovery.get(prefix)).index, "the indexes have wrapped around");
   });
 
   await t.test("the end of self-preservation raises the index of a service", async () => {

@@ -19,6 +19,7 @@ const instance = (service: string, number: number): Instance => ({
   reason: undefined,
   checks: [],
   isCheckerMissing: false,
+  createRevision: 1n,
   consul: undefined,
 });
 

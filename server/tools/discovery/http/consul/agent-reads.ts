@@ -8,7 +8,7 @@ import { formatJson, HttpError, type HttpResponse, json, text } from "../respons
 import type { Route } from "../route.ts";
 import { parseWaitMs } from "./blocking.ts";
 import { filterOf, sampleInstance } from "./readings.ts";
-import { checkRecords, serviceRecord } from "./records.ts";
+import { agentServiceRecord, checkRecords } from "./records.ts";
 
 export interface AgentReadsOptions {
   readonly view: RegistryView;
@@ -20,11 +20,24 @@ export interface AgentReadsOptions {
 /** Load balancers use the health endpoints as checks, and look only at the HTTP status. */
 const httpStatuses = { passing: 200, warning: 429, critical: 503 } as const;
 
+/** In these endpoints, Consul sends each field of a check's definition with its zero value. */
+const emptyDefinition = {
+  Interval: "0s",
+  Timeout: "0s",
+  DeregisterCriticalServiceAfter: "0s",
+  HTTP: "",
+  Header: null,
+  Method: "",
+  Body: "",
+  TLSSkipVerify: false,
+  TCP: "",
+};
+
 const worstOf = (statuses: readonly CheckStatus[]): CheckStatus =>
   (["critical", "warning"] as const).find((status) => statuses.includes(status)) ?? "passing";
 
 export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOptions): readonly Route[] {
-  const toService = (instance: Instance) => serviceRecord(instance, view);
+  const toService = (instance: Instance) => agentServiceRecord(instance, view);
   const toChecks = (instance: Instance) => checkRecords(instance, undefined);
 
   const list = <T extends object>(
@@ -45,14 +58,17 @@ export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOp
     async handle(request, wanted) {
       const entries = (await registrationsOf(request))()
         .filter(({ consul, service }) => (by === "id" ? consul!.id : service) === wanted)
-        .map((instance) => ({ Service: toService(instance), Checks: toChecks(instance) }))
+        .map((instance) => ({
+          Service: toService(instance),
+          Checks: toChecks(instance).map((check) => ({ ...check, Definition: emptyDefinition })),
+        }))
         .map((entry) => ({ AggregatedStatus: worstOf(entry.Checks.map(({ Status }) => Status)), ...entry }));
       if (entries.length === 0) throw new HttpError(404, `Unknown service ${by} "${wanted}"`);
       const worst = worstOf(entries.map(({ AggregatedStatus }) => AggregatedStatus));
       const { query, headers } = request;
       const isText = query.get("format") === "text" || headers.accept?.startsWith("text/plain") === true;
       const response = isText ? text(worst) : json(formatJson(by === "id" ? entries[0] : entries, query));
-      return { ...response, status: httpStatuses[worst] };
+      return { ...response, status: httpStatuses[worst], headers: { "X-Consul-Reason": worst } };
     },
   });
 

@@ -151,7 +151,7 @@ export class ConsulAgent {
 
   /** Returns the version of the stored definition. */
   async #store(instances: PersistentInstances, definition: ServiceDefinition, request: AgentRequest): Promise<string> {
-    const { id, name, host, port, tags, meta, weights, taggedAddresses } = definition;
+    const { id, name, host, port, tags, meta, weights, taggedAddresses, enableTagOverride } = definition;
     const { scope, place } = request.origin;
     const address = joinAddress(host, port);
     const ref = { service: name, id: `${encodeURIComponent(id)}@${scope}` };
@@ -178,7 +178,14 @@ export class ConsulAgent {
       ...(meta["zone"] ? { zone: meta["zone"] } : {}),
       ...(weight === undefined ? {} : { weight }),
       checks: [...kept.map((check) => (needsRunOn(check, address) ? place(check, host) : check)), ...definition.checks],
-      annotations: annotationsOf({ id, scope, version, taggedAddresses, warningWeight: weights?.warning }),
+      annotations: annotationsOf({
+        id,
+        scope,
+        version,
+        taggedAddresses,
+        enableTagOverride,
+        warningWeight: weights?.warning,
+      }),
     });
     if (replacesChecks && stored !== undefined) await instances.setDrained(ref, { isDrained: false }, wait);
     return version;

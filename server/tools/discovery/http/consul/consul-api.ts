@@ -17,9 +17,11 @@ import { ConsulAgent, type RegistrationOptions } from "./agent.ts";
 import { parseIndex, parseMaxStaleMs, parseWaitMs } from "./blocking.ts";
 import { Callers, type CallersOptions } from "./callers.ts";
 import { ConsulCatalog, type Subject } from "./catalog.ts";
+import { maxLead, unwrap, wrap } from "./indexes.ts";
 import { ConsulKv } from "./kv.ts";
 import { checkReadParameters } from "./parameters.ts";
 import { type Reading, Readings } from "./readings.ts";
+import { selfRecord } from "./records.ts";
 
 /** The features that act on the cluster as the caller. */
 export interface ConsulFeatures extends Omit<CallersOptions, "clock"> {
@@ -121,12 +123,7 @@ export class ConsulApi {
   }
 
   async #self({ query }: HttpRequest): Promise<HttpResponse> {
-    const name = await this.#nodeName();
-    const self = {
-      Config: { Datacenter: this.#options.datacenter, NodeName: name },
-      Member: { Name: name, Addr: name },
-    };
-    return json(formatJson(self, query));
+    return json(formatJson(selfRecord(await this.#nodeName(), this.#options.datacenter), query));
   }
 
   #reading(path: string, find: (name: string, query: URLSearchParams) => Reading | Promise<Reading>): Route {
@@ -153,7 +150,8 @@ export class ConsulApi {
       return {
         ...json(recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
         headers: {
-          "X-Consul-Index": String(this.#catalog.indexOf(reading.subject)),
+          "X-Consul-Index": String(wrap(BigInt(this.#catalog.indexOf(reading.subject)))),
+          "X-Consul-Effective-Consistency": consistencyOf(query, staleForMs),
           "X-Consul-KnownLeader": String(staleForMs === 0),
           "X-Consul-LastContact": String(Math.round(staleForMs)),
         },
@@ -165,7 +163,7 @@ export class ConsulApi {
   /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
   async #untilChanged(subject: Subject, { query, signal }: HttpRequest): Promise<void> {
     const { view, held, clock, random } = this.#options;
-    const seen = Number(parseIndex(query.get("index")));
+    const seen = this.#unwrap(parseIndex(query.get("index")), subject);
     const endMs = clock.nowMs() + parseWaitMs(query.get("wait"), random.next());
     while (seen > 0 && seen >= this.#catalog.indexOf(subject)) {
       const restMs = endMs - clock.nowMs();
@@ -176,6 +174,20 @@ export class ConsulApi {
       if (isUnknownIndex && seen > view.horizon) return;
     }
   }
+
+  /** Converts a client's index to one of the view. */
+  #unwrap(index: number, subject: Subject): number {
+    if (index === 0) return 0;
+    const current = this.#catalog.indexOf(subject);
+    // The subject can be unchanged for longer than the indexes take to wrap around.
+    if (index === wrap(BigInt(current))) return current;
+    return Number(unwrap(index, BigInt(this.#options.view.horizon) + maxLead));
+  }
+}
+
+function consistencyOf(query: URLSearchParams, staleForMs: number): string {
+  if (query.has("consistent")) return "consistent";
+  return query.has("stale") || staleForMs > 0 ? "stale" : "leader";
 }
 
 const rejectAll = (path: string, status: number, message: string): Route => ({

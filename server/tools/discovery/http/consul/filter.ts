@@ -98,7 +98,7 @@ class Parser {
   }
 
   #equals(path: Path, wanted: string, isNegated: boolean): Filter {
-    this.#check(path, "string", "number");
+    this.#check(path, "string", "number", "boolean");
     return over(path, (value) => (String(value) === wanted) !== isNegated, isNegated);
   }
 

@@ -1,13 +1,24 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
-import { bytesCodec, type Client, type KeyInfo, type KeyOrRange, QuorateError } from "../../../../../sdk/index.ts";
+import { bytesCodec, QuorateError } from "../../../../../sdk/index.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import type { Random } from "../../../../lib/random.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
 import { ConnectionAbortError, formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";
-import { parseIndex, parseMaxStaleMs, parseWaitMs } from "./blocking.ts";
+import { parseIndex, parseWaitMs } from "./blocking.ts";
 import { type Callers, isDenied } from "./callers.ts";
+import { indexFactor, indexOfRevision, lowestIndex, maxLead, unwrap } from "./indexes.ts";
+import {
+  isNewestModifyIndex,
+  KvRange,
+  maxKeys,
+  newestRevision,
+  type Ranges,
+  revisionOf,
+  type Snapshot,
+  storeIndexOf,
+} from "./kv-range.ts";
 
 export interface ConsulKvOptions {
   /** Only keys with one of these prefixes exist for Consul clients. */
@@ -20,41 +31,27 @@ export interface ConsulKvOptions {
   readonly logger: Logger;
 }
 
-/** Sorted, and without overlap. */
-type Ranges = readonly KeyOrRange[];
-
-interface Snapshot {
-  readonly revision: bigint;
-  /** At most {@link maxKeys} keys. A keys-only read has no values. */
-  readonly items: readonly (KeyInfo & { readonly value?: Uint8Array })[];
-  readonly count: number;
-  /** Whether a member served the read without a quorum. */
-  readonly isStale: boolean;
-}
-
-const maxKeys = 10_000;
-/**
- * An index is a revision times this factor, plus the number of keys in the range at that revision. After a snapshot
- * restore it exceeds 2^53.
- */
-const indexFactor = 100_000n;
-/** Added to the number of keys if the revision is the store's, as after a delete, and not that of the newest key. */
-const storeRevisionFlag = 50_000;
 /** No range has this index, so a client notices when its key starts to be served. */
-const notServedIndex = 1n;
-const maxRememberedIndexes = 2_000;
-/** Covers a leader election. */
-const readTimeoutMs = 3_000;
+const notServedIndex = lowestIndex;
+const maxRememberedRanges = 2_000;
 /**
  * Spring Cloud Consul polls its prefixes one after another with `wait=55s`, so a change would wait for the queries of
  * all other prefixes. Its queries return early, with an unchanged index.
  */
 const springWaitMs = 1_000;
+/**
+ * A client that blocks on the newest ModifyIndex has no newer index after a deletion, so it repeats a query that returns
+ * at once. After this many such queries for a range, they wait for {@link repeatWaitMs}.
+ */
+const maxPromptRepeats = 10;
+const repeatWaitMs = 1_000;
 
 export class ConsulKv {
   readonly #options: ConsulKvOptions;
   /** The last index of recently read ranges, so that deleting the newest key does not lower it. */
-  readonly #lastIndexes = new Map<string, bigint>();
+  readonly #lastIndexes = new Map<string, number>();
+  /** See {@link maxPromptRepeats}. Keyed by range and index. */
+  readonly #repeats = new Map<string, number>();
   /** When the last read that a quorum confirmed began; initially the start of this server. */
   #lastQuorumMs: number;
 
@@ -64,18 +61,18 @@ export class ConsulKv {
   }
 
   async get(request: HttpRequest, key: string): Promise<HttpResponse> {
-    const { prefixes, callers, logger } = this.#options;
+    const { prefixes, callers, clock, logger } = this.#options;
     const isPrefix = request.query.has("recurse") || request.query.has("keys");
     if (key === "" && !isPrefix) throw new HttpError(400, "Missing key name");
     const rangesOf = (name: string) => (isPrefix ? servedPrefixes(name, prefixes) : servedKey(name, prefixes));
     try {
       if (callers === undefined || rangesOf(key).length === 0) return await this.#notServed(request, key);
       return await callers.run(request, (client) =>
-        this.#query(client, request, key, rangesOf(key)).catch((error: unknown) => {
+        this.#query(new KvRange(client, rangesOf(key), request, clock), request, key).catch((error: unknown) => {
           // Clients name the directory `config/web/` as `config/web`, which a role on that directory does not cover.
           const inDirectory = isPrefix && !key.endsWith("/") ? rangesOf(`${key}/`) : [];
           if (!isDenied(error) || inDirectory.length === 0) throw error;
-          return this.#query(client, request, key, inDirectory);
+          return this.#query(new KvRange(client, inDirectory, request, clock), request, key);
         }),
       );
     } catch (error) {
@@ -100,24 +97,29 @@ export class ConsulKv {
     return { ...text("", 404), headers };
   }
 
-  async #query(client: Client, request: HttpRequest, key: string, ranges: Ranges): Promise<HttpResponse> {
+  async #query(range: KvRange, request: HttpRequest, key: string): Promise<HttpResponse> {
     const { clock, random } = this.#options;
     const { query, signal } = request;
     const seen = parseIndex(query.get("index"));
     const endMs = clock.nowMs() + waitMsOf(query, random);
     while (seen > 0) {
-      const revision = await revisionIfUnchanged(client, ranges, seen, request);
-      if (revision === undefined) break;
-      await this.#waitForEvent(client, ranges, revision, endMs - clock.nowMs(), signal);
+      const { revision, state } = await compare(range, seen);
+      const restMs = endMs - clock.nowMs();
+      if (state === "deleted" && this.#countRepeat(range, seen) > maxPromptRepeats) {
+        await this.#waitForEvent(range, revision, Math.min(restMs, repeatWaitMs), signal);
+      }
+      if (state !== "unchanged") break;
+      await this.#waitForEvent(range, revision, restMs, signal);
       if (clock.nowMs() >= endMs) break;
     }
     const readMs = clock.nowMs();
-    const snapshot = await read(client, ranges, request, query.has("keys"));
+    const snapshot = await range.read(query.has("keys"));
     if (!snapshot.isStale) this.#lastQuorumMs = Math.max(this.#lastQuorumMs, readMs);
     if (snapshot.count > maxKeys) throw tooLarge(key);
-    if (snapshot.isStale && snapshot.revision < revisionOf(seen)) throw new HttpError(503, "the member is behind");
+    const isUnchanged = seen > 0 && (await range.isUnchanged(snapshot, seen));
+    if (!isUnchanged && snapshot.isStale && isBehind(snapshot, seen)) throw new HttpError(503, "the member is behind");
     const headers = {
-      "X-Consul-Index": String(this.#indexOf(JSON.stringify(ranges), snapshot, seen)),
+      "X-Consul-Index": String(isUnchanged ? seen : await this.#nextIndex(range, snapshot, seen)),
       "X-Consul-KnownLeader": String(!snapshot.isStale),
       "X-Consul-LastContact": String(snapshot.isStale ? Math.ceil(clock.nowMs() - this.#lastQuorumMs) : 0),
     };
@@ -126,8 +128,7 @@ export class ConsulKv {
 
   /** Waits for a change after `revision`, or for `waitMs`. */
   async #waitForEvent(
-    client: Client,
-    ranges: Ranges,
+    { client, ranges }: KvRange,
     revision: bigint,
     waitMs: number,
     signal: AbortSignal,
@@ -155,17 +156,27 @@ export class ConsulKv {
     }
   }
 
-  /** Returns the previous index while the range is unchanged, and a higher one after any change. */
-  #indexOf(range: string, snapshot: Snapshot, seen: bigint): bigint {
-    const previous = seen > 0 ? seen : (this.#lastIndexes.get(range) ?? 0n);
-    const newest = toIndex(newestRevision(snapshot), snapshot.count);
-    const hasNewKey = snapshot.count > 0 && revisionOf(newest) > revisionOf(previous);
-    const changed = hasNewKey ? newest : toIndex(snapshot.revision, snapshot.count + storeRevisionFlag);
-    const index = previous > 0 && isUnchanged(snapshot, previous) ? previous : changed;
-    if (this.#lastIndexes.size >= maxRememberedIndexes) this.#lastIndexes.clear();
-    // Do not remember an index that the client supplied, because it would then be served to other clients.
-    if (index !== seen) this.#lastIndexes.set(range, index);
+  /** Returns an index after `seen`, which stays the same while the range is unchanged. */
+  async #nextIndex(range: KvRange, snapshot: Snapshot, seen: number): Promise<number> {
+    const name = JSON.stringify(range.ranges);
+    const last = this.#lastIndexes.get(name);
+    const seenRevision = seen === 0 ? 0n : revisionOf(seen, snapshot);
+    const lastRevision = last === undefined ? 0n : revisionOf(last, snapshot);
+    if (last !== undefined && lastRevision > seenRevision && (await range.isUnchanged(snapshot, last))) return last;
+    const newest = range.newestIndexOf(snapshot);
+    const hasNewKey = newestRevision(snapshot) > (seen === 0 ? lastRevision : seenRevision);
+    const index = hasNewKey && (await range.isUnchanged(snapshot, newest)) ? newest : storeIndexOf(snapshot);
+    if (this.#lastIndexes.size >= maxRememberedRanges) this.#lastIndexes.clear();
+    this.#lastIndexes.set(name, index);
     return index;
+  }
+
+  #countRepeat({ ranges }: KvRange, index: number): number {
+    const name = JSON.stringify([ranges, index]);
+    const count = (this.#repeats.get(name) ?? 0) + 1;
+    if (this.#repeats.size >= maxRememberedRanges) this.#repeats.clear();
+    this.#repeats.set(name, count);
+    return count;
   }
 }
 
@@ -183,64 +194,29 @@ function servedPrefixes(wanted: string, served: readonly string[]): Ranges {
   return parts.filter((part) => !isNested(part)).map((prefix) => ({ prefix }));
 }
 
-const toIndex = (revision: bigint, count: number): bigint => revision * indexFactor + BigInt(count);
-
-const revisionOf = (index: bigint): bigint => index / indexFactor;
-
-const newestRevision = ({ items }: Snapshot): bigint =>
-  items.reduce((max, { modRevision }) => (modRevision > max ? modRevision : max), 0n);
-
-/**
- * Whether the range is as it was at `index`. If no key was written since the index's revision, keys can only have been
- * deleted, which changes the count, so no history is needed. After a snapshot restore, the newest key is older or the
- * index is in the future.
- */
-function isUnchanged(snapshot: Snapshot, index: bigint): boolean {
-  const [revision, newest] = [revisionOf(index), newestRevision(snapshot)];
-  if (index === toIndex(newest, snapshot.count)) return true;
-  const isSameCount = index === toIndex(revision, snapshot.count + storeRevisionFlag);
-  return isSameCount && newest <= revision && revision <= snapshot.revision;
+interface Comparison {
+  readonly revision: bigint;
+  /** `deleted`: the index is still the newest ModifyIndex, but other keys were deleted. */
+  readonly state: "unchanged" | "deleted" | "changed";
 }
 
-/** Returns only the revision, so that a blocked query retains no keys. */
-async function revisionIfUnchanged(
-  client: Client,
-  ranges: Ranges,
-  index: bigint,
-  request: HttpRequest,
-): Promise<bigint | undefined> {
-  const snapshot = await read(client, ranges, request, true);
-  return snapshot.count <= maxKeys && isUnchanged(snapshot, index) ? snapshot.revision : undefined;
+/** Returns no keys, so that a blocked query retains none. */
+async function compare(range: KvRange, index: number): Promise<Comparison> {
+  const snapshot = await range.read(true);
+  const { revision, count } = snapshot;
+  if (count > maxKeys) return { revision, state: "changed" };
+  if (await range.isUnchanged(snapshot, index)) return { revision, state: "unchanged" };
+  return { revision, state: isNewestModifyIndex(snapshot, index) ? "deleted" : "changed" };
 }
 
-/** Without a quorum, falls back to one member's state, whose age is unknown, unless the query limits the age. */
-async function read(client: Client, ranges: Ranges, request: HttpRequest, keysOnly: boolean): Promise<Snapshot> {
-  const mayBeStale = parseMaxStaleMs(request.query) === Number.POSITIVE_INFINITY;
-  const list = async (serializable: boolean): Promise<Snapshot> => {
-    const options = { signal: request.signal, timeout: readTimeoutMs, serializable };
-    let snapshot: Snapshot | undefined;
-    for (const range of ranges) {
-      const at = snapshot === undefined ? {} : { revision: snapshot.revision };
-      const page = await client.kv.list(range, { ...options, ...at, codec: bytesCodec, limit: keysOnly ? 1 : maxKeys });
-      const { revision } = snapshot ?? page;
-      const count = (snapshot?.count ?? 0) + page.count;
-      const isComplete = !keysOnly || page.count <= 1 || count > maxKeys;
-      const items = isComplete ? page.items : await client.kv.keys(range, { ...options, revision, serializable: true });
-      snapshot = { revision, count, items: [...(snapshot?.items ?? []), ...items], isStale: serializable };
-      if (count > maxKeys) break;
-    }
-    return snapshot!;
-  };
-  try {
-    return await list(false);
-  } catch (error) {
-    const isOutage = error instanceof QuorateError && ["UNAVAILABLE", "TIMEOUT"].includes(error.code);
-    if (!isOutage || !mayBeStale) throw error;
-    return list(true);
-  }
+/** Whether the client has seen a later revision than the snapshot's. */
+function isBehind({ revision }: Snapshot, seen: number): boolean {
+  const next = (revision + 1n) * indexFactor;
+  return seen > 0 && unwrap(seen, next + maxLead) >= next;
 }
 
-function responseOf({ items }: Snapshot, key: string, query: URLSearchParams): HttpResponse {
+function responseOf(snapshot: Snapshot, key: string, query: URLSearchParams): HttpResponse {
+  const { items } = snapshot;
   // Spring fails to start if this response has a body.
   if (items.length === 0) return text("", 404);
   if (query.has("keys")) {
@@ -254,17 +230,21 @@ function responseOf({ items }: Snapshot, key: string, query: URLSearchParams): H
   if (query.has("raw") && !query.has("recurse")) {
     return { status: 200, type: "text/plain", body: Buffer.from(items[0]!.value!) };
   }
+  // Clients block on the highest ModifyIndex, so a key from before the indexes wrapped around must not have it.
+  const highest = indexOfRevision(newestRevision(snapshot));
+  const indexOf = (revision: bigint): number => {
+    const index = indexOfRevision(revision);
+    return index > highest ? lowestIndex : index;
+  };
   const pairs = items.map(({ key, value = new Uint8Array(), createRevision, modRevision }) => ({
     LockIndex: 0,
     Key: key,
     Flags: 0,
     Value: value.length === 0 ? null : Buffer.from(value).toString("base64"),
-    // Clients may use ModifyIndex as the index of a blocking query.
-    CreateIndex: String(toIndex(createRevision, 1)),
-    ModifyIndex: String(toIndex(modRevision, 1)),
+    CreateIndex: Math.min(indexOf(createRevision), indexOf(modRevision)),
+    ModifyIndex: indexOf(modRevision),
   }));
-  // JSON.stringify cannot write a bigint. The pattern cannot match inside a key, whose quotes are escaped.
-  return json(formatJson(pairs, query).replace(/("(?:Create|Modify)Index": ?)"(\d+)"/g, "$1$2"));
+  return json(formatJson(pairs, query));
 }
 
 const tooLarge = (key: string): HttpError =>

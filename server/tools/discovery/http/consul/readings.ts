@@ -7,7 +7,7 @@ import { HttpError } from "../response.ts";
 import { hasTags } from "../selection.ts";
 import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
 import { type Filter, parseFilter } from "./filter.ts";
-import { catalogRecord, checkRecords, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
+import { catalogRecord, checkRecords, consulIdOf, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
 
 export interface Reading {
   /** The response changes only when this subject does. */
@@ -40,7 +40,8 @@ export const sampleInstance: Instance = {
   zone: undefined,
   weight: 1,
   metadata: undefined,
-  revision: 0n,
+  revision: 1n,
+  createRevision: 1n,
   isPersistent: false,
   state: "listed",
   reason: undefined,
@@ -142,12 +143,14 @@ export class Readings {
       const instances = [...node.services.values()]
         .flat()
         .filter((instance) => passes(serviceRecord(instance, this.#view)));
+      const counts = new Map<string, number>();
+      for (const id of instances.map(consulIdOf)) counts.set(id, (counts.get(id) ?? 0) + 1);
+      // Consul's IDs are unique within a node, whereas the registry's are unique only within a service.
+      const keyOf = (one: Instance): string =>
+        counts.get(consulIdOf(one)) === 1 ? consulIdOf(one) : `${one.service}/${one.id}`;
       return {
         Node: nodeRecord(node, this.#datacenter),
-        // Instance IDs are unique only within a service.
-        Services: Object.fromEntries(
-          instances.map((instance) => [`${instance.service}/${instance.id}`, serviceRecord(instance, this.#view)]),
-        ),
+        Services: Object.fromEntries(instances.map((one) => [keyOf(one), serviceRecord(one, this.#view)])),
       };
     };
     return { subject: nodeSubject(name), read };

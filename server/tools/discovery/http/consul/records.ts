@@ -1,16 +1,24 @@
-// Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type.
+// Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type,
+// and others fail if a field is missing that Consul always sends.
 import type { CheckStatus } from "../../../../../recipes/index.ts";
 import type { Instance, TaggedAddresses } from "../../instance.ts";
 import { integerWeights } from "../../integer-weights.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { textsOfMetadata } from "../metadata-strings.ts";
 import type { Node } from "./catalog.ts";
+import { indexOfRevision, lowestIndex } from "./indexes.ts";
 
 export interface Texts {
   readonly [name: string]: string;
 }
 
-export interface NodeRecord {
+interface Indexes {
+  readonly CreateIndex: number;
+  /** Changes with every update of the instance. Clients compare it to detect changes, and block on it. */
+  readonly ModifyIndex: number;
+}
+
+export interface NodeRecord extends Indexes {
   readonly ID: string;
   readonly Node: string;
   readonly Address: string;
@@ -19,7 +27,8 @@ export interface NodeRecord {
   readonly Meta: Texts;
 }
 
-export interface ServiceRecord {
+/** A service as the agent endpoints show it. */
+export interface AgentServiceRecord {
   readonly ID: string;
   readonly Service: string;
   readonly Tags: readonly string[];
@@ -28,9 +37,16 @@ export interface ServiceRecord {
   readonly Meta: Texts;
   readonly Port: number;
   readonly Weights: { readonly Passing: number; readonly Warning: number };
+  readonly EnableTagOverride: boolean;
 }
 
-export interface CheckRecord {
+export interface ServiceRecord extends AgentServiceRecord, Indexes {
+  /** The settings of the service mesh, which are empty. */
+  readonly Proxy: { readonly MeshGateway: object; readonly Expose: object };
+  readonly Connect: object;
+}
+
+export interface CheckRecord extends Indexes {
   readonly Node: string;
   readonly CheckID: string;
   readonly Name: string;
@@ -41,11 +57,8 @@ export interface CheckRecord {
   readonly ServiceName: string;
   readonly ServiceTags: readonly string[];
   readonly Type: string;
-  /**
-   * Changes with every update of the instance. Traefik detects changes by comparing the list of checks, so without this
-   * field it would miss a port change.
-   */
-  readonly ModifyIndex: number;
+  /** Empty, as in Consul for the checks that an agent runs. */
+  readonly Definition: object;
 }
 
 export interface HealthRecord {
@@ -64,7 +77,13 @@ function weightOf(instance: Instance, view: RegistryView): number {
   return convert(instance);
 }
 
-const consulIdOf = ({ id, consul }: Instance): string => consul?.id ?? id;
+export const consulIdOf = ({ id, consul }: Instance): string => consul?.id ?? id;
+
+const indexesOf = ({ createRevision, revision }: Instance): Indexes => {
+  const ModifyIndex = indexOfRevision(revision);
+  // The indexes may have wrapped around since the registration.
+  return { CreateIndex: Math.min(indexOfRevision(createRevision), ModifyIndex), ModifyIndex };
+};
 
 export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string): NodeRecord {
   return {
@@ -74,10 +93,13 @@ export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacent
     Datacenter: datacenter,
     TaggedAddresses: { lan: name, wan: name },
     Meta: zone === undefined ? {} : { zone },
+    // A node is not stored, so it has no revision.
+    CreateIndex: lowestIndex,
+    ModifyIndex: lowestIndex,
   };
 }
 
-export function serviceRecord(instance: Instance, view: RegistryView): ServiceRecord {
+export function agentServiceRecord(instance: Instance, view: RegistryView): AgentServiceRecord {
   const { service, host, port, ports, tags, consul } = instance;
   return {
     ID: consulIdOf(instance),
@@ -89,7 +111,13 @@ export function serviceRecord(instance: Instance, view: RegistryView): ServiceRe
     Meta: Object.fromEntries(textsOfMetadata(instance)),
     Port: port ?? 0,
     Weights: { Passing: weightOf(instance, view), Warning: consul?.warningWeight ?? 1 },
+    EnableTagOverride: consul?.enableTagOverride ?? false,
   };
+}
+
+export function serviceRecord(instance: Instance, view: RegistryView): ServiceRecord {
+  const mesh = { Proxy: { MeshGateway: {}, Expose: {} }, Connect: {} };
+  return { ...agentServiceRecord(instance, view), ...mesh, ...indexesOf(instance) };
 }
 
 /**
@@ -97,7 +125,7 @@ export function serviceRecord(instance: Instance, view: RegistryView): ServiceRe
  * set during self-preservation.
  */
 export function checkRecords(instance: Instance, preservedSince: Date | undefined): readonly CheckRecord[] {
-  const { service, host, tags, revision, state, reason, checks, isCheckerMissing } = instance;
+  const { service, host, tags, state, reason, checks, isCheckerMissing } = instance;
   const id = consulIdOf(instance);
   const lease: CheckRecord = {
     Node: host,
@@ -110,7 +138,9 @@ export function checkRecords(instance: Instance, preservedSince: Date | undefine
     ServiceName: service,
     ServiceTags: tags,
     Type: "ttl",
-    ModifyIndex: Number(revision),
+    Definition: {},
+    // Traefik detects changes by comparing the list of checks, so without these it would miss a port change.
+    ...indexesOf(instance),
   };
   const records = checks.map(
     (check): CheckRecord => ({
@@ -161,6 +191,7 @@ export function catalogRecord(instance: Instance, view: RegistryView, datacenter
   return {
     ...node,
     NodeMeta: Meta,
+    ServiceKind: "",
     ServiceID: service.ID,
     ServiceName: service.Service,
     ServiceTags: service.Tags,
@@ -169,5 +200,33 @@ export function catalogRecord(instance: Instance, view: RegistryView, datacenter
     ServiceMeta: service.Meta,
     ServicePort: service.Port,
     ServiceWeights: service.Weights,
+    ServiceEnableTagOverride: service.EnableTagOverride,
+    ServiceProxy: service.Proxy,
+    ServiceConnect: service.Connect,
+    ...indexesOf(instance),
+  };
+}
+
+/** The version of Consul whose responses these records match. */
+const consulVersion = "1.7.3";
+
+/** Builds the response of `/v1/agent/self`. The fields that describe Raft and gossip are empty. */
+export function selfRecord(nodeName: string, datacenter: string) {
+  const protocols = { ProtocolMin: 0, ProtocolMax: 0, ProtocolCur: 0, DelegateMin: 0, DelegateMax: 0, DelegateCur: 0 };
+  const alive = 1;
+  return {
+    Config: {
+      Datacenter: datacenter,
+      NodeName: nodeName,
+      NodeID: "",
+      Revision: "",
+      Server: false,
+      Version: consulVersion,
+    },
+    DebugConfig: {},
+    Coord: { Vec: [0, 0, 0, 0, 0, 0, 0, 0], Error: 0, Adjustment: 0, Height: 0 },
+    Member: { Name: nodeName, Addr: nodeName, Port: 0, Tags: { dc: datacenter }, Status: alive, ...protocols },
+    Stats: {},
+    Meta: {},
   };
 }

@@ -17,6 +17,7 @@ export interface ServiceDefinition {
   readonly meta: { readonly [name: string]: string };
   readonly weights: { readonly passing: number; readonly warning: number } | undefined;
   readonly taggedAddresses: TaggedAddresses;
+  readonly enableTagOverride: boolean;
   readonly checks: readonly PersistentCheck[];
 }
 
@@ -125,10 +126,11 @@ export function parseServiceDefinition(body: unknown, defaultDeregisterAfterMs: 
     return parseCheck(check, check.string("CheckID") || defaultId, check.string("Name"), defaultDeregisterAfterMs);
   });
   const [port, tags] = [fields.uint16("Port"), fields.strings("Tags")];
+  const enableTagOverride = fields.boolean("EnableTagOverride");
   takeTenancy(fields);
-  // Tags can be overridden only through `catalog/register`, and only the service mesh uses `Locality`.
-  fields.end(["EnableTagOverride", "Locality"], ["Kind", "Proxy", "Connect", "SocketPath", "Ports", "Token"]);
-  return { id, name, host, port, tags, meta, weights, taggedAddresses, checks };
+  // Only the service mesh uses `Locality`.
+  fields.end(["Locality"], ["Kind", "Proxy", "Connect", "SocketPath", "Ports", "Token"]);
+  return { id, name, host, port, tags, meta, weights, taggedAddresses, enableTagOverride, checks };
 }
 
 /** Parses the body of `PUT /v1/agent/check/register`. */

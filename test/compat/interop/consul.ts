@@ -1,0 +1,40 @@
+// Verifies that the recorded responses, with which the tests compare the Consul API, are those of a real Consul.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
+import { connect } from "../../../sdk/index.ts";
+import { readShapes, recordedShapes } from "../../server/tools/discovery/consul-shapes.ts";
+import { ask } from "../../server/tools/discovery/http-support.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { startBackground } from "./background-program.ts";
+import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
+import { outcomeOf } from "./outcomes.ts";
+import type { Trial } from "./users.ts";
+
+export function prepareConsul(): Trial {
+  const directory = execFileSync(join(repositoryRoot, "scripts/get-program"), ["consul"], { encoding: "utf8" }).trim();
+  return async (members) => {
+    const [http, server, serf] = await freePorts(3);
+    const ports = [`-http-port=${http}`, `-server-port=${server}`, `-serf-lan-port=${serf}`];
+    const disabled = ["-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1", "-hcl=disable_update_check=true"];
+    const args = ["agent", "-dev", "-bind=127.0.0.1", "-node=127.0.0.1", ...ports, ...disabled];
+    await using consul = startBackground({ program: join(directory, "consul"), args });
+    const url = `http://127.0.0.1:${http}`;
+    await waitWhileRunning(consul, "Consul has registered itself", async () => {
+      return (await tryGet(`${url}/v1/catalog/nodes`))?.includes("lan_ipv4") === true;
+    });
+    await ask(`${url}/v1/kv/config/color`, { method: "PUT", body: "blue" });
+    const shapes = await readShapes(url);
+    await using client = await connect({ endpoints: endpointsOf(members) });
+    await client.kv.put("config/color", "blue");
+    const flags = ["--consul-register", "--check-allow=none", "--consul-kv-prefix=config/"];
+    await using discovery = await startDiscoveryProcess(members, flags);
+    return [
+      await outcomeOf("the recorded fields are Consul's", async () => assert.deepEqual(recordedShapes(), shapes)),
+      await outcomeOf("every endpoint has Consul's fields", async () => {
+        assert.deepEqual(await readShapes(discovery.url), shapes);
+      }),
+    ];
+  };
+}
