@@ -10,13 +10,18 @@ import { startBackground } from "./background-program.ts";
 import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
 import { type Outcome, outcomeOf, runCases } from "./outcomes.ts";
 
-const flags = ["--user=registry:registry", "--consul-register", "--check-allow=127.0.0.1:*", "--consul-kv-prefix=*"];
+export const flags = [
+  "--user=registry:registry",
+  "--consul-register",
+  "--check-allow=127.0.0.1:*",
+  "--consul-kv-prefix=*",
+];
 
-const connectAsRoot = (members: readonly ServerUnderTest[]): Promise<Client> =>
+export const connectAsRoot = (members: readonly ServerUnderTest[]): Promise<Client> =>
   connect({ endpoints: endpointsOf(members), credentials: { username: "root", password: "root" } });
 
 /** Gives the registry server a role that covers only the registry. It writes because it runs the health checker. */
-async function addRegistryUser({ auth }: Client): Promise<void> {
+export async function addRegistryUser({ auth }: Client): Promise<void> {
   await auth.roles.add("registry");
   await auth.roles.grantPermission("registry", "readwrite", { prefix: "services/" });
   await auth.users.add("registry", "registry");

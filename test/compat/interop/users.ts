@@ -8,6 +8,7 @@ import { prepareReaders } from "./discovery.ts";
 import { tryGoResolver } from "./go-resolver.ts";
 import { tryGoZero } from "./go-zero.ts";
 import { tryHaproxy } from "./haproxy.ts";
+import { tryMicronaut } from "./micronaut.ts";
 import { tryOutage } from "./outage.ts";
 import { type Outcome, runCases } from "./outcomes.ts";
 import { tryGoPairs, tryJetcdPairs } from "./pairs.ts";
@@ -165,6 +166,17 @@ const springConsul: User = {
   },
 };
 
+const micronaut: User = {
+  name: "micronaut",
+  implementation: "Micronaut's Consul client, on `quorate registry serve`",
+  missing: () => firstMissing("java", "mvn"),
+  prepare() {
+    const directory = cacheFolder("micronaut");
+    run("mvn", ["--quiet", "--batch-mode", `-Dbuild.folder=${directory}`, "package"], join(sources, "micronaut"));
+    return (members) => tryMicronaut(join(directory, "application.jar"), members);
+  },
+};
+
 const consul: User = {
   name: "consul",
   implementation: "Consul, as the reference for the responses of `quorate registry serve`",
@@ -226,6 +238,7 @@ export const users: readonly User[] = [
   discovery,
   consul,
   springConsul,
+  micronaut,
   consulGo,
   haproxy,
   goZero,
