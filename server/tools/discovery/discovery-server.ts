@@ -10,6 +10,7 @@ import { Responder } from "./dns/responder.ts";
 import { ReverseZone } from "./dns/reverse-zone.ts";
 import { ServiceZone } from "./dns/service-zone.ts";
 import { SkyDnsZone } from "./dns/skydns-zone.ts";
+import { StaleResponses } from "./dns/stale-responses.ts";
 import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
 import { DiscoveryHttp, type HttpOptions } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/status-endpoints.ts";
@@ -23,6 +24,8 @@ export interface DiscoveryOptions {
   /** Only services with this name prefix are served. */
   readonly prefix: string;
   readonly losses: SelfPreservationOptions;
+  /** The age at which the list counts as stale. Default: 5,000. */
+  readonly staleAfterMs?: number | undefined;
   /** The datacenter name reported to Consul clients. */
   readonly datacenter: string;
   readonly dns?: DnsOptions | undefined;
@@ -133,7 +136,8 @@ async function startDns(
     maxUdpPayloadBytes,
     logger: logger.child("discovery/responder"),
   });
-  const server = await DnsServer.start({ ...address, responder, metrics, logger });
+  const staleResponses = new StaleResponses(view, clock);
+  const server = await DnsServer.start({ ...address, responder, staleResponses, metrics, logger });
   parts.push(server);
   return server.port;
 }

@@ -69,6 +69,12 @@ export const bytesOf = (records: readonly DnsRecord[]): number =>
 
 export const isTruncated = (packet: Buffer): boolean => (packet.readUInt16BE(2) & flag.truncated) !== 0;
 
+export const isAuthoritative = (packet: Buffer): boolean => (packet.readUInt16BE(2) & flag.authoritative) !== 0;
+
+export function clearAuthoritative(packet: Buffer): void {
+  packet.writeUInt16BE(packet.readUInt16BE(2) & ~flag.authoritative, 2);
+}
+
 /**
  * Encodes the response to `query`, with the records rotated so that they start at index `first`. SRV records that do
  * not all fit are not rotated: HAProxy never retries over TCP, and would add and remove servers with every response.

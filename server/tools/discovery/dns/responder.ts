@@ -2,7 +2,15 @@
 // one for each rotation of the records, until the zone's data changes.
 import { isIPv6 } from "node:net";
 import type { Logger } from "../../../lib/logger.ts";
-import { bytesOf, isTruncated, type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
+import {
+  bytesOf,
+  clearAuthoritative,
+  isTruncated,
+  type PacketParts,
+  type Query,
+  responseCodes,
+  writePacket,
+} from "./packet-writer.ts";
 import { readQuery } from "./query-reader.ts";
 import { type DnsRecord, isWritable, labelsOf, type Question, type Zone, type ZoneResult } from "./records.ts";
 import type { Upstream } from "./upstream.ts";
@@ -259,6 +267,8 @@ async function forward(query: Query, isTcp: boolean, upstream: Upstream): Promis
   // The upstream server does not know this server's limit, and may ignore the client's. The client retries over TCP.
   if (answer.length > query.maxBytes)
     return writePacket(query, { ...empty, code: responseCodes.ok, isTruncated: true });
+  // This server is authoritative only for its own zones.
+  clearAuthoritative(answer);
   return answer;
 }
 

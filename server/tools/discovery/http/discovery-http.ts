@@ -64,6 +64,7 @@ const maxSilenceMs = 900_000;
 
 export class DiscoveryHttp {
   readonly #server: Server;
+  readonly #view: RegistryView;
   readonly #routes: readonly Route[];
   readonly #consul: ConsulApi;
   readonly #recent: ResponseCache;
@@ -78,6 +79,7 @@ export class DiscoveryHttp {
   private constructor(options: DiscoveryHttpOptions) {
     const { view, datacenter, tls, metrics, clock, logger, maxHeld = heldMaxDefault } = options;
     this.#logger = logger.child("discovery/http");
+    this.#view = view;
     this.#metrics = metrics;
     this.#clock = clock;
     this.#allowedSites = options.allowedSites ?? noOtherSites;
@@ -89,7 +91,7 @@ export class DiscoveryHttp {
       localHost: options.localHost ?? singleHost,
       logger,
       recent: this.#recent,
-      held: new BlockingQueries({ maxCount: maxHeld, clock, metrics }),
+      held: new BlockingQueries({ maxCount: maxHeld, view, clock, metrics }),
       clock,
       random: createRandom(randomInt(2 ** 32)),
     });
@@ -172,7 +174,8 @@ export class DiscoveryHttp {
     if (result === undefined) return void request.socket.destroy();
     if (signal.aborted) return;
     const { status, type, headers, body } = result;
-    const ending = this.#isClosing ? { Connection: "close" } : {};
+    // A load balancer can move a client to a current server only when the client opens a new connection.
+    const ending = this.#isClosing || this.#view.isStale || !this.#view.isReady ? { Connection: "close" } : {};
     const common = { "Content-Length": Buffer.byteLength(body), "X-Content-Type-Options": "nosniff" };
     response.writeHead(status, { "Content-Type": type, ...common, ...headers, ...ending }).end(body);
   }

@@ -25,6 +25,7 @@ export interface TestDnsOptions {
   readonly metrics?: PrometheusMetrics;
   readonly maxUdpPayloadBytes?: number;
   readonly upstreamPort?: number;
+  readonly staleAfterMs?: number;
   readonly skyDomains?: readonly string[];
 }
 
@@ -35,6 +36,7 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
     prefix: "",
     losses: { share: 0.5, keepMs: 60_000 },
     datacenter: "dc1",
+    staleAfterMs: options.staleAfterMs,
     dns: {
       address: { host, port: 0 },
       domain: "quorate",

@@ -6,7 +6,9 @@ import type { Logger } from "../../../../server/lib/logger.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";
 import { type Store, testEachStore } from "../../../support/each-store.ts";
 import { outage } from "../../../support/outage.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
+import { ask, startDns, type TestDns } from "./dns-support.ts";
 import { connectWithProxy, goValue, startDiscovery } from "./http-support.ts";
 
 async function setUp({ endpoint }: Store) {
@@ -99,4 +101,62 @@ testEachStore("a server that is cut off fails /ready and logs it, but serves the
   await cut.proxy.accept();
   await waitFor("it is ready again", async () => (await statusOf("/ready")) === 200);
   assert.equal(logged.at(-1), "info the registry is current again");
+});
+
+testEachStore(
+  "a server that is cut off ends blocking queries and connections, so that Consul clients move",
+  async (store) => {
+    await using cut = await connectWithProxy(store.endpoint);
+    await cut.client.kv.put("config/color", "blue");
+    const clock = new VirtualClock();
+    // The callers' clients stay connected, so that the KV query can respond without waiting for a timeout.
+    const consul = {
+      connect: () => connect({ endpoints: store.endpoint, ...lenientLiveness }),
+      hasCertificate: false,
+      kvPrefixes: ["config/"],
+      registration: { idScope: "address", maxRegistrations: 1, deregisterAfterMs: 0 } as const,
+    };
+    await using discovery = await startDiscovery(cut.client, { staleAfterMs: 300, clock, consul });
+    await discovery.get("/v1/agent/service/register", { method: "PUT", body: '{"Name":"web"}' });
+    const blockingPaths: string[] = [];
+    for (const path of ["/v1/health/service/web", "/v1/kv/config/color", "/v1/agent/service/web"]) {
+      const { index, headers } = await discovery.get(path);
+      assert.equal(headers.get("connection"), "keep-alive");
+      blockingPaths.push(`${path}?index=${index}&hash=${headers.get("x-consul-contenthash")}`);
+    }
+    for (const release of [() => cut.proxy.refuse(), () => clock.advance(5000)]) {
+      const blocked = blockingPaths.map((path) => discovery.get(path));
+      const countIs = (count: number) => async () =>
+        (await discovery.get("/metrics")).text.includes(`_blocking_queries ${count}\n`);
+      await waitFor("the queries block", countIs(3));
+      await release();
+      await waitFor("the queries end", countIs(0));
+      for (const { status, headers, text } of await Promise.all(blocked)) {
+        assert.deepEqual([status, headers.get("connection")], [200, "close"]);
+        assert.match(text, /web|color/);
+      }
+    }
+  },
+);
+
+testEachStore("a server that is cut off answers DNS queries after a current one, with its last list", async (store) => {
+  await using cut = await connectWithProxy(store.endpoint);
+  await using client = await connect(store.endpoint);
+  await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
+  const clock = new VirtualClock();
+  await using current = await startDns(client, { skyDomains: ["lan"] });
+  await using stale = await startDns(cut.client, { staleAfterMs: 300, clock, upstreamPort: current.port });
+  const addressFrom = async ({ port }: TestDns, name = "web.service.quorate") =>
+    ((await ask(port, name, "A")).answers as { data: string }[])[0]?.data;
+  await Promise.all([current.view.ready, stale.view.ready]);
+  await cut.proxy.refuse();
+  await client.kv.put("services/web/a", goValue("10.0.0.2:80"));
+  await waitFor("the server is stale", () => stale.view.isStale);
+  await waitFor("the other has the change", async () => (await addressFrom(current)) === "10.0.0.2");
+  const delayed = addressFrom(stale);
+  // Forwarded responses are not delayed. This one also shows that the server has handled the query before it.
+  assert.equal(await addressFrom(stale, "other.lan"), undefined);
+  assert.equal(await Promise.race([delayed, addressFrom(current)]), "10.0.0.2");
+  await clock.advance(500);
+  assert.equal(await delayed, "10.0.0.1");
 });

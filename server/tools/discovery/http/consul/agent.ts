@@ -274,7 +274,10 @@ export class ConsulAgent {
     const { held, clock } = this.#options;
     const endMs = clock.nowMs() + waitMs;
     try {
-      while (!condition() && clock.nowMs() < endMs) await held.hold(this.#indexChanged, endMs - clock.nowMs(), signal);
+      while (!condition() && clock.nowMs() < endMs) {
+        const mayBlockAgain = await held.hold(this.#indexChanged, endMs - clock.nowMs(), signal);
+        if (!mayBlockAgain) return;
+      }
     } catch (error) {
       // Waiting is optional. A write must not fail because of the limit on blocking queries or a disconnect.
       if (!(error instanceof HttpError)) throw error;

@@ -49,9 +49,6 @@ export interface ConsulApiOptions {
  */
 const unknownIndexWaitMs = 5000;
 
-/** A reconnect or an election shorter than this is not reported as the loss of the leader. */
-const leaderGraceMs = 5000;
-
 /** Parameters that do not affect the response body, and are excluded from the cache key. */
 const uncachedParameters = new Set(["token", "index", "wait", "stale", "consistent", "max_stale", "cached"]);
 
@@ -79,8 +76,7 @@ export class ConsulApi {
     const prefixes = features?.kvPrefixes ?? [];
     this.#kv = new ConsulKv({ prefixes, callers: this.#callers, held, clock, random, logger });
     // Consul clients only test whether a leader is reported, so this server reports its own address.
-    const leader = ({ localAddress }: HttpRequest): string =>
-      view.isReady && view.staleForMs() < leaderGraceMs ? localAddress : "";
+    const leader = ({ localAddress }: HttpRequest): string => (view.isReady && !view.isStale ? localAddress : "");
     this.routes = [
       { path: "/v1/status/leader", handle: (request) => json(formatJson(leader(request), request.query)) },
       { path: "/v1/status/peers", handle: ({ localAddress, query }) => json(formatJson([localAddress], query)) },
@@ -170,8 +166,9 @@ export class ConsulApi {
       if (restMs <= 0) return;
       const isUnknownIndex = seen > view.horizon;
       if (isUnknownIndex) view.requestProgress();
-      await held.hold(subject, isUnknownIndex ? Math.min(restMs, unknownIndexWaitMs) : restMs, signal);
-      if (isUnknownIndex && seen > view.horizon) return;
+      const waitMs = isUnknownIndex ? Math.min(restMs, unknownIndexWaitMs) : restMs;
+      const mayBlockAgain = await held.hold(subject, waitMs, signal);
+      if (!mayBlockAgain || (isUnknownIndex && seen > view.horizon)) return;
     }
   }
 

@@ -109,8 +109,8 @@ export class ConsulKv {
         await this.#waitForEvent(range, revision, Math.min(restMs, repeatWaitMs), signal);
       }
       if (state !== "unchanged") break;
-      await this.#waitForEvent(range, revision, restMs, signal);
-      if (clock.nowMs() >= endMs) break;
+      const mayBlockAgain = await this.#waitForEvent(range, revision, restMs, signal);
+      if (!mayBlockAgain || clock.nowMs() >= endMs) break;
     }
     const readMs = clock.nowMs();
     const snapshot = await range.read(query.has("keys"));
@@ -126,13 +126,13 @@ export class ConsulKv {
     return { ...responseOf(snapshot, key, query), headers };
   }
 
-  /** Waits for a change after `revision`, or for `waitMs`. */
+  /** Waits for a change after `revision`, or for `waitMs`. Returns whether the query may block again. */
   async #waitForEvent(
     { client, ranges }: KvRange,
     revision: bigint,
     waitMs: number,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const { held } = this.#options;
     const subject = Symbol();
     const watches = ranges.map((range) =>
@@ -149,8 +149,9 @@ export class ConsulKv {
       held.onChanged([subject]);
     });
     try {
-      await held.hold(subject, Math.max(0, waitMs), signal);
+      const mayBlockAgain = await held.hold(subject, Math.max(0, waitMs), signal);
       if (failure !== undefined) throw failure;
+      return mayBlockAgain;
     } finally {
       await Promise.all([...watches.map((watch) => watch.close()), ...watching]);
     }
