@@ -79,7 +79,8 @@ export const javaClient = (classPath: string): Implementation => ({
   async start(bootstrapFile, port) {
     const caFile = JSON.parse(readFileSync(bootstrapFile, "utf8")).xds_servers[0].channel_creds[0].config
       ?.ca_certificate_file;
-    const args = ["-cp", classPath, "Client"];
+    // With JNDI, a name from the hosts file would wait for a lookup of its SRV records in DNS.
+    const args = ["-Dio.grpc.internal.DnsNameResolverProvider.enable_jndi=false", "-cp", classPath, "Client"];
     if (existsSync(`${bootstrapFile}.hosts`)) args.unshift(`-Djdk.net.hosts.file=${bootstrapFile}.hosts`);
     if (caFile !== undefined) {
       const [store, password] = [`${bootstrapFile}.p12`, "changeit"];
