@@ -7,12 +7,12 @@ import { readShapes, recordedShapes } from "../../server/tools/discovery/consul-
 import { ask } from "../../server/tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";
 import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
-import { outcomeOf } from "./outcomes.ts";
-import type { Trial } from "./users.ts";
+import { type Outcome, outcomeOf } from "./outcomes.ts";
 
-export function prepareConsul(): Trial {
+export function prepareConsul(): (members: readonly ServerUnderTest[]) => Promise<readonly Outcome[]> {
   const directory = execFileSync(join(repositoryRoot, "scripts/get-program"), ["consul"], { encoding: "utf8" }).trim();
   return async (members) => {
     const [http, server, serf] = await freePorts(3);
