@@ -67,6 +67,8 @@ export class S3Store implements ObjectStore {
       ...(endpoint === undefined
         ? {}
         : { endpoint, requestChecksumCalculation: "WHEN_REQUIRED", responseChecksumValidation: "WHEN_REQUIRED" }),
+      // With this header, http-proxy-agent repeats the headers inside the body.
+      expectContinueHeader: false,
       requestHandler,
       ...forProviders,
     });

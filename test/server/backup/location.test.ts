@@ -162,6 +162,17 @@ async function startFront(
   return (server.address() as AddressInfo).port;
 }
 
+/** The backup is large enough for a multipart upload, and for the SDK to ask for `100 Continue`. */
+async function checkUploadThroughProxy(t: TestContext, s3: SeaweedFs): Promise<void> {
+  const port = await startFront(t, () => undefined);
+  withEnvironment(t)({ ...s3.env, HTTP_PROXY: `http://127.0.0.1:${port}` });
+  const content = randomBytes(9 * 2 ** 20);
+  const verify = async (chunks: AsyncIterable<Uint8Array>) => assert((await buffer(chunks)).equals(content));
+  await withLocation(s3.url("proxied"), (location) =>
+    location.upload(infoAt(1), Readable.from([content]), verify, t.signal),
+  );
+}
+
 /** Makes SeaweedFS list uploads as other servers do. */
 async function checkUploadListings(t: TestContext, s3: SeaweedFs): Promise<void> {
   let listing: "exact-key" | "none" = "exact-key";
@@ -335,6 +346,7 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
   });
 
   await checkUploadListings(t, s3);
+  await checkUploadThroughProxy(t, s3);
 
   await using cluster = await LocalCluster.start(1, [
     `--backup-location=${s3.url("scheduled")}`,
