@@ -54,6 +54,13 @@ export interface BootstrapConfig {
   readonly rejoinFile?: string;
   /** Used if `rejoinFile` is not set, and written only in a cluster that has used `join`. Default: none. */
   readonly defaultRejoinFile?: string;
+  /**
+   * A snapshot file, a backup directory or an S3 URL. If no member of `initialCluster` has data, the first one restores
+   * it, and the others join. Requires `initialClusterState: "existing"`. Default: none.
+   */
+  readonly initialSnapshot?: string;
+  /** The StatefulSet of this pod. The cluster shrinks with it, and is never bootstrapped in it twice. Default: none. */
+  readonly statefulSet?: string;
   /** Turns this member's data into a new single-member cluster. Default false. */
   readonly forceNewCluster: boolean;
   /** Compares this member's data with its peers' before serving. Default false. */

@@ -4,6 +4,7 @@ import { randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
+import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./bootstrap/initial-snapshot.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
 import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
@@ -42,6 +43,7 @@ import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
+import { startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
 import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory } from "./member/memory.ts";
@@ -49,7 +51,9 @@ import { describeDisks, describeMember, describeMemory, describeMoves } from "./
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
   adoptPeerUrls,
+  bootstrapConfigOf,
   checkDerivedPeerUrls,
+  checkNoOtherCluster,
   checkOwnMove,
   joinOverNetwork,
   memberListFetcher,
@@ -151,7 +155,15 @@ const removedText = "this member was permanently removed from its cluster and ca
 export async function startMember(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
   // Imported lazily, because other environments do not need LMDB.
   const { systemEnv } = await import("./member/system-env.ts");
-  return startMemberOn(systemEnv, config, options);
+  if (config.initialSnapshot !== undefined) await discardUnfinishedRestore(config.dataDir, systemEnv.clock);
+  try {
+    return await startMemberOn(systemEnv, config, options);
+  } catch (error) {
+    if (!(error instanceof RestoreRequired)) throw error;
+    const { logger, signal = new AbortController().signal } = options;
+    await restoreInitialSnapshot(error.url, config, { clock: systemEnv.clock, logger, signal });
+    return startMemberOn(systemEnv, config, options);
+  }
 }
 
 /** Like {@link startMember}, with the given environment. */
@@ -214,11 +226,16 @@ async function buildMember(
   const dirs = await env.openDirs(config, { onLost: onFailed, onOpened: (close) => parts.add(close) });
   const credentials = await identify(context, dirs);
   const storage = await openStorage(context, dirs);
-  const core = await openCore(context, credentials, storage, onRemoved);
+  const removal = new AbortController();
+  const core = await openCore(context, credentials, storage, () => {
+    removal.abort();
+    onRemoved();
+  });
   const fence = await prepareData(context, storage, core);
   const opened: OpenedMember = { credentials, storage, core };
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
   const membership = await listenForPeers(context, opened, connections);
+  await checkNoOtherCluster(context, credentials.identity, credentials.dialTls);
   const services = await openServices(context, opened);
   const api = createClientApi(context, opened, { services, audit, logLevel });
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
@@ -252,6 +269,8 @@ async function buildMember(
   const clientUrls = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : urls.clientUrls;
   const { directoryId } = core.peerVerifier.identity;
   await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });
+  await writeClusterRecord(context);
+  startScaleDown(context, core, removal.signal);
   const close = () => parts.close();
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
 }
@@ -324,7 +343,7 @@ async function identify(context: MemberContext, { dir }: MemberDirs): Promise<Me
     fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger, tls: dialTls });
   const listenerTls = await openTls(context, "peer", peerTls);
   const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki);
-  const identity = await loadIdentity(disk, dir, config, fetch, join);
+  const identity = await loadIdentity(disk, dir, bootstrapConfigOf(config), fetch, join);
   // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
   if (pki !== undefined && (await fetchCaKeysAfterJoin(pki, identity))) await listenerTls?.reload();
   const fetchMembers = memberListFetcher(config, identity, fetch);
@@ -433,7 +452,13 @@ async function prepareData(
   });
   const { disk, clock } = env;
   const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
-  return openRestoreFence({ disk, dir: dirs.dir, clock, logger: logger.child("bootstrap/restore"), onOpened });
+  const restoreLogger = logger.child("bootstrap/restore");
+  const fence = await openRestoreFence({ disk, dir: dirs.dir, clock, logger: restoreLogger, onOpened });
+  if (config.initialSnapshot !== undefined && fence === undefined) {
+    const advice = "To restore it, empty the data directories of all members. After a restore, remove the flag.";
+    restoreLogger.log("warn", "--initial-snapshot is not restored, because the cluster has data", { advice });
+  }
+  return fence;
 }
 
 /** Opens the peer ports, which serve Raft, joining and enrollment. Returns automatic membership, not yet started. */

@@ -101,7 +101,7 @@ jobs:
       - name: Helm chart
         run: |
           PATH=$(PATH=$RUNNER_TEMP/bin:$PATH scripts/get-program helm):$PATH
-          helm lint server/deploy/helm/quorate --set image.repository=quorate
+          helm lint server/deploy/helm/quorate --set image.repository=quorate,tls.existingSecret=ca
           helm package server/deploy/helm/quorate --destination "$RUNNER_TEMP/chart"
           # Helm gives the chart the same file name as the npm package has.
           mv "$RUNNER_TEMP/chart/quorate-$VERSION.tgz" "$RUNNER_TEMP/release/quorate-chart-$VERSION.tgz"

@@ -2,6 +2,7 @@
 // members and marks the whole WAL as committed: an acknowledged write may be among the entries that this member did not
 // yet know to be committed.
 
+import { join } from "node:path";
 import type { ConfChange } from "../core/raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../core/raft/conf-change-codec.ts";
 import type { ConfState, Entry } from "../core/raft/types.ts";
@@ -13,6 +14,7 @@ import { decodeEnvelope, encodeInternalCommand } from "../core/state/command-cod
 import type { StateMachine } from "../core/state/state-machine.ts";
 import type { Wal } from "../core/wal/wal.ts";
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
+import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "../peers/known-directories.ts";
 import type { RegistrationOptions } from "./register-data-dir.ts";
@@ -32,6 +34,21 @@ export interface ForceOptions {
 const scanBytes = 1024 * 1024;
 /** Proposal ID of entries that no client waits for. */
 const noProposal = { proposer: 0, sequence: 0 };
+
+/**
+ * A file of this name in the member directory acts as the flag, for one start of one member. Where all members get their
+ * flags from one manifest, the flag would reach them all, and would return with a rollback.
+ */
+const forceFileName = "force-new-cluster";
+
+export const hasForceFile = (disk: Disk, dir: string): boolean => disk.list(dir).includes(forceFileName);
+
+/** Call it before Raft starts, so that no later start removes the members that join. */
+export async function removeForceFile(disk: Disk, dir: string): Promise<void> {
+  if (!hasForceFile(disk, dir)) return;
+  disk.remove(join(dir, forceFileName));
+  await disk.syncDir(dir);
+}
 
 /**
  * Turns this member's data into a new single-member cluster. Must be called before the first write to the WAL.

@@ -25,6 +25,7 @@ export type JoinConfig = Pick<
   | "initialClusterState"
   | "initialClusterToken"
   | "initialAdvertisePeerUrls"
+  | "initialSnapshot"
   | "maxFeatureVersion"
 >;
 
@@ -36,6 +37,8 @@ export interface JoinOptions {
   readonly rejoinFile: RejoinFile | undefined;
   /** Called if there is no rejoin file. Looks for other signs that this member belonged to a cluster. */
   readonly findFormerCluster?: () => Promise<FormerCluster | undefined>;
+  /** Called before an empty cluster is bootstrapped. Resolves to the reason why it must not be, if any. */
+  readonly findBootstrapObstacle?: () => Promise<string | undefined>;
   /** Sends a request to a peer URL. Rejects if there is no response within a timeout. */
   readonly send: (url: string, request: NewMemberRequest) => Promise<NewMemberResponse>;
   /** Fetches the member list. Resolves to undefined if no member responds. */
@@ -49,45 +52,58 @@ export interface JoinOptions {
 }
 
 const retryMs = 500;
+/** Looking for an obstacle may list an S3 bucket. */
+const obstacleRetryMs = 5000;
 /** Interval at which an unchanged reason for waiting is logged again. */
 const reminderMs = 60_000;
 const pendingFileName = "join.json";
 
 /**
  * Joins the cluster as a learner, waiting for as long as necessary. Resolves to undefined if the member should
- * bootstrap from its flags instead. Call it only if the member has no identity.
+ * bootstrap from its flags or restore its initial snapshot instead. Call it only if the member has no identity.
  *
- * @throws StartError if the cluster rejects a member that has never belonged to it.
+ * @throws StartError if the cluster rejects a member that has never belonged to it, or a single one must not bootstrap.
  */
 export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster | undefined> {
   const { config, rejoinFile, disk, dir } = options;
   const stored = rejoinFile && readRejoinFile(rejoinFile);
   const record = stored ? { ...stored, remedy: `delete ${rejoinFile.path}` } : await options.findFormerCluster?.();
-  if (config.join === undefined && record === undefined) return undefined;
-  if (config.initialClusterState === "existing" && (await wasAddedManually(options, record))) return undefined;
+  const { name, initialCluster, initialClusterState, initialSnapshot } = config;
+  if (config.join === undefined && record === undefined) {
+    const obstacle = initialClusterState === "new" ? await options.findBootstrapObstacle?.() : undefined;
+    if (obstacle !== undefined) throw new StartError(`failed to bootstrap a cluster: ${obstacle}`);
+    return undefined;
+  }
+  const isRestoring = initialSnapshot !== undefined;
+  if (initialClusterState === "existing" && !isRestoring && (await wasAddedManually(options, record))) return undefined;
   if (hasDirectoryId(disk, dir)) {
     throw new StartError(
       `failed to join the cluster: ${config.dataDir} has data but no identity.json; restore that file, or empty the directory`,
     );
   }
-  const { name, initialCluster, initialClusterState } = config;
   const isListed = initialCluster.length > 1 && initialCluster.some((member) => member.name === name);
-  let mayBootstrap = isListed && initialClusterState === "new" && record === undefined;
+  let mayBootstrap = isListed && (initialClusterState === "new" || isRestoring) && record === undefined;
   // A caller with another token has other IDs. Confirming it would let two clusters bootstrap at the same URLs.
-  const initialIds = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, config.initialClusterToken));
+  const initialIds = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, bootstrapTokenOf(config)));
   const close = await options.listen(({ kind, memberId }) =>
     kind === "bootstrap-check" && mayBootstrap && initialIds.includes(memberId)
-      ? { kind: "id-unused" }
+      ? { kind: "id-unused", hasBootstrapped: false }
       : { kind: "wait", reason: "it has no data and is waiting to join too" },
   );
   try {
     const joiner = new Joiner(options, record);
+    // Only the first member restores. The others keep confirming that they have no data, until they have joined it.
+    if (isRestoring && initialCluster[0]?.name !== name) return await joiner.join();
     mayBootstrap &&= await joiner.isNewCluster();
     return mayBootstrap ? undefined : await joiner.join();
   } finally {
     await close();
   }
 }
+
+/** A restore has IDs of its own, so that only members without data that would restore the same snapshot confirm it. */
+const bootstrapTokenOf = ({ initialClusterToken, initialSnapshot }: JoinConfig): string =>
+  initialSnapshot === undefined ? initialClusterToken : `${initialClusterToken} ${initialSnapshot}`;
 
 /** Whether the cluster lists a member at this one's peer URLs that has never started, as after `member add`. */
 async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: FormerCluster): Promise<boolean> {
@@ -125,7 +141,7 @@ class Joiner {
   /** Resolves to true once all other initial members confirm that this member's initial ID is unused. */
   async isNewCluster(): Promise<boolean> {
     const { config } = this.#options;
-    const memberId = memberIdOf(config.initialAdvertisePeerUrls, config.initialClusterToken);
+    const memberId = memberIdOf(config.initialAdvertisePeerUrls, bootstrapTokenOf(config));
     const others = config.initialCluster.filter(({ name }) => name !== config.name);
     for (;;) {
       const responses = await Promise.all(
@@ -134,9 +150,17 @@ class Joiner {
       if (responses.some(({ kind }) => kind === "id-unavailable")) return false;
       const confirmed = this.#urls.filter((_, index) => responses[index]?.kind === "id-unused");
       const missing = others.filter(({ peerUrls }) => !peerUrls.some((url) => confirmed.includes(url)));
-      if (missing.length === 0) return true;
-      const names = missing.map(({ name }) => name).join(", ");
-      await this.#wait(`no running cluster has responded, and bootstrapping a new one requires ${names}`);
+      if (missing.length > 0) {
+        const names = missing.map(({ name }) => name).join(", ");
+        await this.#wait(`no running cluster has responded, and bootstrapping a new one requires ${names}`);
+        continue;
+      }
+      // A member that is late completes the bootstrap of the others, which may have saved their first backup by now.
+      const isLate = responses.some((response) => response.kind === "id-unused" && response.hasBootstrapped);
+      const isEmpty = config.initialSnapshot === undefined;
+      const obstacle = isEmpty && !isLate ? await this.#options.findBootstrapObstacle?.() : undefined;
+      if (obstacle === undefined) return true;
+      await this.#wait(`no member has data, but ${obstacle}`, obstacleRetryMs);
     }
   }
 
@@ -191,7 +215,7 @@ class Joiner {
     }));
   }
 
-  async #wait(reason: string): Promise<void> {
+  async #wait(reason: string, delayMs = retryMs): Promise<void> {
     const { clock, logger, signal } = this.#options;
     if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {
       this.#logged = { reason, atMs: clock.nowMs() };
@@ -200,7 +224,7 @@ class Joiner {
         ...(this.#record && { advice: adviceFor(this.#record) }),
       });
     }
-    await sleep(clock, retryMs, signal);
+    await sleep(clock, delayMs, signal);
     signal.throwIfAborted();
   }
 

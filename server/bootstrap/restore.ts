@@ -89,6 +89,19 @@ export async function restoreMember(options: RestoreOptions): Promise<RestoreRes
   }
 }
 
+/** @throws RestoreError */
+export function readRevision(path: string): number {
+  const file = openSnapshot(path);
+  try {
+    return revisionOf(new BboltReader(file));
+  } catch (cause) {
+    if (!(cause instanceof CorruptFileError)) throw cause;
+    throw new RestoreError(`snapshot ${path} is corrupt: ${cause.message}`, { cause });
+  } finally {
+    file.close();
+  }
+}
+
 function openSnapshot(path: string): ReturnType<typeof openForReading> {
   try {
     return openForReading(path);

@@ -1,7 +1,7 @@
 // Assembles the state machine, WAL, watch hub and replica of a member from injected dependencies. server.ts supplies
 // real files, sockets and time; the simulator supplies fakes. Client and peer listeners are not part of the core.
 import { join } from "node:path";
-import { forceNewCluster } from "../bootstrap/force-new-cluster.ts";
+import { forceNewCluster, hasForceFile, removeForceFile } from "../bootstrap/force-new-cluster.ts";
 import {
   createPeerVerifier,
   openDirectories,
@@ -201,7 +201,8 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
 async function openData(options: MemberCoreOptions, replica: () => Replica) {
   const { identity, disk, dir, clock, random, logger, metrics, memory, fetchMembers, onOpened } = options;
   const { walDir = defaultWalDir(dir) } = options;
-  if (!options.forceNewCluster) checkNotQuarantined(disk, dir);
+  const isForced = options.forceNewCluster || hasForceFile(disk, dir);
+  if (!isForced) checkNotQuarantined(disk, dir);
   const directories = await openDirectories(disk, dir, options.randomId);
   onOpened(() => directories.close());
   await claimWalDir(disk, dir, walDir, directories);
@@ -238,9 +239,9 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
   const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
   const confState = unfinished?.meta.confState ?? applied;
 
-  const isForcedAgain = options.forceNewCluster && directories.isForced && machine.members.list().length === 1;
+  const isForcedAgain = isForced && directories.isForced && machine.members.list().length === 1;
   const reforcedHistoryId = isForcedAgain ? machine.historyId : undefined;
-  if (options.forceNewCluster) {
+  if (isForced) {
     const force = {
       identity,
       wal,
@@ -253,6 +254,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
     };
     if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
     else checkNotQuarantined(disk, dir);
+    await removeForceFile(disk, dir);
   } else await directories.setForced(false);
   return { directories, backend, machine, wal, snapshots, unfinished, confState, reforcedHistoryId };
 }

@@ -91,7 +91,7 @@ export class Membership {
     await peerVerifier.ready;
     const { memberId } = request;
     const isUnused = replica.machine.members.get(memberId) !== undefined && !peerVerifier.knowsDirectoryOf(memberId);
-    return { kind: isUnused ? "id-unused" : "id-unavailable" };
+    return isUnused ? { kind: "id-unused", hasBootstrapped: true } : { kind: "id-unavailable" };
   }
 
   /** If this member's flags would found a cluster after a wipe, only the rejoin file reliably prevents a second one. */

@@ -1,8 +1,9 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
 
 import { randomBytes } from "node:crypto";
-import { type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
+import { bootstrapsSingleMember, type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
+import { findEarlierBackups, RestoreRequired } from "../bootstrap/initial-snapshot.ts";
 import { joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
@@ -22,13 +23,14 @@ import {
   type Identity,
   type InitialPeer,
   type JoinedCluster,
+  otherPeerUrls,
   type RunningCluster,
   StartError,
 } from "../datadir/identity.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
-import { fetchCluster } from "../peers/fetch-cluster.ts";
+import { fetchCluster, fetchClusterAt } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
 import { areSameUrls } from "../peers/moved-peers.ts";
 import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
@@ -40,6 +42,7 @@ import type { TlsContext } from "../transport/tls/tls-context.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 import type { Env } from "./env.ts";
+import { findClusterRecord, writeClusterRecord } from "./kubernetes.ts";
 import { Membership } from "./membership.ts";
 
 const maxConnections = 64;
@@ -60,16 +63,23 @@ export function rejoinFileOf(
 /** Undefined without managed certificates. */
 type Pki = { readonly hasNewCas: boolean; readonly sharedJoinToken: string | undefined } | undefined;
 
-/** See {@link joinIfNeeded}. */
+/**
+ * See {@link joinIfNeeded}.
+ *
+ * @throws RestoreRequired
+ */
 export async function joinOverNetwork(
-  { env, config, logger, metrics, parts }: MemberContext,
+  context: MemberContext,
   dir: string,
   tls: DialOptions["tls"],
   listenerTls: TlsContext | undefined,
   pki: Pki,
 ): Promise<JoinedCluster | undefined> {
+  const { env, config, logger, metrics, parts } = context;
   const { clock, disk } = env;
   await checkOwnPeerUrls(config);
+  // If the restore fails and its flag is removed, no empty cluster may take its place.
+  if (config.initialSnapshot !== undefined) await writeClusterRecord(context);
   const timeouts = peerTimeouts(config.electionTimeoutMs);
   const stopped = new AbortController();
   parts.add(() => stopped.abort());
@@ -95,7 +105,7 @@ export async function joinOverNetwork(
   const listenForHellos: FormerClusterOptions["listen"] = (onHello) =>
     listen({ onHello, onNewMember: async () => stillStarting });
   const token = config.join?.token ?? pki?.sharedJoinToken;
-  return joinIfNeeded({
+  const joined = await joinIfNeeded({
     config: { ...config, ...(config.join && { join: { ...config.join, token } }) },
     disk,
     dir,
@@ -111,10 +121,49 @@ export async function joinOverNetwork(
       pki?.hasNewCas
         ? undefined
         : findFormerCluster({ config, disk, dir, clock, logger: joinLogger, signal, listen: listenForHellos }),
+    // Members that share their CAs run in containers, and have no rejoin file that outlives their volumes.
+    findBootstrapObstacle: async () =>
+      (await findClusterRecord(config.statefulSet)) ??
+      (config.pki?.sharedCaDir === undefined ? undefined : findEarlierBackups(config, signal)),
     // This also finds a port that is in use before the cluster has added the member.
     listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),
     randomId,
   });
+  if (joined === undefined && config.initialSnapshot !== undefined) throw new RestoreRequired(config.initialSnapshot);
+  return joined;
+}
+
+/**
+ * Returns the flags from which a new member derives its IDs. A single member with shared CAs gets random ones, so that
+ * {@link checkNoOtherCluster} can tell its cluster from an earlier one that was founded with the same flags.
+ */
+export function bootstrapConfigOf(config: MemberConfig): MemberConfig {
+  if (config.pki?.sharedCaDir === undefined || !bootstrapsSingleMember(config)) return config;
+  return { ...config, initialClusterToken: randomId().toString(16) };
+}
+
+/**
+ * Members that share their CAs serve under one name, so clients could not tell two clusters among them apart. Call it
+ * after the peer listener has opened: of two members that start together, at least one then finds the other.
+ *
+ * @throws StartError
+ */
+export async function checkNoOtherCluster(
+  { env, config }: MemberContext,
+  { clusterId }: Identity,
+  tls: DialOptions["tls"],
+): Promise<void> {
+  if (config.pki?.sharedCaDir === undefined) return;
+  const options = { tls, clock: env.clock, timeoutMs: peerTimeouts(config.electionTimeoutMs).dialMs };
+  const urls = otherPeerUrls(config);
+  // A member that is down cannot serve, and makes this check itself when it starts.
+  const clusters = await Promise.all(urls.map((url) => fetchClusterAt(url, options).catch(() => undefined)));
+  const url = urls.find((_, index) => (clusters[index]?.clusterId ?? clusterId) !== clusterId);
+  if (url === undefined) return;
+  throw new StartError(
+    `failed to start the member: ${url} is in --initial-cluster, but belongs to another cluster than the data in ` +
+      `${config.dataDir}. Empty the data directories of the cluster that was replaced; its members then join the other`,
+  );
 }
 
 /** @throws StartError if the members in `--join` could not dial this one. */

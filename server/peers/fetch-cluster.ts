@@ -9,31 +9,23 @@ import { unversioned } from "./peer-versions.ts";
 const maxRounds = 10;
 const pauseMs = 500;
 
+interface FetchedCluster {
+  readonly clusterId: bigint;
+  readonly members: readonly Member[];
+  readonly featureVersion: number;
+}
+
 /** Returns the first response, or undefined if no member responds within several rounds. */
 export async function fetchCluster(
   peerUrls: readonly string[],
   options: DialOptions & { readonly logger: Logger },
-): Promise<
-  { readonly clusterId: bigint; readonly members: readonly Member[]; readonly featureVersion: number } | undefined
-> {
+): Promise<FetchedCluster | undefined> {
   const { clock, logger } = options;
   for (let round = 0; round < maxRounds && peerUrls.length > 0; round++) {
     for (const url of peerUrls) {
       try {
-        const hello = {
-          purpose: "members",
-          clusterId: 0n,
-          from: 0n,
-          to: 0n,
-          directoryId: 0n,
-          historyId: 0n,
-          peerUrls: [],
-          versions: unversioned,
-        } as const;
-        const { socket, response: answer } = await dial(url, hello, options);
-        socket.destroy();
-        if (answer.kind === "members")
-          return { clusterId: answer.clusterId, members: answer.members, featureVersion: answer.versions.current };
+        const cluster = await fetchClusterAt(url, options);
+        if (cluster !== undefined) return cluster;
       } catch (error) {
         logger.log("warn", "failed to fetch the member list from peer", { url, error: String(error) });
       }
@@ -41,4 +33,22 @@ export async function fetchCluster(
     await sleep(clock, pauseMs);
   }
   return undefined;
+}
+
+/** Makes one attempt. Resolves to undefined if the peer refuses, and rejects if the connection fails. */
+export async function fetchClusterAt(url: string, options: DialOptions): Promise<FetchedCluster | undefined> {
+  const hello = {
+    purpose: "members",
+    clusterId: 0n,
+    from: 0n,
+    to: 0n,
+    directoryId: 0n,
+    historyId: 0n,
+    peerUrls: [],
+    versions: unversioned,
+  } as const;
+  const { socket, response } = await dial(url, hello, options);
+  socket.destroy();
+  if (response.kind !== "members") return undefined;
+  return { clusterId: response.clusterId, members: response.members, featureVersion: response.versions.current };
 }

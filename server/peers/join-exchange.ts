@@ -53,7 +53,7 @@ export function decodeNewMemberRequest(line: string): NewMemberRequest | undefin
 }
 
 function decodeResponse(line: string): NewMemberResponse {
-  const { kind, reason, peerUrls, clusterId, members, featureVersion } = parseObject(line);
+  const { kind, reason, peerUrls, clusterId, members, featureVersion, hasBootstrapped } = parseObject(line);
   switch (kind) {
     case "joined":
       if (!Number.isSafeInteger(featureVersion) || !Array.isArray(members)) break;
@@ -67,8 +67,9 @@ function decodeResponse(line: string): NewMemberResponse {
     case "refused":
       return { kind: "wait", reason: String(reason) };
     case "id-unavailable":
-    case "id-unused":
       return { kind };
+    case "id-unused":
+      return { kind, hasBootstrapped: hasBootstrapped === true };
   }
   throw new PeerProtocolError("invalid response to a join request");
 }

@@ -187,6 +187,18 @@ export const flagGroups: readonly FlagGroup[] = [
         'File outside the data volume with which a wiped member rejoins, or "none"; by default in ~/.local/state/quorate.',
       ),
       used(
+        "initial-snapshot",
+        "string",
+        "",
+        "Snapshot file, backup directory or s3:// URL to restore if no member of --initial-cluster has data.",
+      ),
+      used(
+        "kubernetes-statefulset",
+        "string",
+        "",
+        "Name of this pod's StatefulSet. The cluster shrinks with it, and is never bootstrapped in it twice.",
+      ),
+      used(
         "auto-remove-members-after",
         "duration",
         "0s",

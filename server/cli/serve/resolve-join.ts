@@ -1,10 +1,13 @@
 // Resolves the flags for joining a cluster and for automatic membership changes.
+
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { isAbsolute, join, relative, resolve, sep } from "node:path";
+import { BackupLocationError, parseLocation } from "../../backup/location.ts";
 import type { MemberConfig } from "../../config.ts";
 import { isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
+import { ordinalOf } from "../../core/replica/membership/scale-down.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { Problem } from "./setting.ts";
@@ -12,7 +15,7 @@ import type { SettingsTable } from "./settings-table.ts";
 
 type JoinSettings = Pick<
   MemberConfig,
-  "join" | "rejoinFile" | "defaultRejoinFile" | "autoRemoveAfterMs" | "movedMembers"
+  "join" | "rejoinFile" | "defaultRejoinFile" | "autoRemoveAfterMs" | "movedMembers" | "initialSnapshot" | "statefulSet"
 >;
 
 export function resolveJoin(
@@ -68,6 +71,8 @@ export function resolveJoin(
     report("moved-members", found, "pairs of a member ID and a peer URL", "8e9e05c52164694d=http://10.0.0.1:2380");
   }
   return {
+    ...resolveInitialSnapshot(table, problems),
+    ...resolveStatefulSet(table, environment, problems),
     ...(moved.length > 0 &&
       areMovesValid && { movedMembers: moved.map(({ name, peerUrls }) => ({ id: BigInt(`0x${name}`), peerUrls })) }),
     ...(urls.length > 0 && { join: { urls, token: token === "" ? undefined : token } }),
@@ -75,6 +80,51 @@ export function resolveJoin(
     ...(defaultRejoinFile !== undefined && { defaultRejoinFile }),
     ...(autoRemoveAfterMs > 0 && { autoRemoveAfterMs }),
   };
+}
+
+function resolveInitialSnapshot(table: SettingsTable, problems: Problem[]): JoinSettings {
+  const initialSnapshot = table.string("initial-snapshot");
+  if (initialSnapshot === "") return {};
+  const label = table.label("initial-snapshot");
+  // Otherwise removing the flag before the restore has succeeded would create an empty cluster.
+  if (table.string("initial-cluster-state") !== "existing") {
+    const suggestion = table.assignment("initial-cluster-state", "existing");
+    problems.push({ label, found: "set for a new cluster", expected: "--initial-cluster-state=existing", suggestion });
+  }
+  if (table.list("join").length > 0 !== clusterOf(table.list("initial-cluster")).length > 1) {
+    const expected = "all members in both --initial-cluster and --join, or a single member without --join";
+    problems.push({ label, found: "set without the other members", expected, suggestion: "setting both flags" });
+  }
+  try {
+    parseLocation(initialSnapshot);
+  } catch (error) {
+    if (!(error instanceof BackupLocationError)) throw error;
+    // The value is not repeated, because it may contain credentials.
+    const suggestion = table.assignment("initial-snapshot", "s3://bucket/prefix");
+    problems.push({ label, found: error.message, expected: "a path or an s3:// URL", suggestion });
+  }
+  return { initialSnapshot };
+}
+
+function resolveStatefulSet(table: SettingsTable, environment: Environment, problems: Problem[]): JoinSettings {
+  const statefulSet = table.string("kubernetes-statefulset");
+  if (statefulSet === "") return {};
+  const [label, suggestion] = [table.label("kubernetes-statefulset"), "removing it"];
+  if (!environment["KUBERNETES_SERVICE_HOST"])
+    problems.push({ label, found: "set outside Kubernetes", expected: "KUBERNETES_SERVICE_HOST", suggestion });
+  if (ordinalOf(statefulSet, table.list("initial-advertise-peer-urls")) === undefined) {
+    const expected = "the StatefulSet whose pod's host name is in the advertised peer URL";
+    problems.push({ label, found: `"${statefulSet}"`, expected, suggestion });
+  }
+  if (table.boolean("force-new-cluster")) {
+    problems.push({
+      label: table.label("force-new-cluster"),
+      found: "set for every pod of a StatefulSet",
+      expected: "a file that forces one member once",
+      suggestion: "creating the file member/force-new-cluster in its data directory",
+    });
+  }
+  return { statefulSet };
 }
 
 /** In the user's state directory (XDG Base Directory Specification), named after the data directory's path. */

@@ -3,6 +3,7 @@
 
 import { arch, platform } from "node:process";
 import type { MemberConfig } from "../../config.ts";
+import { maxRemovalWaitMs } from "../../core/replica/membership/scale-down.ts";
 import { supportedFeatureVersions } from "../../core/state/feature-version.ts";
 import { currentFormat } from "../../datadir/identity.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -112,11 +113,12 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     // A member that is still starting has acknowledged nothing and its startup is crash-safe, so there is nothing to
     // wait for.
     const stopped = Promise.all([...sidecars.map((sidecar) => sidecar.close()), member?.close()]);
+    const limitMs = maxStopMs + (config.member.statefulSet === undefined ? 0 : maxRemovalWaitMs);
     const onLate = (): void => {
-      own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": maxStopMs });
+      own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": limitMs });
       exitBySignal(signal);
     };
-    new SystemTimer(maxStopMs, onLate, { keepsProcessAlive: true });
+    new SystemTimer(limitMs, onLate, { keepsProcessAlive: true });
     stopped.then(
       () => {
         own.log("info", "stopped", { signal });

@@ -1,6 +1,7 @@
-// The Helm chart, installed through a real API server. The tests continue one release.
+// The Helm chart on a real API server. The tests continue one release, which is applied as `helm template` with pruning.
+// With TEST_CHART_FLOW=helm, it is applied with `helm upgrade` instead.
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -13,7 +14,9 @@ import type { TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 
 const skip = !(await hasNamespaces()) && "requires root and network namespaces";
+const isHelmFlow = process.env["TEST_CHART_FLOW"] === "helm";
 const image = "--set=image.repository=quorate";
+const required = `${image},tls.existingSecret=own`;
 
 /** Prints each key whose put was acknowledged. */
 const application = `
@@ -39,7 +42,17 @@ async function helm(...args: string[]): Promise<string> {
   assert.doesNotMatch(stderr, /warning/i);
   return stdout;
 }
-const upgrade = (...values: string[]): string[] => ["upgrade", "quorate", chartDir, "--reuse-values", ...values];
+
+/** Applies the chart with these values, besides those that all tests share. */
+async function apply(...values: string[]): Promise<void> {
+  const flags = [required, "--set=dns.enabled=true,xds.enabled=true,networkPolicy.enabled=true"];
+  flags.push(...["backup.existingClaim=backups", ...values].map((value) => `--set=${value}`));
+  if (isHelmFlow) await helm("upgrade", "--install", "quorate", chartDir, ...flags);
+  else await kubernetes.sync(...flags);
+}
+
+const render = async (...args: string[]): Promise<Resource[]> =>
+  parseAllDocuments(await helm("template", ...args)).map((document) => document.toJS());
 
 async function expectFailure(args: string[], message: RegExp): Promise<void> {
   const { status, stderr } = await kubernetes.helm(...args);
@@ -59,10 +72,8 @@ async function untilVoters(count: number): Promise<string[]> {
   let rows: string[][] = [];
   const isSettled = async (): Promise<boolean> => {
     for (const ordinal of names.keys()) assert(pods.get(ordinal)?.isRunning, `pod ${ordinal} has exited`);
-    for (const ordinal of names.keys()) {
-      for (const kind of ["startup", "liveness", "readiness"] as const)
-        if (!(await kubernetes.probe(ordinal, kind))) return false;
-    }
+    for (const ordinal of names.keys())
+      if (!(await kubernetes.probe(ordinal, "startup", "liveness", "readiness"))) return false;
     const lines = (await asRoot("member", "list")).trim().split("\n");
     rows = lines.map((line) => line.split(", ")).sort((a, b) => (a[2]! < b[2]! ? -1 : 1));
     return rows.map((row) => `${row[2]} ${row[5]}`).join() === names.map((name) => `${name} false`).join();
@@ -90,7 +101,23 @@ async function loseVolume(ordinal: number): Promise<void> {
   await kubernetes.deleteClaim(`data-quorate-${ordinal}`);
 }
 
-const replicas = async (): Promise<number> => (await kubernetes.call("GET", "apps/statefulsets/quorate")).spec.replicas;
+/** Stops the surplus pods at once, as Kubernetes does. They must leave the cluster first. */
+async function scaleDown(replicas: number, running: readonly number[]): Promise<void> {
+  await apply(`replicas=${replicas}`);
+  await Promise.all(running.map((ordinal) => pods.get(ordinal)!.kill("SIGTERM")));
+  const lines = running.flatMap((ordinal) => pods.get(ordinal)!.output.split("\n"));
+  const log = lines.filter((line) => /scale-down|cli\/serve/.test(line)).join("\n");
+  assert(!/failed to leave|shutdown timed out/.test(log), log);
+}
+
+async function resolveDb(): Promise<string> {
+  const script = `const resolver = new dns.promises.Resolver({ timeout: 2000, tries: 2 });
+    resolver.setServers(["[::1]:8600"]);
+    resolver.resolve4("db.service.quorate").then(String, String).then(console.log);`;
+  const child = kubernetes.launch([process.execPath, "-e", script]);
+  await child.closed;
+  return child.stdout.trim();
+}
 
 describe("the Helm chart", { skip }, () => {
   before(() => kubernetes.start());
@@ -100,12 +127,12 @@ describe("the Helm chart", { skip }, () => {
   });
 
   test("passes the linter, and rejects values that cannot take effect", async () => {
-    await helm("lint", "--strict", chartDir, image);
-    assert.match(await helm("template", chartDir, image, "--set=xds.enabled=true"), /--registry-xds-addr=/);
+    await helm("lint", "--strict", chartDir, required);
     const { version } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8"));
     const chart = parse(readFileSync(join(chartDir, "Chart.yaml"), "utf8"));
     assert.deepEqual([chart.version, chart.appVersion], [version, version]);
     await expectFailure(["template", chartDir], /image.repository is not set/);
+    await expectFailure(["template", chartDir, image], /each rendering would have new ones/);
     for (const [values, message] of [
       ["replicaCount=3", /replicaCount/],
       ["replicas=2", /replicas/],
@@ -115,17 +142,19 @@ describe("the Helm chart", { skip }, () => {
       ["backup.interval=2h", /no location/],
       ["tls.extraHosts={*.example.com}", /extraHosts/],
       ["extraArgs={--force-new-cluster}", /a cluster of its own/],
+      ["extraEnv[0].name=ETCD_FORCE_NEW_CLUSTER", /a cluster of its own/],
+      ["enabled=false", /condition: quorate.enabled/],
+      ["discovery.extraArgs={--domain=a}", /set dns.enabled/],
+      ["networkPolicy.clientFrom[0].ipBlock.cidr=10.0.0.0/8", /set networkPolicy.enabled/],
       ["extraArgs={--data-dir=/tmp}", /the chart sets/],
       ["restore.from=/backups", /set backup.existingClaim/],
     ] as const)
-      await expectFailure(["template", chartDir, image, `--set=${values}`], message);
+      await expectFailure(["template", chartDir, required, `--set=${values}`], message);
   });
 
   test("renders the alert rules and the dashboard unchanged", async () => {
     const values = "--set=monitoring.podMonitor=true,monitoring.rules=true,monitoring.dashboard=true";
-    const resources = parseAllDocuments(await helm("template", "a", chartDir, image, values)).map((each) =>
-      each.toJS(),
-    );
+    const resources = await render("a", chartDir, required, values);
     const find = (kind: string): Resource => resources.find((resource) => resource.kind === kind);
     const fileOf = (name: string): string => readFileSync(join(chartDir, "monitoring", name), "utf8");
     assert.deepEqual(find("PrometheusRule").spec, parse(fileOf("alerts.yml")));
@@ -136,10 +165,77 @@ describe("the Helm chart", { skip }, () => {
     assert.deepEqual(find("PodMonitor").spec.selector, find("StatefulSet").spec.selector);
   });
 
+  test("can be a dependency several times, each with its own names and pods", async () => {
+    const parent = join(dir, "parent");
+    cpSync(chartDir, join(parent, "charts/quorate"), { recursive: true });
+    const aliases = ["shop", "shopLocks", "unused"];
+    const dependencies = aliases.map((alias) => ({
+      name: "quorate",
+      version: "*-0",
+      alias,
+      condition: `${alias}.enabled`,
+    }));
+    writeFileSync(
+      join(parent, "Chart.yaml"),
+      JSON.stringify({ apiVersion: "v2", name: "p", version: "1.0.0", dependencies }),
+    );
+    const common = { image: { repository: "quorate" }, tls: { existingSecret: "own" }, dns: { enabled: true } };
+    const extras = {
+      extraEnv: [{ name: "AWS_CA_BUNDLE", value: "/s3/ca.pem" }],
+      extraVolumes: [{ name: "s3", configMap: { name: "s3" } }],
+      extraVolumeMounts: [{ name: "s3", mountPath: "/s3" }],
+      topologySpreadConstraints: [{ topologyKey: "rack", maxSkew: 1, whenUnsatisfiable: "DoNotSchedule" }],
+      service: { type: "LoadBalancer", port: 443, loadBalancerSourceRanges: ["10.0.0.0/8"] },
+    };
+    const values = { shop: { ...common, ...extras }, shopLocks: common, unused: { enabled: false } };
+    writeFileSync(join(parent, "values.yaml"), JSON.stringify(values));
+    const resources = await render("shop-locks", parent);
+    assert.equal(new Set(resources.map(({ kind, metadata }) => `${kind}/${metadata.name}`)).size, resources.length);
+    const sets = resources.filter(({ kind }) => kind === "StatefulSet");
+    assert.deepEqual(
+      sets.map(({ metadata }) => metadata.name),
+      ["shop-locks-shop", "shop-locks-shop-locks"],
+    );
+    assert.notDeepEqual(sets[0].spec.selector, sets[1].spec.selector);
+    const { spec } = (await kubernetes.call("POST", "apps/statefulsets?dryRun=All", sets[0])).spec.template;
+    assert.deepEqual(spec.topologySpreadConstraints, [
+      { ...extras.topologySpreadConstraints[0], labelSelector: sets[0].spec.selector },
+    ]);
+    const [
+      {
+        env,
+        volumeMounts,
+        resources: { limits },
+      },
+    ] = spec.containers;
+    assert.deepEqual(
+      [env.at(-1), volumeMounts.at(-1), limits],
+      [extras.extraEnv[0], extras.extraVolumeMounts[0], { memory: "1Gi" }],
+    );
+    const service = resources.find(({ kind, metadata }) => kind === "Service" && metadata.name === "shop-locks-shop");
+    assert.equal((await kubernetes.call("POST", "core/services?dryRun=All", service)).spec.type, "LoadBalancer");
+  });
+
+  test("with cluster access, creates the CAs once and notices that they are lost", async () => {
+    const upgrade = ["upgrade", "--install", "first", chartDir, `${image},fullnameOverride=first`];
+    await helm(...upgrade);
+    const { data } = await kubernetes.call("GET", "core/secrets/first-ca");
+    await expectFailure([...upgrade, "--set=replicas=1,console.enabled=true"], /change only replicas/);
+    await helm(...upgrade, "--set=console.enabled=true");
+    await helm("uninstall", "first");
+    assert.deepEqual((await kubernetes.call("GET", "core/secrets/first-ca")).data, data);
+    await kubernetes.call("DELETE", "core/secrets/first-ca");
+    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+    await kubernetes.call("POST", "core/persistentvolumeclaims", { metadata: { name: "data-first-2" }, spec });
+    await expectFailure(upgrade, /failed to find the Secret first-ca/);
+    await expectFailure([...upgrade, "--set=tls.existingSecret=own,replicas=1"], /may belong to a larger cluster/);
+    await kubernetes.call("POST", "core/secrets", { metadata: { name: "own" }, data });
+  });
+
   let ids: string[] = [];
 
-  test("bootstraps with mutual TLS, RBAC and backups", async () => {
-    await helm("install", "quorate", chartDir, image, "--set=backup.existingClaim=backups");
+  test("bootstraps with mutual TLS, RBAC, backups and discovery", async () => {
+    await apply();
     for (const ordinal of [0, 1, 2]) await kubernetes.startPod(ordinal);
     ids = await untilVoters(3);
     const context = await asRoot("app", "create", "shop", "--keys", "shop", "--output", "-");
@@ -156,13 +252,24 @@ describe("the Helm chart", { skip }, () => {
     assert.notEqual((await kubernetes.launch(["curl", "-sk", "--noproxy", "*", `${service}/version`]).closed)[0], 0);
     const hasBackup = (): boolean => readdirSync(kubernetes.claimDir("backups")).some((name) => name.endsWith(".db"));
     await waitFor("a backup exists", hasBackup, 120_000, 200);
-    for (const pod of pods.values()) assert.doesNotMatch(pod.output, /qr[kst]1\.|PRIVATE KEY/);
+
+    const discovery = await kubernetes.startDiscovery();
+    await asRoot("service", "add-persistent", "db", "--address=10.0.0.5:5432");
+    await waitFor("discovery has started", () => kubernetes.probe("discovery", "startup"), 120_000, 500).catch(() =>
+      assert.fail(discovery.map(({ output }) => output).join("\n\n")),
+    );
+    await waitFor("DNS has the instance", async () => (await resolveDb()) === "10.0.0.5");
+    for (const { output } of [...pods.values(), ...discovery]) assert.doesNotMatch(output, /qr[kst]1\.|PRIVATE KEY/);
   });
 
   test("a pod that returns first with an empty volume does not bootstrap, and rejoins", async () => {
     await loseVolume(0);
     await Promise.all([1, 2].map((ordinal) => pods.get(ordinal)?.kill()));
     await (await kubernetes.startPod(0)).waitForOutput("bootstrapping a new one requires quorate-1, quorate-2");
+    // Without any member, the discovery pod stays in its Service and responds.
+    await waitFor("its list is stale", async () => !(await kubernetes.probe("discovery", "startup")), 60_000, 500);
+    assert(await kubernetes.probe("discovery", "readiness", "liveness"));
+    assert.equal(await resolveDb(), "10.0.0.5");
     for (const ordinal of [1, 2]) await kubernetes.startPod(ordinal);
     const [former, ...others] = ids;
     ids = await untilVoters(3);
@@ -171,95 +278,84 @@ describe("the Helm chart", { skip }, () => {
     await expectAllWrites();
   });
 
-  test("scales from 3 to 5 to 3, with the same pods and CAs", async () => {
-    const unchanged = async () => [
-      await kubernetes.podSpec(),
-      (await kubernetes.call("GET", "core/secrets/quorate-ca")).data,
-    ];
-    const before = await unchanged();
-    await helm(...upgrade("--set=replicas=5"));
-    assert.equal(await replicas(), 5);
+  test("scales from 3 to 5 without restarts, and down to 1 while a surplus member is down", async () => {
+    const before = await kubernetes.podSpec();
+    await apply("replicas=5");
     for (const ordinal of [3, 4]) await kubernetes.startPod(ordinal);
     await untilVoters(5);
     await expectAllWrites();
-    const { data } = await kubernetes.call("GET", "core/configmaps/quorate-members");
-    assert.equal(data.QUORATE_INITIAL_CLUSTER.split(",").length, 5);
-
-    await expectFailure(upgrade("--set=replicas=3,dns.enabled=true"), /change only replicas/);
-    const [notes, job] = await Promise.all([
-      helm(...upgrade("--set=replicas=3")),
-      kubernetes.runJob("quorate-scale-down"),
-    ]);
-    assert(job.isComplete, job.output);
-    assert.match(notes, /delete pvc data-quorate-3 data-quorate-4$/m);
-    assert.equal(await replicas(), 3);
-    for (const ordinal of [3, 4]) await loseVolume(ordinal);
-    assert.deepEqual(await untilVoters(3), ids);
-    assert.deepEqual(JSON.parse(await asRoot("member", "resize")), { size: 3, voters: 3 });
-    assert.deepEqual(await unchanged(), before);
+    await asRoot("move-leader", ids[1]!);
+    await pods.get(3)!.kill();
+    await scaleDown(1, [1, 2, 4]);
+    assert.deepEqual(await untilVoters(1), [ids[0]]);
+    assert.deepEqual(JSON.parse(await asRoot("member", "resize")), { size: 1, voters: 1 });
+    assert.deepEqual(await kubernetes.podSpec(), before);
     await expectAllWrites();
+    for (const ordinal of [1, 2, 3, 4]) await loseVolume(ordinal);
+    await apply();
+    for (const ordinal of [1, 2]) await kubernetes.startPod(ordinal);
+    ids = await untilVoters(3);
   });
 
-  test("a rollback removes a member that has joined since, even if it is down", async () => {
-    await helm(...upgrade("--set=replicas=5"));
-    await kubernetes.startPod(3);
-    await untilVoters(4);
-    await loseVolume(3);
-    const [, job] = await Promise.all([helm("rollback", "quorate", "1"), kubernetes.runJob("quorate-scale-down")]);
-    assert(job.isComplete, job.output);
+  test("recreating the StatefulSet with larger volumes removes no member", async () => {
+    await assert.rejects(apply("storage.size=16Gi"), /forbidden/i);
+    await kubernetes.call("DELETE", "apps/statefulsets/quorate");
+    await apply("storage.size=16Gi");
     assert.deepEqual(await untilVoters(3), ids);
+    await kubernetes.call("DELETE", "apps/statefulsets/quorate");
+    await apply();
   });
 
-  test("does not replace the CAs, or restore beside the old members", async () => {
-    const secret = await kubernetes.call("GET", "core/secrets/quorate-ca");
-    await assert.rejects(
-      kubernetes.call("PATCH", "core/secrets/quorate-ca", { data: { "peer-ca.pem": "" } }),
-      /immutable/,
-    );
-    await kubernetes.call("DELETE", "core/secrets/quorate-ca");
-    await expectFailure(upgrade(), /failed to find the Secret quorate-ca/);
-    await kubernetes.call("POST", "core/secrets", { metadata: { name: "own" }, data: secret.data });
-    await expectFailure(upgrade("--set=tls.existingSecret=own,restore.from=/backups"), /has running members/);
-  });
-
-  test("does not scale down while the cluster is unreachable", { skip: !isLongRun && "runs with --long" }, async () => {
-    await helm(...upgrade("--set=tls.existingSecret=own"));
-    using _ = kubernetes.withoutHosts();
-    await Promise.all([expectFailure(upgrade("--set=replicas=1"), /failed/), kubernetes.runJob("quorate-scale-down")]);
-    assert.equal(await replicas(), 3);
-  });
-
-  test("restores a backup into the first volume", async () => {
-    await asRoot("snapshot", "save", join(kubernetes.claimDir("backups"), "last.db"));
-    await helm("uninstall", "quorate");
+  test("a file forces a cluster from the one volume that has survived", {
+    skip: !isLongRun && "runs with --long",
+  }, async () => {
+    await asRoot("move-leader", ids[2]!);
     for (const ordinal of [0, 1]) await loseVolume(ordinal);
-    const install = ["install", "quorate", chartDir, image];
-    await expectFailure([...install, "--set=tls.existingSecret=own,replicas=1"], /may belong to a larger cluster/);
-    await expectFailure(install, /failed to find the Secret/);
-    const values = "--set=tls.existingSecret=own,backup.existingClaim=backups,restore.from=/backups/last.db";
-    await expectFailure([...install, values], /data-quorate-2 would start the old cluster/);
-    await loseVolume(2);
+    for (const ordinal of [0, 1]) await (await kubernetes.startPod(ordinal)).waitForOutput("waiting to join");
+    writeFileSync(join(kubernetes.claimDir("data-quorate-2"), "data/member/force-new-cluster"), "");
+    await pods.get(2)!.kill("SIGTERM");
+    await kubernetes.startPod(2);
+    assert.equal((await untilVoters(3))[2], ids[2]);
+    assert.match(await asRoot("get", "shop/0"), /shop\/0/);
+  });
 
-    await helm(...install, values);
-    assert.equal(await replicas(), 0);
-    await expectFailure(upgrade("--set=restore.from="), /the restore has not succeeded/);
-    const job = await kubernetes.runJob("quorate-restore");
-    assert(job.isComplete, job.output);
-    await helm(...upgrade("--set=restore.from="));
-    const rollback = expectFailure(["rollback", "quorate", "1"], /failed/);
-    assert.match((await kubernetes.runJob("quorate-scale-down")).output, /this revision replaces the cluster/);
-    await rollback;
-    assert.equal(await replicas(), 3);
-    const claim = await kubernetes.call("GET", "core/persistentvolumeclaims/data-quorate-0");
-    assert.equal(claim.metadata.deletionTimestamp, undefined);
-    await (await kubernetes.startPod(1)).waitForOutput("waiting to join the cluster");
+  const backups = kubernetes.claimDir("backups");
+  const restore = "restore.from=/backups/last.db";
+
+  test("restores nothing beside a volume with data, and creates no empty cluster when all are lost", async () => {
+    await asRoot("snapshot", "save", join(dir, "last.db"));
+    for (const ordinal of [0, 1]) await loseVolume(ordinal);
+    await apply(restore);
+    await kubernetes.startPod(1);
+    await (await kubernetes.startPod(0)).waitForOutput("a majority of its voting members must be running");
+
+    for (const ordinal of [0, 1, 2]) await loseVolume(ordinal);
+    renameSync(backups, `${backups}.away`);
+    mkdirSync(backups);
+    await apply();
+    for (const ordinal of [0, 1, 2]) await kubernetes.startPod(ordinal);
+    for (const pod of [0, 1, 2]) await pods.get(pod)!.waitForOutput("this StatefulSet has had a cluster");
+    // As after the loss of the namespace.
+    cpSync(`${backups}.away`, backups, { recursive: true });
+    await kubernetes.call("DELETE", "core/configmaps/quorate-bootstrapped");
+    await pods.get(0)!.waitForOutput("an earlier cluster has saved");
+  });
+
+  test("restores a backup, and keeps it when restore.from is removed", async () => {
+    cpSync(join(dir, "last.db"), join(backups, "last.db"));
+    await apply(restore);
+    for (const ordinal of [0, 1, 2]) await loseVolume(ordinal);
+    for (const ordinal of [0, 1, 2]) await kubernetes.startPod(ordinal);
+    await pods.get(0)!.waitForOutput("waiting for the sessions of the old cluster to expire");
+    await apply();
+    await pods.get(0)!.kill();
     await (await kubernetes.startPod(0)).waitForOutput("waiting for the sessions of the old cluster to expire");
     // That takes 67 seconds.
     if (!isLongRun) return;
-    await kubernetes.startPod(2);
     await untilVoters(3);
     assert.match(await asRoot("get", "shop/0"), /shop\/0/);
     const { length } = shop.stdout;
     await shop.waitForOutput(() => shop.stdout.length > length);
+    await waitFor("discovery is current", () => kubernetes.probe("discovery", "startup"), 120_000, 500);
   });
 });

@@ -7,7 +7,7 @@ import { pkiMutants, renewalMutants, revocationMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { replicaMutants } from "./replica.ts";
-import { restoreMutants } from "./restore.ts";
+import { bootstrapMutants, restoreMutants } from "./restore.ts";
 import { servicesMutants } from "./services.ts";
 import { stateMutants } from "./state.ts";
 import { storageMutants } from "./storage.ts";
@@ -27,6 +27,7 @@ export const allMutants: readonly Mutant[] = [
   ...replicaMutants,
   ...restoreMutants,
   ...revocationMutants,
+  ...bootstrapMutants,
   ...servicesMutants,
   ...stateMutants,
   ...storageMutants,

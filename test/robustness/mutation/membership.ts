@@ -17,8 +17,8 @@ export const membershipMutants: readonly Mutant[] = [
     name: "join/silence-taken-for-new-cluster",
     description: "A wiped initial member bootstraps when no other member responds.",
     file: joiner,
-    line: "if (missing.length === 0)",
-    broken: "if (missing.length >= 0)",
+    line: "if (missing.length > 0)",
+    broken: "if (missing.length < 0)",
   },
   {
     name: "join/founder-unprotected",

@@ -17,3 +17,14 @@ export const restoreMutants: readonly Mutant[] = [
     broken: "for (let leftMs = 0;",
   },
 ];
+
+/** Mutants of the guards for members that have lost all their volumes. test/server/pki/shared-cas.test.ts kills them. */
+export const bootstrapMutants: readonly Mutant[] = [
+  {
+    name: "restore/backups-ignored",
+    description: "Members without data create an empty cluster, although an earlier one has saved backups.",
+    file: "server/bootstrap/initial-snapshot.ts",
+    line: "if (latest === undefined) return undefined;",
+    broken: "if (true) return undefined;",
+  },
+];

@@ -1,14 +1,17 @@
 // Members that are given the same CAs (--shared-ca-dir).
+
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { backupNameOf } from "../../../server/backup/location.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../server/cli/serve/setting.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { caDirOf, caFileOf, caKeyFileOf, type caNames } from "../../../server/pki/pki-paths.ts";
 import { extendAuthority } from "../../../server/pki/x509.ts";
+import { startMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { mustRun } from "../../support/process.ts";
 import { asRoot, issueFlags, ManagedCluster, mustRunCli, type Node, presented, untilVoter } from "./managed-cluster.ts";
@@ -82,6 +85,48 @@ test("a single member that has lost its data does not create an empty cluster", 
   await cluster.stop(node);
   rmSync(node.dataDir, { recursive: true });
   await assert.rejects(cluster.start(node), /has no data, .* to create an empty cluster, delete/);
+});
+
+/** Writes a file that is named like a scheduled backup, and returns its path. */
+function writeBackup(dir: string, identity: bigint, createdAtMs: number): string {
+  const path = join(dir, backupNameOf({ clusterId: 1n, identity, createdAtMs, revision: 1 }));
+  mkdirSync(dir, { recursive: true });
+  writeFileSync(path, "");
+  return path;
+}
+
+test("backups of an earlier cluster prevent an empty one, and those of a later cluster a restore", async () => {
+  await using cluster = new ManagedCluster();
+  const backups = join(cluster.dir, "backups");
+  const first = writeBackup(backups, 1n, 1000);
+  const node = await cluster.define(`--shared-ca-dir=${await createCas(cluster)}`, `--backup-location=${backups}`);
+  await assert.rejects(cluster.start(node), /an earlier cluster has saved/);
+
+  writeBackup(backups, 2n, 2000);
+  const flags = [...node.flags, `--initial-snapshot=${first}`];
+  assert.equal((await resolveConfig(flags, {})).kind, "problems", "it requires --initial-cluster-state=existing");
+  const resolved = await resolveConfig([...flags, "--initial-cluster-state=existing"], {});
+  assert(resolved.kind === "config");
+  const options = { logger: cluster.logger, onFailed: (error: unknown) => assert.fail(String(error)) };
+  await assert.rejects(startMember(resolved.config.member, options), /a later cluster has saved/);
+});
+
+test("a volume of a replaced cluster does not start beside the new one, even if a file has forced it", async () => {
+  await using cluster = new ManagedCluster();
+  const shared = await createCas(cluster);
+  const nodes = await bootstrap(cluster, shared);
+  const [a, b] = nodes;
+  await asRoot(b, "put", "a", "1");
+  await Promise.all(nodes.map((node) => cluster.stop(node)));
+  for (const dir of [a.dataDir, a.pki.path]) rmSync(dir, { recursive: true });
+  const alone = a.flags.filter((flag) => !/^--(initial-cluster|join)=/.test(flag));
+  await cluster.start(Object.assign(a, { flags: alone }));
+  const file = join(b.dataDir, "member/force-new-cluster");
+  writeFileSync(file, "");
+  await assert.rejects(cluster.start(b), /belongs to another cluster/);
+  await cluster.stop(a);
+  assert.equal(await asRoot(await cluster.start(b), "get", "a"), "a\n1\n");
+  assert(!existsSync(file));
 });
 
 test("a member keeps CAs of its own, and rejects unsafe shared ones", async () => {

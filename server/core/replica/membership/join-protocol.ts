@@ -43,4 +43,8 @@ export type NewMemberResponse =
   /** The member ID was removed, has had another data directory, or is not one of the initial members. */
   | { readonly kind: "id-unavailable" }
   /** The responder knows of no earlier use of the ID in a {@link BootstrapCheck}. */
-  | { readonly kind: "id-unused" };
+  | {
+      readonly kind: "id-unused";
+      /** Whether the responder has bootstrapped already. */
+      readonly hasBootstrapped: boolean;
+    };

@@ -1,5 +1,12 @@
 # The guide is docs/operations/kubernetes.md.
 
+# For `condition: quorate.enabled` in a parent chart.
+enabled: true
+
+# The objects are named RELEASE-quorate, or RELEASE-ALIAS. Another name is another cluster, with new volumes.
+nameOverride: ""
+fullnameOverride: ""
+
 image:
   # Required. Build server/deploy/Dockerfile, and push the image to your registry.
   repository: ""
@@ -9,11 +16,11 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# 1, 3, 5 or 7. Change it with `helm upgrade`, which removes the surplus members before their pods.
+# 1, 3, 5 or 7. Surplus members leave the cluster before their pods stop.
 replicas: 3
 
 storage:
-  # Kubernetes does not allow an upgrade to change these.
+  # An upgrade alone cannot change these; see "Growing the volumes" in the guide.
   size: 8Gi
   # Default: the default StorageClass.
   className: ""
@@ -37,7 +44,7 @@ backup:
   maxBackups: 0
 
 restore:
-  # An S3 object or prefix, or a path in /backups. While it is set, a Job restores the first volume and no member runs.
+  # An S3 object or prefix, or a path in /backups. It is restored only if all pods have empty volumes.
   from: ""
 
 console:
@@ -45,12 +52,49 @@ console:
   enabled: false
 
 dns:
-  # Serves the service registry over DNS on port 53 of the Service. DNS has no authentication.
+  # Serves the service registry over DNS on port 53 of the Service NAME-discovery. DNS has no authentication.
   enabled: false
 
 xds:
-  # Serves the service registry over xDS on port 8502 of the Service, without TLS or authentication.
+  # Serves the service registry over xDS on port 8502 of the Service NAME-discovery, without TLS or authentication.
   enabled: false
+
+# The pods that serve DNS and xDS.
+discovery:
+  replicas: 2
+  # Further flags of `quorate registry serve`, such as --domain=example.internal.
+  extraArgs: []
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 512Mi }
+  affinity: {}
+  service:
+    type: ClusterIP
+    annotations: {}
+    clusterIP: ""
+    ipFamilyPolicy: ""
+    loadBalancerSourceRanges: []
+
+# The Service for clients. Add the name of a load balancer to tls.extraHosts.
+service:
+  type: ClusterIP
+  port: 2379
+  annotations: {}
+  clusterIP: ""
+  ipFamilyPolicy: ""
+  loadBalancerSourceRanges: []
+
+networkPolicy:
+  # Admits only members to the peer port. Egress is not restricted.
+  enabled: false
+  # The `from` lists for the client port, for DNS and xDS, and for the metrics. An empty list admits every source.
+  clientFrom: []
+  discoveryFrom: []
+  metricsFrom: []
+
+podDisruptionBudget:
+  # With IfHealthyBudget, a pod that is not ready can block the drain of its node.
+  unhealthyPodEvictionPolicy: AlwaysAllow
 
 monitoring:
   # These two need the Prometheus Operator. The rules cover all releases, so enable them for only one.
@@ -63,18 +107,30 @@ monitoring:
 
 # Further server flags, such as --quota-backend-bytes=4294967296.
 extraArgs: []
+# Further variables, volumes and mounts of the members, such as HTTPS_PROXY, or AWS_CA_BUNDLE and its file.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
+# A member's memory budget is three quarters of its limit.
 resources:
-  requests: { cpu: 250m, memory: 512Mi }
+  requests: { cpu: 250m, memory: 1Gi }
+  limits: { memory: 1Gi }
+affinity: {}
 
-# An existing ServiceAccount, such as one with an IAM role for S3.
+# An existing ServiceAccount for the members, such as one with an IAM role for S3. Default: the chart creates one.
 serviceAccountName: ""
+
+# The remaining values also apply to the discovery pods.
+# A constraint without a labelSelector gets that of its pods. DoNotSchedule makes it a requirement.
+topologySpreadConstraints:
+  - { topologyKey: kubernetes.io/hostname, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway }
+  - { topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway }
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
-affinity: {}
 # The image's user. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true

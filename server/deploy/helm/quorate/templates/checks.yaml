@@ -1,10 +1,13 @@
-{{- /* Rejects values that have no effect, and changes that could split the cluster. Renders nothing. */}}
+{{- /* Rejects values that have no effect, and reports early what Helm can see of a harmful change. Renders nothing. */}}
 {{- $name := include "quorate.name" . }}
 {{- $backup := .Values.backup }}
 {{- $monitoring := .Values.monitoring }}
 {{- $replicas := int .Values.replicas }}
 {{- $current := int (include "quorate.currentReplicas" .) }}
 
+{{- if not .Values.enabled }}
+  {{- fail (printf "failed to disable the chart: enabled takes effect only in a parent chart; add `condition: %s.enabled` to the dependency" .Chart.Name) }}
+{{- end }}
 {{- if and $backup.location $backup.existingClaim }}
   {{- fail "failed to select the backup location: both backup.location and backup.existingClaim are set; remove one" }}
 {{- end }}
@@ -17,36 +20,42 @@
 {{- if and $monitoring.labels (not (or $monitoring.podMonitor $monitoring.rules $monitoring.dashboard)) }}
   {{- fail "failed to configure monitoring: monitoring.labels has no effect; enable monitoring.podMonitor" }}
 {{- end }}
-{{- range .Values.extraArgs }}
-  {{- if regexMatch "^--?(name|data-dir|wal-dir|join|initial-[a-z-]+|(shared-ca|pki)-dir|tls-san)(=|$)" . }}
-    {{- fail (printf "failed to use %s: the chart sets or depends on this flag; remove it from extraArgs" .) }}
+{{- if and (not (include "quorate.hasDiscovery" .)) (or .Values.discovery.extraArgs .Values.networkPolicy.discoveryFrom) }}
+  {{- fail "failed to configure discovery: it is not served; set dns.enabled or xds.enabled" }}
+{{- end }}
+{{- with .Values.networkPolicy }}
+  {{- if and (not .enabled) (or .clientFrom .discoveryFrom .metricsFrom) }}
+    {{- fail "failed to restrict the network: its sources have no effect; set networkPolicy.enabled" }}
   {{- end }}
 {{- end }}
-{{- $isForced := include "quorate.isForced" . }}
-{{- if and $isForced (gt (max $replicas $current) 1) }}
-  {{- fail "failed to use --force-new-cluster: every pod would become a cluster of its own; see \"Losing the quorum\" in docs/operations/kubernetes.md" }}
+
+{{- /* A flag can also be set by a variable. */}}
+{{- $flags := dict }}
+{{- range .Values.extraArgs }}
+  {{- $_ := set $flags . (regexReplaceAll "^--?([^=]*).*" . "${1}") }}
 {{- end }}
-{{- if and (gt $current $replicas) (not .Values.restore.from) }}
+{{- range .Values.extraEnv }}
+  {{- if regexMatch "^(QUORATE|ETCD)_" .name }}
+    {{- $_ := set $flags .name (regexReplaceAll "^[A-Z]+_" .name "" | lower | replace "_" "-") }}
+  {{- end }}
+{{- end }}
+{{- range $setting, $flag := $flags }}
+  {{- if regexMatch "^(name|data-dir|wal-dir|join|initial-[a-z-]+|(shared-ca|pki)-dir|tls-san|kubernetes-statefulset)$" $flag }}
+    {{- fail (printf "failed to use %s: the chart sets or depends on this flag; remove it" $setting) }}
+  {{- else if eq $flag "force-new-cluster" }}
+    {{- fail (printf "failed to use %s: every pod would become a cluster of its own; see \"Losing the quorum\" in docs/operations/kubernetes.md" $setting) }}
+  {{- end }}
+{{- end }}
+
+{{- if gt $current $replicas }}
   {{- $hash := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "quorate/values-hash" "" }}
   {{- if ne $hash (include "quorate.valuesHash" .) }}
     {{- fail "failed to scale down: other values or the chart have changed too, and a rollback cannot bring removed members back; change only replicas" }}
   {{- end }}
 {{- end }}
 
-{{- if .Values.restore.from }}
-  {{- if $current }}
-    {{- fail "failed to restore: the release has running members; remove restore.from, or uninstall the release and delete its volume claims" }}
-  {{- end }}
-  {{- if and (hasPrefix "/" .Values.restore.from) (not $backup.existingClaim) }}
-    {{- fail "failed to restore: restore.from is a path, but no volume is mounted there; set backup.existingClaim" }}
-  {{- end }}
-{{- else }}
-  {{- /* Otherwise the members would create an empty cluster. */}}
-  {{- with lookup "batch/v1" "Job" .Release.Namespace (printf "%s-restore" $name) }}
-    {{- if not (dig "status" "succeeded" 0 .) }}
-      {{- fail (printf "failed to start the members: the restore has not succeeded; see `kubectl logs job/%s`" .metadata.name) }}
-    {{- end }}
-  {{- end }}
+{{- if and (hasPrefix "/" .Values.restore.from) (not $backup.existingClaim) }}
+  {{- fail "failed to restore: restore.from is a path, but no volume is mounted there; set backup.existingClaim" }}
 {{- end }}
 
 {{- /* The volumes of an earlier release, or of one that was scaled to zero. */}}
@@ -54,9 +63,7 @@
 {{- range $ordinal := until 7 }}
   {{- $claim := printf "data-%s-%d" $name $ordinal }}
   {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-    {{- if and (or $.Values.restore.from $isForced) (gt $ordinal 0) }}
-      {{- fail (printf "failed to replace the cluster: the claim %s would start the old cluster again; delete it" $claim) }}
-    {{- else if and (not $current) (ge $ordinal $replicas) }}
+    {{- if and (not $current) (ge $ordinal $replicas) }}
       {{- fail (printf "failed to set replicas to %d: the claim %s may belong to a larger cluster; set its earlier size, or delete the claim if its member was removed" $replicas $claim) }}
     {{- else if not $hasCas }}
       {{- fail (printf "failed to find the Secret %s: the members and clients of %s would reject new CAs; set tls.existingSecret, or delete the claims" (include "quorate.caSecret" $) $claim) }}

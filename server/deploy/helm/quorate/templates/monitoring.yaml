@@ -14,7 +14,7 @@ spec:
       interval: 15s
       relabelings:
         # The rules and the dashboard expect one job per cluster, whose name starts with quorate.
-        - { action: replace, targetLabel: job, replacement: "quorate/{{ .Release.Namespace }}/{{ .Release.Name }}" }
+        - { action: replace, targetLabel: job, replacement: "quorate/{{ .Release.Namespace }}/{{ $name }}" }
         # A pod keeps its name, but not its address.
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
 {{- end }}

@@ -4,17 +4,12 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
+  annotations: {{ toJson .Values.service.annotations }}
 spec:
+  {{- include "quorate.serviceSpec" .Values.service | nindent 2 }}
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - { name: client, port: 2379, targetPort: client, appProtocol: tls }
-    {{- if .Values.dns.enabled }}
-    - { name: dns, port: 53, targetPort: dns, protocol: UDP }
-    - { name: dns-tcp, port: 53, targetPort: dns-tcp }
-    {{- end }}
-    {{- if .Values.xds.enabled }}
-    - { name: xds, port: 8502, targetPort: xds }
-    {{- end }}
+    - { name: client, port: {{ .Values.service.port }}, targetPort: client, appProtocol: tls }
 ---
 apiVersion: v1
 kind: Service
@@ -30,12 +25,4 @@ spec:
     - { name: client, port: 2379, targetPort: client, appProtocol: tls }
     - { name: peer, port: 2380, targetPort: peer, appProtocol: tls }
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {{- include "quorate.labels" . | nindent 4 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {{- include "quorate.selector" . | nindent 6 }}
+{{ include "quorate.disruptionBudget" (dict "root" . "name" $name "selector" (include "quorate.selector" .)) }}

@@ -9,7 +9,7 @@ metadata:
   annotations:
     quorate/values-hash: {{ include "quorate.valuesHash" . | quote }}
 spec:
-  replicas: {{ if .Values.restore.from }}0{{ else }}{{ .Values.replicas }}{{ end }}
+  replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-members
   # No member is ready without a quorum.
   podManagementPolicy: Parallel
@@ -18,22 +18,13 @@ spec:
   selector:
     matchLabels: {{- include "quorate.selector" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{ merge (include "quorate.selector" . | fromYaml) .Values.podLabels | toJson }}
-      annotations: {{ toJson .Values.podAnnotations }}
-    spec:
-      {{- include "quorate.pod" . | nindent 6 }}
-      topologySpreadConstraints:
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - maxSkew: 1
-          topologyKey: {{ . }}
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "quorate.selector" $ | nindent 14 }}
-        {{- end }}
+    {{- include "quorate.pod" (dict "root" . "selector" (include "quorate.selector" .) "affinity" .Values.affinity) | nindent 4 }}
+      serviceAccountName: {{ .Values.serviceAccountName | default $name | quote }}
+      automountServiceAccountToken: true
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
+          resources: {{ toJson .Values.resources }}
           args:
             - serve
             - --name=$(POD_NAME)
@@ -47,6 +38,7 @@ spec:
             - --peer-skip-client-san-verification
             # A pod has no storage that outlives its volume. Its credential is the CAs.
             - --rejoin-file=none
+            - --kubernetes-statefulset={{ $name }}
             {{- if or $backup.location $backup.existingClaim }}
             - {{ printf "--backup-location=%s" ($backup.location | default "/backups") | quote }}
             {{- end }}
@@ -59,12 +51,6 @@ spec:
             {{- if .Values.console.enabled }}
             - --console
             {{- end }}
-            {{- if .Values.dns.enabled }}
-            - --registry-dns-addr=0.0.0.0:8600
-            {{- end }}
-            {{- if .Values.xds.enabled }}
-            - --registry-xds-addr=0.0.0.0:8502
-            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}
@@ -73,6 +59,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # Client commands in `kubectl exec` authenticate as root.
             - { name: QUORATECTL_PKI_DIR, value: /run/quorate/pki }
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           envFrom:
             - configMapRef: { name: {{ $name }}-members }
             {{- with $backup.credentialsSecret }}
@@ -82,18 +71,11 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: metrics, containerPort: 2381 }
-            {{- if .Values.dns.enabled }}
-            - { name: dns, containerPort: 8600, protocol: UDP }
-            - { name: dns-tcp, containerPort: 8600 }
-            {{- end }}
-            {{- if .Values.xds.enabled }}
-            - { name: xds, containerPort: 8502 }
-            {{- end }}
-          # A member responds once it has opened its data, even without a quorum. It has ten minutes for that.
+          # A member responds once it has opened its data, even without a quorum. It has 30 minutes, which covers a restore.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
-            failureThreshold: 300
+            failureThreshold: 900
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             timeoutSeconds: 5
@@ -110,6 +92,9 @@ spec:
             {{- if $backup.existingClaim }}
             - { name: backups, mountPath: /backups }
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         {{- include "quorate.caVolume" . | nindent 8 }}
         # In memory, so that no disk or volume snapshot has the keys.
@@ -118,9 +103,18 @@ spec:
         {{- with $backup.existingClaim }}
         - { name: backups, persistentVolumeClaim: { claimName: {{ quote . }} } }
         {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   # Kubernetes never deletes these claims. A retention policy for scaling would also apply to a scale to zero.
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata: { name: data }
-      spec: {{- include "quorate.claimSpec" . | nindent 8 }}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: {{ quote .Values.storage.size }} }
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}

@@ -1,0 +1,54 @@
+// Calls the Kubernetes API in the pod's namespace, with the pod's ServiceAccount. Every call rejects after a timeout.
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import type { IncomingMessage } from "node:http";
+import { request } from "node:https";
+import { text } from "node:stream/consumers";
+
+const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount";
+const timeoutMs = 5000;
+
+/** Returns the desired number of pods of a StatefulSet. */
+export async function readReplicas(statefulSet: string): Promise<number> {
+  const scale = await call("/apis/apps/v1", `statefulsets/${statefulSet}/scale`);
+  if (scale === undefined) throw new Error(`the StatefulSet ${statefulSet} does not exist`);
+  // The API omits a zero.
+  const replicas: unknown = JSON.parse(scale).spec.replicas ?? 0;
+  if (!Number.isSafeInteger(replicas)) throw new Error("the response has an invalid number of replicas");
+  return replicas as number;
+}
+
+export async function hasConfigMap(name: string): Promise<boolean> {
+  return (await call("/api/v1", `configmaps/${name}`)) !== undefined;
+}
+
+/** Creates or updates a ConfigMap. It uses a server-side apply, because RBAC can limit that to one name. */
+export async function applyConfigMap(name: string, data: { readonly [key: string]: string }): Promise<void> {
+  const manifest = { apiVersion: "v1", kind: "ConfigMap", metadata: { name }, data };
+  const result = await call("/api/v1", `configmaps/${name}?fieldManager=quorate&force=true`, manifest);
+  if (result === undefined) throw new Error("the namespace does not exist");
+}
+
+/** Gets an object, or applies `manifest` to it. Resolves to the response body, or to undefined for status 404. */
+async function call(group: string, resource: string, manifest?: object): Promise<string | undefined> {
+  // Read each time, because the kubelet replaces the token.
+  const read = async (name: string): Promise<string> => (await readFile(`${accountDir}/${name}`, "utf8")).trim();
+  const [namespace, token, ca] = await Promise.all([read("namespace"), read("token"), read("ca.crt")]);
+  const outgoing = request({
+    host: process.env["KUBERNETES_SERVICE_HOST"],
+    port: process.env["KUBERNETES_SERVICE_PORT"],
+    method: manifest === undefined ? "GET" : "PATCH",
+    path: `${group}/namespaces/${namespace}/${resource}`,
+    headers: { authorization: `Bearer ${token}`, "content-type": "application/apply-patch+yaml" },
+    ca,
+    signal: AbortSignal.timeout(timeoutMs),
+  });
+  // An error after the response has begun also ends its body, and is reported from there.
+  outgoing.on("error", () => undefined);
+  const [response] = (await once(outgoing.end(manifest && JSON.stringify(manifest)), "response")) as [IncomingMessage];
+  const { statusCode = 0 } = response;
+  const body = await text(response);
+  if (statusCode === 404) return undefined;
+  if (statusCode < 300) return body;
+  throw new Error(`the API server responded with status ${statusCode}: ${body.slice(0, 500).trim()}`);
+}
