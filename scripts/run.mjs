@@ -11,6 +11,7 @@ const programs = {
     screenshots: "server/tools/console/pages/screenshots.js",
     snapshots: "server/backup/stress.js",
     soak: "robustness/soak/main.js",
+    tenants: "robustness/tenants/main.js",
   },
   fuzz: {
     cost: "server/limits/fuzz/main.js",

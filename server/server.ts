@@ -46,7 +46,7 @@ import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
 import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
-import { MemberMemory } from "./member/memory.ts";
+import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
@@ -80,11 +80,15 @@ import { ServingState } from "./services/grpc/health-service.ts";
 import { createServices, grpcOverheadBytes, pipelinedPaths } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { QuotaMonitor } from "./services/quota/quota-monitor.ts";
+import { describeUserShares, reportUsers } from "./services/quota/user-reports.ts";
+import { UserShares } from "./services/quota/user-shares.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
 import type { CallObserver } from "./transport/grpc/call-observer.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
 import type { HttpHandler } from "./transport/http/http-handler.ts";
+import { defaultLimits } from "./transport/limits.ts";
+import { parseListenUrl } from "./transport/listen-url.ts";
 import type { TlsContext } from "./transport/tls/tls-context.ts";
 
 /** Options of {@link startMember}. */
@@ -233,10 +237,11 @@ async function buildMember(
   });
   const fence = await prepareData(context, storage, core);
   const opened: OpenedMember = { credentials, storage, core };
-  const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
+  const maxClients = storage.memory.maxConnections(servesClientTls(config));
+  const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() }, maxClients);
   const membership = await listenForPeers(context, opened, connections);
   await checkNoOtherCluster(context, credentials.identity, credentials.dialTls);
-  const services = await openServices(context, opened);
+  const services = await openServices(context, opened, connections);
   const api = createClientApi(context, opened, { services, audit, logLevel });
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
   const { clientMux, ...urls } = await listenForClients(context, opened, api, connections, credentials.pki);
@@ -274,6 +279,9 @@ async function buildMember(
   const close = () => parts.close();
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
 }
+
+const servesClientTls = ({ listenClientUrls, listenClientHttpUrls }: MemberConfig): boolean =>
+  [...listenClientUrls, ...listenClientHttpUrls].some((url) => parseListenUrl(url).isTls);
 
 /** Who the member is, and how it proves that to its peers. */
 interface MemberCredentials {
@@ -314,6 +322,7 @@ interface ClientServices {
   readonly access: Access;
   readonly serving: ServingState;
   readonly waitingCalls: WaitingCalls;
+  readonly userShares: UserShares;
 }
 
 /** Everything that answers client requests. */
@@ -360,7 +369,8 @@ async function openStorage(
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
   const { total } = memory;
-  if (env.hasOwnProcess) parts.add(limitGarbage(total.maxBytes / 2, () => total.maxBytes - total.availableBytes));
+  const countedBytes = (): number => total.maxBytes - total.availableBytes;
+  if (env.hasOwnProcess) parts.add(limitGarbage(total.maxBytes / 2, countedBytes, () => memory.nativeGarbageBytes));
   return { dirs, store, memory };
 }
 
@@ -509,6 +519,7 @@ async function listenForPeers(
 async function openServices(
   context: MemberContext,
   { credentials, storage, core }: OpenedMember,
+  connections: ConnectionLimits,
 ): Promise<ClientServices> {
   const { identity, pki } = credentials;
   const { dirs, memory } = storage;
@@ -530,6 +541,11 @@ async function openServices(
   memory.trackLeases(() => replica.machine.leases.size);
   const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
   parts.add(() => quotaMonitor.close());
+  const limits = memory.shareLimits(connections.clients);
+  const userShares = new UserShares({ auth: replica.machine.auth, limits, clock: callClock, logger, metrics });
+  parts.add(() => userShares.close());
+  const listUsers = () => reportUsers(userShares, replica.machine, memory.leaseCapacity);
+  describeUserShares(metrics, listUsers);
   const bound = createServices({
     config,
     clusterId: identity.clusterId,
@@ -546,12 +562,13 @@ async function openServices(
     serving,
     waitingCalls,
     quotaMonitor,
+    listUsers,
     clock,
     random,
     metrics,
     logger: logger.child("services/grpc"),
   });
-  return { bound, access: auth.access, serving, waitingCalls };
+  return { bound, access: auth.access, serving, waitingCalls, userShares };
 }
 
 /** Creates the HTTP handlers of the client and metrics ports. The APIs respond with 503 until `onStarted` is called. */
@@ -617,7 +634,11 @@ async function listenForClients(
       pools: memory.transportPools,
       limits: {
         ...memory.transportLimits,
-        maxConnections: Math.min(maxConnections, memory.transportLimits.maxConnections),
+        maxConnections,
+        maxHandshakesPerAddress: Math.min(
+          defaultLimits.maxHandshakesPerAddress,
+          Math.max(minSharedConnections, Math.ceil(maxConnections / 16)),
+        ),
         maxReceiveMessageBytes: config.maxRequestBytes + grpcOverheadBytes,
         maxStreams: config.maxConcurrentStreams,
       },
@@ -644,6 +665,7 @@ async function listenForClients(
   parts.add(() => certificateGuard.close());
   const clientMux = new ConnectionMux({
     grpc,
+    accounts: services.userShares,
     http: clientHttp,
     tls,
     certificateGuard,
@@ -653,10 +675,11 @@ async function listenForClients(
     logger,
     clock,
   });
-  memory.trackConnections(() => clientMux.connectionCount, tls !== undefined);
+  memory.trackConnections(clientMux, servesClientTls(config));
   const metricsGrpc = createGrpc(connections.metrics);
   const metricsMux = new ConnectionMux({
     grpc: metricsGrpc,
+    accounts: "none",
     http: metricsHttp,
     tls,
     certificateGuard,

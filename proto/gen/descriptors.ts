@@ -757,10 +757,20 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"write_bytes","jsonName":"writeBytes","number":5,"type":"uint64"},
     {"name":"rate_limited","jsonName":"rateLimited","number":6,"type":"uint64"},
   ],
+  "quoratepb.UserResources": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
+    {"name":"connections","jsonName":"connections","number":2,"type":"uint64"},
+    {"name":"watchers","jsonName":"watchers","number":3,"type":"uint64"},
+    {"name":"waiters","jsonName":"waiters","number":4,"type":"uint64"},
+    {"name":"buffered_bytes","jsonName":"bufferedBytes","number":5,"type":"uint64"},
+    {"name":"exhausted","jsonName":"exhausted","number":6,"type":"string","isRepeated":true},
+    {"name":"leases","jsonName":"leases","number":7,"type":"uint64"},
+  ],
   "quoratepb.TopClientsResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"clients","jsonName":"clients","number":2,"type":"quoratepb.ClientTraffic","isRepeated":true},
     {"name":"window_ms","jsonName":"windowMs","number":3,"type":"uint64"},
+    {"name":"users","jsonName":"users","number":4,"type":"quoratepb.UserResources","isRepeated":true},
   ],
   "quoratepb.TokenCreateRequest": [
     {"name":"ttl_ms","jsonName":"ttlMs","number":1,"type":"uint64"},

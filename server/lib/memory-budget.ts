@@ -1,6 +1,7 @@
 // A limit on bytes in use. Budgets nest, for example one per connection inside one per server. A reservation is atomic
 // across the hierarchy: a failed one changes nothing.
 import { assert } from "./assert.ts";
+import type { Share } from "./share.ts";
 
 interface EvictionOffer {
   readonly holder: MemoryBudget;
@@ -13,6 +14,7 @@ export class MemoryBudget {
   readonly #guaranteedBytes: number;
   readonly #minBytes: number;
   readonly #tracked: (() => number)[] = [];
+  #share: Share | undefined;
   #usedBytes = 0;
   #pressureListeners: (() => void)[] = [];
   /** Memory of child budgets that {@link tryReserve} may take back, oldest first. */
@@ -31,6 +33,12 @@ export class MemoryBudget {
     this.#guaranteedBytes = guaranteedBytes;
     this.maxBytes = maxBytes;
     this.#parent = parent;
+  }
+
+  /** Also charges this budget to a client's share of the parent. Call it before reserving anything. */
+  within(share: Share | undefined): this {
+    this.#share = share;
+    return this;
   }
 
   get usedBytes(): number {
@@ -96,6 +104,7 @@ export class MemoryBudget {
 
   /** Reserves `bytes` if they fit, and returns whether they did. */
   tryReserve(bytes: number): boolean {
+    if (this.#share?.admit(bytes, this.#usedBytes + bytes <= this.#guaranteedBytes) === false) return false;
     if (!this.#isGuaranteed(bytes) && bytes > this.availableBytes && !this.#evictFor(bytes)) return false;
     this.reserve(bytes);
     return true;
@@ -124,12 +133,14 @@ export class MemoryBudget {
   /** Reserves `bytes` even if that exceeds the limit, for example to admit one oversized item into an empty queue. */
   reserve(bytes: number): void {
     this.#parent?.reserve(bytes);
+    this.#share?.take(bytes);
     this.#usedBytes += bytes;
   }
 
   release(bytes: number): void {
     assert(bytes <= this.#usedBytes, "memory budget: released more bytes than were reserved");
     this.#usedBytes -= bytes;
+    this.#share?.release(bytes);
     this.#parent?.release(bytes);
     if (this.#pressureListeners.length === 0 || this.isUnderPressure) return;
     const waiting = this.#pressureListeners;

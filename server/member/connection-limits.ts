@@ -19,9 +19,13 @@ const least: ConnectionLimits = { clients: 8, metrics: 4, peers: 16 };
 
 /**
  * @param descriptors The process's descriptor limit, and the number in use before any listener is opened.
+ * @param maxClients The number of client connections that the memory budget allows.
  * @throws StartError if too few remain to serve clients.
  */
-export function connectionLimits(descriptors: { readonly max: number; readonly inUse: number }): ConnectionLimits {
+export function connectionLimits(
+  descriptors: { readonly max: number; readonly inUse: number },
+  maxClients = most.clients,
+): ConnectionLimits {
   const left = descriptors.max - descriptors.inUse - reserved;
   const shareOf = (port: "metrics" | "peers"): number =>
     Math.max(least[port], Math.min(most[port], Math.floor(left / 8)));
@@ -34,5 +38,5 @@ export function connectionLimits(descriptors: { readonly max: number; readonly i
         "raise the limit (ulimit -n 65536, or LimitNOFILE=65536 in a systemd unit)",
     );
   }
-  return { clients, metrics, peers };
+  return { clients: Math.min(clients, maxClients), metrics: Math.min(metrics, Math.floor(maxClients / 8)), peers };
 }

@@ -7,6 +7,7 @@
 import type { ReplicaMemory } from "../core/replica/options.ts";
 import { type WatchLimits, watchLimitsDefault } from "../core/watch/watch-stream.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
+import type { ShareLimits } from "../services/quota/user-usage.ts";
 import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
 import type { TransportPools } from "../transport/pools.ts";
 import { ServerSendQuota } from "../transport/send-quota.ts";
@@ -17,7 +18,15 @@ const mebibyte = 1024 * 1024;
 export const minMemoryBudgetBytes = 128 * mebibyte;
 
 /** Approximate memory of a connection with one watch or keepalive stream, without buffered messages. */
-const connectionBytes = { plain: 20 * 1024, tls: 32 * 1024 } as const;
+const connectionBytes = { plain: 20 * 1024, tls: 56 * 1024 } as const;
+/** OpenSSL keeps a closed connection's certificates until their JavaScript objects are collected. */
+const closedTlsConnectionBytes = 16 * 1024;
+/** Keeps a share of the connections usable under a low file descriptor limit. */
+export const minSharedConnections = 16;
+/** The part of the pools' total that client connections may take. */
+const connectionsShare = 5 / 8;
+/** Approximate memory of a waiting Lock or Campaign call, with its watch stream. */
+const waiterBytes = 24 * 1024;
 /** The first connections also make the garbage between collections and the slab pool grow. */
 const runtimeGrowth = { bytesEach: 40 * 1024, maxBytes: 64 * mebibyte } as const;
 
@@ -33,12 +42,17 @@ export function defaultMemoryBudgetBytes(limitBytes: number, machineBytes: numbe
   return Math.max(minMemoryBudgetBytes, Math.floor(isLimited ? limitBytes * 0.75 : machineBytes / 2));
 }
 
+interface ConnectionCounts {
+  readonly connectionCount: number;
+  readonly closedCount: number;
+}
+
 export class MemberMemory {
   readonly budgetBytes: number;
   /** The total shared by all pools: the budget minus a reserve for Node.js, its threads and uncollected garbage. */
   readonly total: MemoryBudget;
   readonly transportPools: TransportPools;
-  readonly transportLimits: Pick<TransportLimits, "maxConnections" | "maxReceiveBufferBytes" | "maxSendBufferBytes">;
+  readonly transportLimits: Pick<TransportLimits, "maxReceiveBufferBytes" | "maxSendBufferBytes">;
   readonly watchPool: MemoryBudget;
   readonly watchLimits: WatchLimits;
   readonly replica: ReplicaMemory;
@@ -47,6 +61,8 @@ export class MemberMemory {
   readonly walCacheBytes: number;
   /** The number of leases that users without the root role share. */
   readonly leaseCapacity: number;
+  readonly #maxMessageBytes: number;
+  #tlsListener: ConnectionCounts | undefined;
   readonly #usage = new Map<string, () => number>();
 
   /**
@@ -66,6 +82,7 @@ export class MemberMemory {
     const minRequestBytes = share(1 / 16, 64 * mebibyte, 2 * maxMessageBytes);
     const streamsBytes = share(1 / 8, defaultLimits.maxServerHeadersHeldBytes);
     this.budgetBytes = budgetBytes;
+    this.#maxMessageBytes = maxMessageBytes;
     this.total = new MemoryBudget(totalBytes);
     const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte), share(1 / 12, 256 * mebibyte));
     this.transportPools = {
@@ -87,7 +104,6 @@ export class MemberMemory {
       sockets: pool("socket_buffers", share(1 / 8, defaultLimits.maxServerSendBufferBytes)),
     };
     this.transportLimits = {
-      maxConnections: Math.floor(totalBytes / connectionBytes.tls),
       maxReceiveBufferBytes: share(
         1 / 12,
         Math.max(defaultLimits.maxReceiveBufferBytes, 4 * maxMessageBytes),
@@ -123,8 +139,15 @@ export class MemberMemory {
     this.#usage.set(name, usedBytes);
   }
 
-  /** Counts the memory of client connections. `count` is called often and must be cheap. */
-  trackConnections(count: () => number, isTls: boolean): void {
+  /** Returns the number of client connections that the budget allows. */
+  maxConnections(isTls: boolean): number {
+    return Math.floor((this.total.maxBytes * connectionsShare) / (isTls ? connectionBytes.tls : connectionBytes.plain));
+  }
+
+  /** Counts the memory of client connections. Their counts are read often and must be cheap. */
+  trackConnections(listener: ConnectionCounts, isTls: boolean): void {
+    if (isTls) this.#tlsListener = listener;
+    const count = (): number => listener.connectionCount;
     const bytesEach = isTls ? connectionBytes.tls : connectionBytes.plain;
     const maxGrowthBytes = Math.min(runtimeGrowth.maxBytes, this.total.maxBytes * 0.4);
     this.track("connections", () => count() * bytesEach + Math.min(count() * runtimeGrowth.bytesEach, maxGrowthBytes));
@@ -133,6 +156,35 @@ export class MemberMemory {
   /** Counts the memory of leases, up to their share: those of a trusted client have no limit, and must not starve its requests. */
   trackLeases(count: () => number): void {
     this.track("leases", () => Math.min(count(), this.leaseCapacity) * leaseBytes);
+  }
+
+  /** Returns how much of each resource a user may hold, on a member that accepts `maxConnections`. */
+  shareLimits(maxConnections: number): ShareLimits {
+    const { headers, receive, requests, sendQuota } = this.transportPools;
+    const partOf = (capacity: number) => (fraction: number) => Math.floor(capacity * fraction);
+    // A pool cannot reach its limit while other pools have taken the total, so a share is a part of what it can reach.
+    const partOfPool = (pool: MemoryBudget, minBytes: number) => (fraction: number) => {
+      const capacityBytes = pool.usedBytes + pool.availableBytes;
+      return Math.max(minBytes, Math.floor(capacityBytes * fraction));
+    };
+    return {
+      connections: (fraction) =>
+        Math.max(Math.min(minSharedConnections, Math.floor(maxConnections / 2)), Math.floor(maxConnections * fraction)),
+      streams: partOf(headers.maxBytes),
+      receive_buffers: partOfPool(receive, this.#maxMessageBytes),
+      requests: partOfPool(requests, this.#maxMessageBytes),
+      small_responses: partOfPool(sendQuota.small, mebibyte),
+      large_responses: partOfPool(sendQuota.large, mebibyte),
+      watchers: partOf(this.watchLimits.maxWatchersBytes),
+      watch_events: partOfPool(this.watchPool, mebibyte),
+      waiters: partOf(this.total.maxBytes / 8 / waiterBytes),
+      waiter_requests: partOf(this.waitingCallsBytes),
+    };
+  }
+
+  /** The total of native memory that closed connections have left to the garbage collector so far. */
+  get nativeGarbageBytes(): number {
+    return (this.#tlsListener?.closedCount ?? 0) * closedTlsConnectionBytes;
   }
 
   /** Bytes in use, by pool name. */

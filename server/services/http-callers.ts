@@ -76,7 +76,7 @@ export class HttpCallers {
     set("token", headers.get("authorization")?.replace(/^Bearer /, ""));
     let sendQuota = this.#sendQuotas.get(connection);
     if (sendQuota === undefined) {
-      sendQuota = new SendQuota(this.#limits, this.#server, this.#pacer);
+      sendQuota = new SendQuota(this.#limits, this.#server, this.#pacer, undefined, connection.account);
       this.#sendQuotas.set(connection, sendQuota);
     }
     // As in etcd, HTTP requests are not authenticated by client certificate, since a proxy may use one for many users.

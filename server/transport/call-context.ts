@@ -1,4 +1,5 @@
 // The context passed to gRPC handlers: the request's metadata, connection details and a callback API.
+import type { ConnectionAccount } from "./connection-account.ts";
 import type { ClientSendQuota } from "./send-quota.ts";
 
 /** The names in a verified TLS client certificate. */
@@ -16,6 +17,8 @@ export interface ConnectionInfo {
   readonly localAddress?: string | undefined;
   readonly isTls: boolean;
   readonly clientCertificate: ClientCertificate | undefined;
+  /** Charges what the connection holds to its user. Absent if the server has no users. */
+  readonly account?: ConnectionAccount;
 }
 
 /** Removes the port from {@link ConnectionInfo.peer}. */

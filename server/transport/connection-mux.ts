@@ -11,6 +11,8 @@ import { type Logger, silentLogger } from "../lib/logger.ts";
 import { systemClock } from "../lib/system/system-clock.ts";
 import { unmapped } from "../lib/system/system-dual-stack.ts";
 import { addressOf, type ClientCertificate, type ConnectionInfo } from "./call-context.ts";
+import type { ConnectionAccounts, EvictableConnections } from "./connection-account.ts";
+import { EvictionQueue } from "./eviction-queue.ts";
 import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter } from "./http/http1-adapter.ts";
@@ -34,6 +36,11 @@ export interface ConnectionMuxOptions {
   readonly certificateGuard?: CertificateGuard;
   /** Called for each connection with a verified client certificate. */
   readonly onClientCertificate?: (socket: Socket, leaf: X509Certificate, commonName: string, address: string) => void;
+  /**
+   * Charges connections to their users. `none` is for a listener whose clients never authenticate: at the connection limit, any of
+   * them may be closed for a new one. Default: a connection is trusted once its protocol is known.
+   */
+  readonly accounts?: ConnectionAccounts | "none";
   readonly grpc: GrpcServer;
   /** Handles HTTP/1.1 requests. Pass the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is rejected. */
   readonly http?: HttpHandler;
@@ -110,8 +117,11 @@ export class ConnectionMux {
   readonly #sockets = new Set<Socket>();
   /** Connections whose protocol has not been detected yet. */
   readonly #undecided = new Set<Socket>();
+  /** The undecided and the rejected connections, and all others if `accounts` is `none`. */
+  readonly #evictable = new EvictionQueue<Socket>();
   /** Logs the listeners that were opened while starting; undefined once gRPC is served. */
   #announcements: (() => void)[] | undefined;
+  #closedCount = 0;
   #isClosed = false;
 
   constructor(options: ConnectionMuxOptions) {
@@ -120,7 +130,9 @@ export class ConnectionMux {
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/connection-mux");
     const { limits } = options.grpc;
-    this.#handshakes = new HandshakeLimiter(limits.maxHandshakes, limits.maxHandshakesPerAddress);
+    this.#handshakes = new HandshakeLimiter(limits.maxHandshakes, limits.maxHandshakesPerAddress, (socket) =>
+      this.#reject(socket, "limit", "too many pending TLS handshakes"),
+    );
     if (options.http === undefined) return;
     this.#http = new Http1Adapter({
       handler: options.http,
@@ -138,9 +150,14 @@ export class ConnectionMux {
     return this.#sockets.size;
   }
 
+  /** Number of connections that have closed so far. */
+  get closedCount(): number {
+    return this.#closedCount;
+  }
+
   /** Number of TLS handshakes in progress. */
   get handshakeCount(): number {
-    return this.#handshakes.total;
+    return this.#handshakes.size;
   }
 
   /**
@@ -238,15 +255,59 @@ export class ConnectionMux {
 
   /** Registers the connection, or rejects it and returns false if the connection limit is reached. */
   #admit(socket: Socket): boolean {
-    if (this.#isClosed || this.#sockets.size >= this.#options.grpc.limits.maxConnections) {
+    const isFull = this.#sockets.size >= this.#options.grpc.limits.maxConnections;
+    if (this.#isClosed || (isFull && !this.#makeRoom())) {
       this.#reject(socket, "limit", "too many connections");
       return false;
     }
     this.#sockets.add(socket);
-    socket.once("close", () => this.#sockets.delete(socket));
+    socket.once("close", () => {
+      this.#sockets.delete(socket);
+      this.#closedCount += 1;
+    });
     // Every error is followed by a "close" event, which the socket's owner handles.
     socket.on("error", () => undefined);
     return true;
+  }
+
+  /** Closes a connection that has not authenticated, because the new one may be root's. Returns false if there is none. */
+  #makeRoom(): boolean {
+    const { accounts } = this.#options;
+    const evictOwn = (): boolean => {
+      const socket = this.#evictable.shift();
+      if (socket === undefined) return false;
+      this.#reject(socket, "limit", "too many connections");
+      return true;
+    };
+    const groups: EvictableConnections[] = [this.#handshakes, { size: this.#evictable.size, evict: evictOwn }];
+    if (typeof accounts === "object") groups.push(accounts.unauthenticated);
+    // A flood is in the largest group.
+    return groups.sort((a, b) => b.size - a.size).some((group) => group.evict());
+  }
+
+  /** Returns `info` with the connection's account, if the server has users. */
+  #openAccount(socket: Socket, info: ConnectionInfo): ConnectionInfo {
+    const { accounts } = this.#options;
+    if (accounts === undefined || socket.destroyed) return info;
+    if (accounts === "none") {
+      this.#markEvictable(socket);
+      return info;
+    }
+    const account = accounts.open({
+      address: addressOf(info.peer),
+      commonName: info.clientCertificate?.commonName,
+      drain: () => this.#drainConnection(socket),
+      destroy: () => socket.destroy(),
+    });
+    socket.once("close", () => account.onClosed());
+    return { ...info, account };
+  }
+
+  #markEvictable(socket: Socket): void {
+    if (socket.destroyed) return;
+    const address = addressOf(peerOf(socket));
+    this.#evictable.add(address, socket);
+    socket.once("close", () => this.#evictable.delete(address, socket));
   }
 
   #tlsStarter(serves: ServedProtocols): (socket: Socket) => void {
@@ -294,12 +355,17 @@ export class ConnectionMux {
 
   #rejectCertificate(socket: TLSSocket, rejection: Rejection): void {
     this.#logRejection(socket, "certificate", rejection);
+    this.#markEvictable(socket);
     rejectConnection(socket, rejection.reason, this.#clock);
   }
 
-  /** Closes a connection without starting another request on it. A gRPC client with other credentials loses no call. */
   #evict(socket: Socket, kind: RejectionKind, rejection: Rejection): void {
     this.#logRejection(socket, kind, rejection);
+    this.#drainConnection(socket);
+  }
+
+  /** Closes a connection without starting another request on it. A gRPC client with other credentials loses no call. */
+  #drainConnection(socket: Socket): void {
     if (!this.#options.grpc.evict(socket)) {
       socket.destroy();
       return;
@@ -310,18 +376,24 @@ export class ConnectionMux {
 
   #sniff(socket: Socket, info: ConnectionInfo, serves: ServedProtocols, startTls?: (socket: Socket) => void): void {
     const options = { clock: this.#clock, timeoutMs: this.#options.grpc.limits.handshakeTimeoutMs };
-    const onDecided = (protocol: Protocol, received: Buffer): void => {
+    const address = addressOf(info.peer);
+    const forget = (): void => {
       this.#undecided.delete(socket);
+      this.#evictable.delete(address, socket);
+    };
+    const onDecided = (protocol: Protocol, received: Buffer): void => {
+      forget();
       if (protocol === "tls" && startTls !== undefined) {
         socket.unshift(received);
         startTls(socket);
       } else this.#serve(protocol, socket, info, serves, received);
     };
     const onUndecided = (reason: string): void => {
-      this.#undecided.delete(socket);
+      forget();
       this.#reject(socket, "protocol", reason);
     };
     this.#undecided.add(socket);
+    this.#evictable.add(address, socket);
     sniffProtocol(socket, options, onDecided, onUndecided);
   }
 
@@ -334,11 +406,11 @@ export class ConnectionMux {
   ): void {
     if (protocol === "h2" && this.#announcements !== undefined) socket.destroy();
     else if (protocol === "h2" && serves !== "http") {
-      this.#options.grpc.accept(socket, info, received);
+      this.#options.grpc.accept(socket, this.#openAccount(socket, info), received);
       socket.resume();
     } else if (protocol === "http/1.1" && serves !== "grpc" && this.#http !== undefined) {
       if (received !== undefined) socket.unshift(received);
-      this.#http.accept(socket, info);
+      this.#http.accept(socket, this.#openAccount(socket, info));
       socket.resume();
     } else if (protocol === "tls") this.#reject(socket, "protocol", "received a TLS handshake on a plaintext port");
     else if (protocol === "unknown") this.#reject(socket, "protocol", "unknown protocol: expected HTTP/2 or HTTP/1.1");

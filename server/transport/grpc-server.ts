@@ -8,6 +8,7 @@ import { systemClock } from "../lib/system/system-clock.ts";
 import { BacklogGate } from "./backlog-gate.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
+import type { SharedResource } from "./connection-account.ts";
 import type { CallObserver } from "./grpc/call-observer.ts";
 import type { StreamEnvironment } from "./grpc/grpc-call.ts";
 import { type GrpcMethod, methodsOf, type ServiceDefinition, type ServiceImplementation } from "./grpc/grpc-method.ts";
@@ -155,8 +156,11 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota, this.#pacer, this.#gate);
-    const streams = new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes);
+    const { account } = connection;
+    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota, this.#pacer, this.#gate, account);
+    const budget = (maxBytes: number, pool: MemoryBudget, resource: SharedResource): MemoryBudget =>
+      new MemoryBudget(maxBytes, pool, guaranteedConnectionBytes).within(account?.shareOf(resource));
+    const streams = budget(Number.POSITIVE_INFINITY, this.#pools.headers, "streams");
     const h2: H2Connection = new H2Connection({
       socket,
       limits: this.limits,
@@ -169,7 +173,7 @@ export class GrpcServer {
       socketPool: this.#pools.sockets,
       streamBudgets: {
         streams,
-        headers: new MemoryBudget(this.limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
+        headers: budget(this.limits.maxHeadersHeldBytes, this.#pools.headers, "streams"),
       },
       onRequest: (stream, head) => this.#onRequest(environment, stream, head),
       onClosed: (reason) => this.#onClosed(h2, connection, reason),
@@ -184,12 +188,8 @@ export class GrpcServer {
       limits: this.limits,
       clock: this.#clock,
       output: h2.session.sender.output,
-      receiveBudget: new MemoryBudget(
-        this.limits.maxReceiveBufferBytes,
-        this.#pools.receive,
-        guaranteedConnectionBytes,
-      ),
-      requestBudget: new MemoryBudget(this.#pools.requests.maxBytes, this.#pools.requests, guaranteedConnectionBytes),
+      receiveBudget: budget(this.limits.maxReceiveBufferBytes, this.#pools.receive, "receive_buffers"),
+      requestBudget: budget(this.#pools.requests.maxBytes, this.#pools.requests, "requests"),
       observer: this.#options.observer,
       compression: this.#compression,
       onError:

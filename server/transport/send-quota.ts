@@ -3,10 +3,13 @@
 // quota and wait, so a client that requests many of them is slowed down instead of rejected.
 //
 // A slow client keeps its memory for as long as no other client needs it. While a pool is contended, the responses that
-// are read too slowly (`drain-rate.ts`) are dropped.
+// are read too slowly (`drain-rate.ts`) are dropped. A user's share of a pool works like the pool, among that user's
+// connections.
 
 import { MemoryBudget } from "../lib/memory-budget.ts";
+import type { WaitableShare } from "../lib/share.ts";
 import type { BacklogGate } from "./backlog-gate.ts";
+import type { ConnectionAccount } from "./connection-account.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { type SendPacer, turnBytes } from "./send-pacer.ts";
 
@@ -74,6 +77,8 @@ export class SendQuota implements ClientSendQuota {
   readonly #large: MemoryBudget;
   readonly #serverSmall: MemoryBudget;
   readonly #serverLarge: MemoryBudget;
+  readonly #smallShare: WaitableShare | undefined;
+  readonly #largeShare: WaitableShare | undefined;
   readonly #pacer: SendPacer | undefined;
   readonly #gate: BacklogGate | undefined;
   /** What the connection may still send in the turn that the pacer gave it, and the pacer's round of that turn. */
@@ -86,18 +91,31 @@ export class SendQuota implements ClientSendQuota {
   /**
    * @param pacer Default: streams never yield.
    * @param gate Default: responses are never postponed.
+   * @param account Default: the client may use all of the pools.
    */
-  constructor(limits: TransportLimits, server: ServerSendQuota, pacer?: SendPacer, gate?: BacklogGate) {
+  constructor(
+    limits: TransportLimits,
+    server: ServerSendQuota,
+    pacer?: SendPacer,
+    gate?: BacklogGate,
+    account?: ConnectionAccount,
+  ) {
+    this.#smallShare = account?.shareOf("small_responses");
+    this.#largeShare = account?.shareOf("large_responses");
     this.#gate = gate;
     this.#pacer = pacer;
-    this.#small = new MemoryBudget(limits.maxSendBufferBytes, server.small, guaranteedConnectionBytes);
-    this.#large = new MemoryBudget(limits.maxSendBufferBytes, server.large);
+    this.#small = new MemoryBudget(limits.maxSendBufferBytes, server.small, guaranteedConnectionBytes).within(
+      this.#smallShare,
+    );
+    this.#large = new MemoryBudget(limits.maxSendBufferBytes, server.large).within(this.#largeShare);
     this.#serverSmall = server.small;
     this.#serverLarge = server.large;
   }
 
   get isCongested(): boolean {
-    return this.#small.isUnderPressure || this.#large.isUnderPressure || this.isPoolFull;
+    return (
+      this.#small.isUnderPressure || this.#large.isUnderPressure || this.isPoolFull || this.#largeShare?.isFull === true
+    );
   }
 
   get isSaturated(): boolean {
@@ -105,6 +123,7 @@ export class SendQuota implements ClientSendQuota {
   }
 
   get isPoolFull(): boolean {
+    if (this.#smallShare?.isFull === true) return true;
     const pool = this.#serverSmall;
     return pool.usedBytes > 0 && (pool.availableBytes <= 0 || (this.isSlow && pool.isUnderPressure));
   }
@@ -139,7 +158,9 @@ export class SendQuota implements ClientSendQuota {
 
   onceUncongested(callback: () => void): void {
     const own = [this.#small, this.#large].find((budget) => budget.isUnderPressure);
+    const share = [this.#smallShare, this.#largeShare].find((share) => share?.isFull);
     if (own !== undefined) own.onPressureRelieved(callback);
+    else if (share !== undefined) share.onPressureRelieved(callback);
     else if (this.isPoolFull) this.#serverSmall.onPressureRelieved(callback);
     else callback();
   }
@@ -176,14 +197,20 @@ export class SendQuota implements ClientSendQuota {
     const pool = this.#poolOf(own);
     // Streams use only half of the small pool. The rest is for reads, which cannot wait once their response is built.
     const isPoolShort = this.isLarge(own) ? pool.usedBytes > 0 && pool.spareBytes < bytes : pool.isUnderPressure;
-    const congested = own.isUnderPressure ? own : isPoolShort ? pool : undefined;
+    const share = this.#shareOf(own);
+    const isShareShort = this.isLarge(own) ? share?.isFull : share?.isUnderPressure;
+    let congested: MemoryBudget | WaitableShare | undefined;
+    if (own.isUnderPressure) congested = own;
+    else if (isShareShort) congested = share;
+    else if (isPoolShort) congested = pool;
     congested?.onPressureRelieved(callback);
     return congested !== undefined;
   }
 
   /** Returns whether `budget` holds more than its guaranteed share of a pool that other clients need. */
   isContended(budget: MemoryBudget): boolean {
-    return budget.usedBytes > guaranteedConnectionBytes && this.#poolOf(budget).isContended;
+    if (budget.usedBytes <= guaranteedConnectionBytes) return false;
+    return this.#poolOf(budget).isContended || this.#shareOf(budget)?.isAwaited === true;
   }
 
   /** Returns whether the server-wide pool behind `budget` is at least half full. */
@@ -193,6 +220,10 @@ export class SendQuota implements ClientSendQuota {
 
   #poolOf(budget: MemoryBudget): MemoryBudget {
     return this.isLarge(budget) ? this.#serverLarge : this.#serverSmall;
+  }
+
+  #shareOf(budget: MemoryBudget): WaitableShare | undefined {
+    return this.isLarge(budget) ? this.#largeShare : this.#smallShare;
   }
 
   isLarge(budget: MemoryBudget): boolean {
@@ -208,7 +239,7 @@ export class SendQuota implements ClientSendQuota {
   take(budget: MemoryBudget, bytes: number): boolean {
     // A response's size is known only after it has been built, so it may overshoot a budget that was not yet full.
     if (!this.isLarge(budget) && budget.tryReserve(bytes)) return true;
-    const isExceeded = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0;
+    const isExceeded = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0 || this.#smallShare?.isFull === true;
     const pool = this.#poolOf(budget);
     if (isExceeded || (pool.usedBytes > 0 && pool.availableBytes <= 0)) return false;
     budget.reserve(bytes);

@@ -107,10 +107,27 @@ export interface ClientTraffic {
   rateLimited: bigint;
 }
 
+/** What a user holds on one member. */
+export interface UserResources {
+  /** Empty for connections without a user. */
+  user: string;
+  connections: bigint;
+  watchers: bigint;
+  /** Waiting Lock and Campaign calls. */
+  waiters: bigint;
+  /** The memory of open streams, and of buffered requests and responses. */
+  bufferedBytes: bigint;
+  /** The resources of which the user holds its whole share, or was denied more in the last minute. */
+  exhausted: string[];
+  /** In the whole cluster, unlike the other counts. */
+  leases: bigint;
+}
+
 export interface TopClientsResponse {
   header: ResponseHeader | undefined;
   clients: ClientTraffic[];
   windowMs: bigint;
+  users: UserResources[];
 }
 
 function createBasePrefixQuota(): PrefixQuota {
@@ -1208,8 +1225,154 @@ export const ClientTraffic: MessageFns<ClientTraffic> = {
   },
 };
 
+function createBaseUserResources(): UserResources {
+  return { user: "", connections: 0n, watchers: 0n, waiters: 0n, bufferedBytes: 0n, exhausted: [], leases: 0n };
+}
+
+export const UserResources: MessageFns<UserResources> = {
+  encode(message: UserResources, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== "") {
+      writer.uint32(10).string(message.user);
+    }
+    if (message.connections !== 0n) {
+      if (BigInt.asUintN(64, message.connections) !== message.connections) {
+        throw new globalThis.Error("value provided for field message.connections of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.connections);
+    }
+    if (message.watchers !== 0n) {
+      if (BigInt.asUintN(64, message.watchers) !== message.watchers) {
+        throw new globalThis.Error("value provided for field message.watchers of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.watchers);
+    }
+    if (message.waiters !== 0n) {
+      if (BigInt.asUintN(64, message.waiters) !== message.waiters) {
+        throw new globalThis.Error("value provided for field message.waiters of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.waiters);
+    }
+    if (message.bufferedBytes !== 0n) {
+      if (BigInt.asUintN(64, message.bufferedBytes) !== message.bufferedBytes) {
+        throw new globalThis.Error("value provided for field message.bufferedBytes of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.bufferedBytes);
+    }
+    for (const v of message.exhausted) {
+      writer.uint32(50).string(v!);
+    }
+    if (message.leases !== 0n) {
+      if (BigInt.asUintN(64, message.leases) !== message.leases) {
+        throw new globalThis.Error("value provided for field message.leases of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.leases);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UserResources {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUserResources();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.connections = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.watchers = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.waiters = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bufferedBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.exhausted.push(reader.string());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.leases = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UserResources>): UserResources {
+    return UserResources.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UserResources>): UserResources {
+    const message = createBaseUserResources();
+    message.user = object.user ?? "";
+    message.connections = (object.connections !== undefined && object.connections !== null)
+      ? BigInt(object.connections)
+      : 0n;
+    message.watchers = (object.watchers !== undefined && object.watchers !== null) ? BigInt(object.watchers) : 0n;
+    message.waiters = (object.waiters !== undefined && object.waiters !== null) ? BigInt(object.waiters) : 0n;
+    message.bufferedBytes = (object.bufferedBytes !== undefined && object.bufferedBytes !== null)
+      ? BigInt(object.bufferedBytes)
+      : 0n;
+    message.exhausted = object.exhausted?.map((e) => e) || [];
+    message.leases = (object.leases !== undefined && object.leases !== null) ? BigInt(object.leases) : 0n;
+    return message;
+  },
+};
+
 function createBaseTopClientsResponse(): TopClientsResponse {
-  return { header: undefined, clients: [], windowMs: 0n };
+  return { header: undefined, clients: [], windowMs: 0n, users: [] };
 }
 
 export const TopClientsResponse: MessageFns<TopClientsResponse> = {
@@ -1225,6 +1388,9 @@ export const TopClientsResponse: MessageFns<TopClientsResponse> = {
         throw new globalThis.Error("value provided for field message.windowMs of type uint64 too large");
       }
       writer.uint32(24).uint64(message.windowMs);
+    }
+    for (const v of message.users) {
+      UserResources.encode(v!, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -1266,6 +1432,14 @@ export const TopClientsResponse: MessageFns<TopClientsResponse> = {
             message.windowMs = reader.uint64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.users.push(UserResources.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1288,6 +1462,7 @@ export const TopClientsResponse: MessageFns<TopClientsResponse> = {
       : undefined;
     message.clients = object.clients?.map((e) => ClientTraffic.fromPartial(e)) || [];
     message.windowMs = (object.windowMs !== undefined && object.windowMs !== null) ? BigInt(object.windowMs) : 0n;
+    message.users = object.users?.map((e) => UserResources.fromPartial(e)) || [];
     return message;
   },
 };
@@ -1333,7 +1508,7 @@ export const QuotaDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Reports the recent traffic of this member's clients. Users other than root get only their own. */
+    /** Reports the recent traffic of this member's clients, and what its users hold. Users other than root get only their own. */
     topClients: {
       name: "TopClients",
       requestType: TopClientsRequest as typeof TopClientsRequest,
@@ -1360,7 +1535,7 @@ export interface QuotaServiceImplementation<CallContextExt = {}> {
     request: TopPrefixesRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<TopPrefixesResponse>>;
-  /** Reports the recent traffic of this member's clients. Users other than root get only their own. */
+  /** Reports the recent traffic of this member's clients, and what its users hold. Users other than root get only their own. */
   topClients(
     request: TopClientsRequest,
     context: CallContext & CallContextExt,
@@ -1382,7 +1557,7 @@ export interface QuotaClient<CallOptionsExt = {}> {
     request: DeepPartial<TopPrefixesRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<TopPrefixesResponse>;
-  /** Reports the recent traffic of this member's clients. Users other than root get only their own. */
+  /** Reports the recent traffic of this member's clients, and what its users hold. Users other than root get only their own. */
   topClients(
     request: DeepPartial<TopClientsRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -1,4 +1,4 @@
-// `top`: the largest prefixes and the busiest clients.
+// `top`: the largest prefixes, the busiest clients, and what each user holds.
 
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { bytesCodec } from "../../../sdk/index.ts";
@@ -166,6 +166,38 @@ function busiestClients(responses: readonly TopClientsResponse[], { limit, sort 
   return busiest;
 }
 
+interface UserResources {
+  readonly user: string;
+  readonly connections: number;
+  readonly watchers: number;
+  readonly waiters: number;
+  readonly leases: number;
+  readonly bufferedBytes: number;
+  /** The resources of which the user has exhausted its share on any member. */
+  readonly exhausted: readonly string[];
+}
+
+/** Sums each user's resources over all members. Users that have exhausted a share come first. */
+function largestUsers(responses: readonly TopClientsResponse[], { limit }: Query): UserResources[] {
+  const byUser = new Map<string, UserResources>();
+  for (const held of responses.flatMap(({ users }) => users)) {
+    const known = byUser.get(held.user);
+    byUser.set(held.user, {
+      user: held.user,
+      connections: (known?.connections ?? 0) + Number(held.connections),
+      watchers: (known?.watchers ?? 0) + Number(held.watchers),
+      waiters: (known?.waiters ?? 0) + Number(held.waiters),
+      // Every member has all leases.
+      leases: Math.max(known?.leases ?? 0, Number(held.leases)),
+      bufferedBytes: (known?.bufferedBytes ?? 0) + Number(held.bufferedBytes),
+      exhausted: [...new Set([...(known?.exhausted ?? []), ...held.exhausted])],
+    });
+  }
+  return [...byUser.values()]
+    .sort((a, b) => b.exhausted.length - a.exhausted.length || b.connections - a.connections)
+    .slice(0, limit);
+}
+
 function prefixTable({ total, prefixes }: Awaited<ReturnType<typeof largestPrefixes>>): string {
   const rows = prefixes.map(({ prefix, keys, bytes }) => [
     prefix || "(no prefix)",
@@ -188,6 +220,20 @@ function clientTable(clients: readonly ClientRates[]): string {
   ]);
   const headings = ["User", "Address", "Requests/s", "Writes/s", "Written/s", "Rate Limited/s"];
   return rows.length === 0 ? "No recent clients.\n" : `Busiest clients in the last minute:\n${table(headings, rows)}`;
+}
+
+function userTable(users: readonly UserResources[]): string {
+  const rows = users.map((held) => [
+    held.user || "(anonymous)",
+    held.connections,
+    held.watchers,
+    held.waiters,
+    held.leases,
+    size(held.bufferedBytes),
+    held.exhausted.join(", "),
+  ]);
+  const headings = ["User", "Connections", "Watchers", "Waiters", "Leases", "Buffered", "Exhausted Shares"];
+  return rows.length === 0 ? "" : `Resources by user:\n${table(headings, rows)}`;
 }
 
 function queryOf(context: CommandContext): Query {
@@ -219,9 +265,12 @@ async function run(context: CommandContext): Promise<void> {
         })
       : undefined;
   const clients = traffic && busiestClients(traffic.responses, query);
+  const users = traffic && largestUsers(traffic.responses, query);
   const usage = wantsPrefixes || !wantsClients ? await largestPrefixes(context, query) : undefined;
-  await print(context, { ...usage, clients, missingMembers: traffic?.missingMembers }, () =>
-    [usage && prefixTable(usage), clients && clientTable(clients)].filter(Boolean).join("\n"),
+  await print(context, { ...usage, clients, users, missingMembers: traffic?.missingMembers }, () =>
+    [usage && prefixTable(usage), clients && clientTable(clients), users && userTable(users)]
+      .filter(Boolean)
+      .join("\n"),
   );
   if (traffic !== undefined && traffic.missingMembers.length > 0) throw new SilentExit(1);
 }
@@ -230,17 +279,17 @@ export const commands: readonly Command[] = [
   {
     name: "top",
     usage: "[prefix]",
-    summary: "Shows the largest prefixes and the busiest clients",
+    summary: "Shows the largest prefixes, the busiest clients, and what users hold",
     isExperimental: true,
     details:
       "Groups the keys under the prefix by path segment, and sums the traffic of the last 30 to 60 seconds over all " +
       "members. On etcd it shows only prefixes, and downloads their keys. Exits with status 1 if a member is unreachable.",
     flags: [
       flag.integer("depth", "Number of path segments after the prefix by which to group keys", "1"),
-      flag.integer("limit", "Maximum number of prefixes and of clients", "10"),
+      flag.integer("limit", "Maximum number of prefixes, of clients and of users", "10"),
       flag.string("sort-by", "Order: bytes (size, bytes written) or count (keys, requests)", "bytes"),
       flag.boolean("prefixes", "Show only prefixes"),
-      flag.boolean("clients", "Show only clients"),
+      flag.boolean("clients", "Show only clients and users"),
     ],
     run,
   },

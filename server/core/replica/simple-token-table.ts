@@ -15,7 +15,7 @@ export interface SimpleToken {
   endsMs: number;
 }
 
-/** Maximum number of tokens. Beyond it, the oldest is evicted. */
+/** Maximum number of tokens. Beyond it, the oldest of the user that has the most is evicted. */
 const maxLogins = 100_000;
 const sweepMs = 10_000;
 
@@ -24,6 +24,8 @@ export class SimpleTokenTable {
   readonly #ttlMs: number;
   /** Keyed by the token's digest. */
   readonly #logins = new Map<ByteString, SimpleToken>();
+  /** The digests of each user's tokens, oldest first. */
+  readonly #digestsByUser = new Map<ByteString, Set<ByteString>>();
   #timer: Timer | undefined;
 
   /** @param ttlMs How long a token stays valid after its last use. */
@@ -36,11 +38,27 @@ export class SimpleTokenTable {
   onResult(result: CommandResult): void {
     if (result.kind !== "login") return;
     const { name, passwordHash, tokenDigest } = result.login;
-    // The map iterates in insertion order, so this evicts the oldest login.
-    if (this.#logins.size >= maxLogins) this.#logins.delete(this.#logins.keys().next().value!);
+    if (this.#logins.has(tokenDigest)) this.#delete(tokenDigest);
+    if (this.#logins.size >= maxLogins) this.#evict();
+    this.#digestsByUser.set(name, (this.#digestsByUser.get(name) ?? new Set()).add(tokenDigest));
     const endsMs = this.#clock.nowMs() + this.#ttlMs;
     this.#logins.set(tokenDigest, { name, passwordHash, index: result.index, endsMs });
     this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());
+  }
+
+  /** A user that logs in again and again must not invalidate the tokens of others. */
+  #evict(): void {
+    let most = new Set<ByteString>();
+    for (const digests of this.#digestsByUser.values()) if (digests.size > most.size) most = digests;
+    this.#delete(most.values().next().value!);
+  }
+
+  #delete(digest: ByteString): void {
+    const { name } = this.#logins.get(digest)!;
+    const digests = this.#digestsByUser.get(name)!;
+    this.#logins.delete(digest);
+    digests.delete(digest);
+    if (digests.size === 0) this.#digestsByUser.delete(name);
   }
 
   find(tokenDigest: ByteString): SimpleToken | undefined {
@@ -57,12 +75,13 @@ export class SimpleTokenTable {
 
   #sweep(): void {
     const nowMs = this.#clock.nowMs();
-    for (const [digest, { endsMs }] of this.#logins) if (endsMs <= nowMs) this.#logins.delete(digest);
+    for (const [digest, { endsMs }] of this.#logins) if (endsMs <= nowMs) this.#delete(digest);
     this.#timer = this.#logins.size === 0 ? undefined : this.#clock.setTimer(sweepMs, () => this.#sweep());
   }
 
   close(): void {
     this.#timer?.cancel();
     this.#logins.clear();
+    this.#digestsByUser.clear();
   }
 }

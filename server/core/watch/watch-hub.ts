@@ -3,6 +3,7 @@
 // never silently skipped.
 import { assert } from "../../lib/assert.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { Share, WaitableShare } from "../../lib/share.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
 import { ChunkedReplay, type WatcherGroup } from "./chunked-replay.ts";
@@ -119,8 +120,9 @@ export class WatchHub {
     return this.#displaced.watchers.size + this.#behind.watchers.size;
   }
 
-  openStream(onReadable: () => void): WatchStream {
-    const stream = new WatchStream(onReadable, (freed) => this.#unblock(freed), this.#limits, this.#queueMemory);
+  /** @param share The client's share of the memory for queued events. Default: it may take all. */
+  openStream(onReadable: () => void, share?: WaitableShare): WatchStream {
+    const stream = new WatchStream(onReadable, (freed) => this.#unblock(freed), this.#limits, this.#queueMemory, share);
     this.#streams.add(stream);
     return stream;
   }
@@ -131,9 +133,12 @@ export class WatchHub {
     stream.close();
   }
 
-  /** Creates a watcher, or queues a response that rejects the request. */
-  create(stream: WatchStream, request: WatchCreate): void {
-    const reason = this.#rejectionReason(stream, request);
+  /**
+   * Creates a watcher, or queues a response that rejects the request.
+   * @param share The caller's share of the memory for watchers. Default: it may take all.
+   */
+  create(stream: WatchStream, request: WatchCreate, share?: Share): void {
+    const reason = this.#rejectionReason(stream, request, share);
     if (reason !== undefined) {
       this.reject(stream, reason);
       return;
@@ -148,6 +153,8 @@ export class WatchHub {
     stream.watchers.set(watchId, watcher);
     this.#watcherCount++;
     this.#watcherBytes += sizeOfWatcher(request);
+    watcher.share = share;
+    share?.take(sizeOfWatcher(request));
     stream.push({ kind: "created", watchId, revision });
     if (isBehind) this.#addUnsynced(watcher);
     else this.#synced.add(watcher);
@@ -159,13 +166,14 @@ export class WatchHub {
     stream.push({ kind: "canceled", watchId: -1n, isCreation: true, revision, reason, compactRevision: 0 });
   }
 
-  #rejectionReason(stream: WatchStream, request: WatchCreate): string | undefined {
+  #rejectionReason(stream: WatchStream, request: WatchCreate, share: Share | undefined): string | undefined {
     if (isEmptyRange(request.range)) return emptyRangeReason;
     if (request.watchId !== 0n && stream.watchers.has(request.watchId)) return duplicateIdReason;
     if (request.startRevision < 0) return negativeRevisionReason;
     const bytes = sizeOfWatcher(request);
     // A client that has taken all the memory for watchers must not keep the others from creating a few.
     const isWithinGuarantee = stream.watchers.size < guaranteed.watchers && bytes <= guaranteed.bytesEach;
+    if (share?.admit(bytes, isWithinGuarantee) === false) return tooManyRequestsReason;
     const maxBytes = this.#limits.maxWatchersBytes * (isWithinGuarantee ? 2 : 1);
     return this.#watcherBytes + bytes > maxBytes ? tooManyRequestsReason : undefined;
   }
@@ -509,6 +517,7 @@ export class WatchHub {
     watcher.stream.forget(watcher);
     this.#watcherCount--;
     this.#watcherBytes -= sizeOfWatcher(watcher.options);
+    watcher.share?.release(sizeOfWatcher(watcher.options));
   }
 }
 

@@ -4,6 +4,7 @@
 // each watcher's next revision is kept meanwhile.
 import { assert } from "../../lib/assert.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { Share, WaitableShare } from "../../lib/share.ts";
 import type { KeyRange } from "../state/key-range.ts";
 import { type EncodedEvents, encodeFields, memoryOf, type WatchedBatch } from "./watched-batch.ts";
 
@@ -109,6 +110,8 @@ export class Watcher {
   hasSentEvents = false;
   /** The queued response that later events may still be appended to. */
   open: QueuedEvents | undefined = undefined;
+  /** The share of the user who created the watcher, to which its memory is charged. */
+  share: Share | undefined = undefined;
 
   constructor(id: bigint, options: WatcherOptions, stream: WatchStream, nextRevision: number, state: WatcherState) {
     this.id = id;
@@ -186,9 +189,13 @@ export class QueueMemory {
     return this.#bytes;
   }
 
-  hold(encoded: EncodedEvents): void {
+  hold(encoded: EncodedEvents, share: Share | undefined): void {
     const isFirst = encoded.holders++ === 0;
-    if (isFirst) this.#bytes += encoded.bytes;
+    if (isFirst) {
+      this.#bytes += encoded.bytes;
+      encoded.share = share;
+      share?.take(memoryOf(encoded));
+    }
     this.pool.reserve(holderBytes + (isFirst ? memoryOf(encoded) : 0));
   }
 
@@ -197,6 +204,7 @@ export class QueueMemory {
     if (isLast) this.#bytes -= encoded.bytes;
     const freedBytes = isLast ? memoryOf(encoded) + (encoded.fields?.copiedBytes ?? 0) : 0;
     if (isLast) encoded.fields = undefined;
+    if (isLast) encoded.share?.release(memoryOf(encoded));
     this.pool.release(holderBytes + freedBytes);
   }
 
@@ -218,12 +226,16 @@ type QueuedMessage = Exclude<WatchMessage, EventsMessage> | QueuedEvents;
 /** The queue's array is shrunk when it has more unused slots than this. */
 const queueSlotsKept = 1024;
 
+/** A stream may queue this much while its user's share is full, so that a client that keeps up still gets small events. */
+const guaranteedQueueBytes = 2048;
+
 export class WatchStream {
   readonly watchers = new Map<bigint, Watcher>();
   readonly #onReadable: () => void;
   readonly #onDrain: (stream: WatchStream) => void;
   readonly #limits: WatchLimits;
   readonly #memory: QueueMemory;
+  readonly #share: WaitableShare | undefined;
   /** Queued responses occupy the slots in [#head, #tail). */
   #queue: (QueuedMessage | undefined)[] = [];
   #head = 0;
@@ -238,6 +250,7 @@ export class WatchStream {
   #nextId = 0n;
   #isDrainAwaited = false;
   #isPoolAwaited = false;
+  #isShareAwaited = false;
   /** The most recently queued events. Cleared when any events leave the queue. */
   #lastQueued: EncodedEvents | undefined;
   /** The dequeued response that is still being sent; see {@link retain}. */
@@ -248,13 +261,16 @@ export class WatchStream {
    * @param onReadable Called when a response is added to a queue that is empty or has only confirmations.
    * @param onDrain Called when a full queue can take events again.
    * @param memory Shared by all streams.
+   * @param share The client's share of that memory. Default: it may take all.
    */
   constructor(
     onReadable: () => void,
     onDrain: (stream: WatchStream) => void,
     limits: WatchLimits,
     memory: QueueMemory,
+    share?: WaitableShare,
   ) {
+    this.#share = share;
     this.#onReadable = onReadable;
     this.#onDrain = onDrain;
     this.#limits = limits;
@@ -293,6 +309,7 @@ export class WatchStream {
   /** Whether the stream holds more than its reduced share of a pool that other streams wait for. */
   get holdsContendedMemory(): boolean {
     const heldBytes = this.#queuedBytes + (this.#retained?.bytes ?? 0);
+    if (heldBytes > guaranteedQueueBytes && this.#share?.isAwaited === true) return true;
     return heldBytes > this.#limits.maxReducedQueueBytes && this.#memory.pool.isAwaited;
   }
 
@@ -300,7 +317,7 @@ export class WatchStream {
   retain(message: EventsMessage): void {
     assert(message instanceof QueuedEvents && this.#retained === undefined, "watch stream retained two responses");
     this.#retained = message;
-    for (const part of message.parts) this.#memory.hold(part);
+    for (const part of message.parts) this.#memory.hold(part, this.#share);
   }
 
   /** Returns the retained events as fields of a WatchResponse, in memory that all streams share. */
@@ -351,11 +368,25 @@ export class WatchStream {
       // The events are already in this queue, so they need no extra memory unless they are copied into a coalesced
       // response.
       watcher.open = undefined;
-    } else if (!this.requestSpace() || !this.#requestMemory(encoded)) return "full";
+    } else if (!this.requestSpace() || !this.#requestShare(encoded) || !this.#requestMemory(encoded)) return "full";
     this.#join(watcher, encoded, headerRevision);
     this.#lastQueued = encoded;
     watcher.hasSentEvents = true;
     return "queued";
+  }
+
+  /** Events that no other stream holds wait while the client's share is full. Otherwise each of its streams could fill a queue. */
+  #requestShare({ bytes, holders }: EncodedEvents): boolean {
+    const share = this.#share;
+    if (share === undefined || holders > 0 || this.#queuedBytes + bytes <= guaranteedQueueBytes || !share.isFull)
+      return true;
+    if (this.#isShareAwaited) return false;
+    this.#isShareAwaited = true;
+    share.onPressureRelieved(() => {
+      this.#isShareAwaited = false;
+      this.#onDrain(this);
+    });
+    return false;
   }
 
   /** An empty queue accepts a revision of any size, so large ones must also wait while the shared pool is full. */
@@ -394,7 +425,7 @@ export class WatchStream {
 
   #join(watcher: Watcher, encoded: EncodedEvents, revision: number): void {
     this.#queuedBytes += encoded.bytes;
-    this.#memory.hold(encoded);
+    this.#memory.hold(encoded, this.#share);
     const { open } = watcher;
     // Do not coalesce across a progress notification, which would deliver later events before it.
     if (open !== undefined && open.bytes < this.#limits.maxJoinBytes && open.noticesBefore === this.#notices) {

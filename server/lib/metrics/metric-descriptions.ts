@@ -278,6 +278,16 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Total number of requests that this member rejected because of their user's rate limit.",
     labels: ["user"],
   },
+  quorate_user_share_saturation: {
+    kind: "gauge",
+    help: "Part of a user's share of a resource that is in use, if at least 0.5. It is 1 for a minute after a rejection. The user is empty for unauthenticated connections.",
+    labels: ["user", "resource"],
+  },
+  quorate_user_share_rejections_total: {
+    kind: "counter",
+    help: "Total number of requests and connections that this member rejected or closed because their user's share of a resource was exhausted.",
+    labels: ["user", "resource"],
+  },
   quorate_snapshot_send_failures_total: {
     kind: "counter",
     help: "Total number of snapshots that could not be sent to a peer.",

@@ -32,9 +32,14 @@ const heapGrowthDelayMs = 1000;
  * A large response that is discarded becomes garbage without any growth, and the next one would be built on top of it.
  * While buffers alone exceed `maxBytes`, growth of the part that the pools do not count triggers a collection too.
  * @param countedBytes Returns the memory that the pools count as in use.
+ * @param nativeGarbageBytes Returns the total of native memory, which V8 does not see, that has become garbage so far.
  * @returns A function that stops the checks.
  */
-export function limitGarbage(maxBytes: number, countedBytes: () => number): () => void {
+export function limitGarbage(
+  maxBytes: number,
+  countedBytes: () => number,
+  nativeGarbageBytes = (): number => 0,
+): () => void {
   const growth = systemClock.setTimer(heapGrowthDelayMs, () => setFlagsFromString(heapGrowthFlag));
   const limitYoungGeneration = createYoungGenerationLimit(maxBytes / 8);
   let collect: Collector | undefined;
@@ -48,6 +53,7 @@ export function limitGarbage(maxBytes: number, countedBytes: () => number): () =
     (heapBytes > lowest.heapBytes * (1 + allowance) ||
       bufferBytes > lowest.bufferBytes * (1 + allowance) ||
       (bufferBytes > maxBytes && uncountedBytes > lowest.uncountedBytes + maxBytes * allowance));
+  let collectedNativeBytes = 0;
   let lastChange = { bufferBytes: 0, atMs: 0 };
   const isUrgent = ({ bufferBytes }: Usage): boolean => {
     const nowMs = systemClock.nowMs();
@@ -66,13 +72,15 @@ export function limitGarbage(maxBytes: number, countedBytes: () => number): () =
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
       uncountedBytes: Math.min(lowest.uncountedBytes, used.uncountedBytes),
     };
-    if (!exceeds(used, 1 / 4)) return;
+    const hasNativeGarbage = nativeGarbageBytes() - collectedNativeBytes > maxBytes / 8;
+    if (!hasNativeGarbage && !exceeds(used, 1 / 4)) return;
     collect ??= exposeCollector();
     // V8 frees buffers in the background, and the next minor collection waits for that. A later measurement could
     // include new garbage, which would raise the threshold with every collection.
     collect({ type: "minor" });
     collect({ type: "minor" });
-    if (!exceeds(measure(), 1 / 5)) return;
+    if (!hasNativeGarbage && !exceeds(measure(), 1 / 5)) return;
+    collectedNativeBytes = nativeGarbageBytes();
     collect();
     collect({ type: "minor" });
     lowest = measure();

@@ -1,5 +1,6 @@
 // Authenticates and authorizes RPCs for the interceptor. While auth is disabled, this costs one boolean check.
 
+import { ServerError, Status } from "nice-grpc-common";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
@@ -48,6 +49,7 @@ export class Access {
    *
    * @throws AccessError if the token is invalid.
    * @throws StateError if the caller is anonymous or lacks permission.
+   * @throws ServerError if the caller has too many connections.
    */
   admit(rule: AccessRule, request: unknown, context: CallContext): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
@@ -55,8 +57,12 @@ export class Access {
     if (rule === "delegated") this.principalOf(context).catch(() => undefined);
     if (rule === "anyone" || rule === "delegated" || rule === "per-message") return this.#anonymous;
     const caller = this.callerOf(context);
-    if (caller instanceof Promise)
-      return caller.then((known) => this.retryIfDenied(() => authorize(known, rule, request)));
+    if (caller instanceof Promise) return caller.then((known) => this.#admitKnown(known, rule, request, context));
+    return this.#admitKnown(caller, rule, request, context);
+  }
+
+  #admitKnown(caller: Caller, rule: AccessRule, request: unknown, context: CallContext): Caller | Promise<Caller> {
+    checkConnection(context);
     return this.retryIfDenied(() => authorize(caller, rule, request));
   }
 
@@ -115,9 +121,16 @@ export class Access {
   }
 }
 
-function recordUser(context: Pick<CallContext, "user">, caller: Caller): Caller {
+function recordUser(context: Pick<CallContext, "connection" | "user">, caller: Caller): Caller {
   context.user = caller.principal;
+  if (caller.principal !== undefined) context.connection?.account?.identify(caller.principal);
   return caller;
+}
+
+/** @throws ServerError if the connection is one more than its user may have. */
+export function checkConnection({ connection }: Pick<CallContext, "connection">): void {
+  const rejection = connection?.account?.rejection;
+  if (rejection !== undefined) throw new ServerError(Status.RESOURCE_EXHAUSTED, rejection);
 }
 
 function authorize(caller: Caller, rule: AccessRule, request: unknown): Caller {

@@ -1,7 +1,7 @@
 // Tracks blocking Lock and Campaign calls. The transport lets unary calls finish during a graceful shutdown, but these
 // may block indefinitely, so they are cancelled first, while there is still time to delete their keys.
 
-import { ServerError } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
@@ -25,6 +25,7 @@ import { createTicket } from "../quota/request-kinds.ts";
 const nameCopies = 8;
 /** Smaller calls are not counted, because the limits for streams and watchers bound their memory. */
 const minCountedBytes = 1024;
+const tooManyWaitersText = "quorate: too many Lock and Campaign calls of this user are waiting on this member";
 
 export class WaitingCalls {
   readonly cleanup: WaiterCleanup;
@@ -52,7 +53,10 @@ export class WaitingCalls {
   async run<T>(context: CallContext, nameBytes: number, work: (caller: LocalCaller) => Promise<T>): Promise<T> {
     if (this.#isStopped) throw new ReplicaError("stopped");
     const caller = callerOf(context, "write");
+    const waiters = caller.connection.account?.shareOfCaller(context.user, "waiters");
+    if (waiters?.admit(1, false) === false) throw new ServerError(Status.RESOURCE_EXHAUSTED, tooManyWaitersText);
     const release = this.#reserve(caller.connection, context.requestBytes ?? 0, nameBytes);
+    waiters?.take(1);
     // Avoid AbortSignal.any with a member-wide signal, which would retain a reference for every call.
     const controller = new AbortController();
     const cancel = (): void => controller.abort(new AbortError());
@@ -66,6 +70,7 @@ export class WaitingCalls {
       throw this.#isStopped && !signal.aborted ? new ReplicaError("stopped") : error;
     } finally {
       release?.();
+      waiters?.release(1);
       this.#cancels.delete(cancel);
       if (this.#cancels.size === 0) this.#onEmpty?.();
       signal.removeEventListener("abort", cancel);
@@ -79,7 +84,9 @@ export class WaitingCalls {
     const bytes = Math.min(requestBytes + nameCopies * nameBytes, this.#pool.maxBytes);
     const budget =
       this.#connectionBudgets.get(connection) ??
-      new MemoryBudget(Number.POSITIVE_INFINITY, this.#pool, guaranteedConnectionBytes);
+      new MemoryBudget(Number.POSITIVE_INFINITY, this.#pool, guaranteedConnectionBytes).within(
+        connection.account?.shareOf("waiter_requests"),
+      );
     this.#connectionBudgets.set(connection, budget);
     if (!budget.tryReserve(bytes)) throw new ServerError(noReceiveMemory.code, noReceiveMemory.details);
     return () => budget.release(bytes);

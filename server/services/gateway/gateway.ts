@@ -50,7 +50,8 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       return failure(method === undefined ? notFound : wrongMethod);
     }
     const shape = methodShapes[method] as MethodShape;
-    const budget = new MemoryBudget(Number.POSITIVE_INFINITY, bodyPool, guaranteedConnectionBytes);
+    const share = request.connection.account?.shareOf("receive_buffers");
+    const budget = new MemoryBudget(Number.POSITIVE_INFINITY, bodyPool, guaranteedConnectionBytes).within(share);
     const caller = callers.callerOf(request);
     const body = new JsonRequest(callers.withGuardedBody(request, caller), {
       type: shape.request,

@@ -18,6 +18,7 @@ import { StateError } from "../../core/state/errors.ts";
 import { isEmptyRange, keyRangeOf, startOf } from "../../core/state/key-range.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { CallContext } from "../../transport/call-context.ts";
+import { checkConnection } from "../auth/access.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
@@ -60,6 +61,8 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
         await replica.readBarrier();
         const token = await authenticate(options, name, password, context);
         context.user = nameOfText(name);
+        context.connection.account?.identify(context.user);
+        checkConnection(context);
         return { header: header.fields(), token };
       },
       ({ name, password }) => checkLoginSize(name, password, auth.isEnabled),

@@ -173,6 +173,7 @@ const limitTexts = [
   "quorate: rate limit exceeded",
   "quorate: prefix quota exceeded",
   "quorate: lease limit exceeded",
+  "quorate: too many",
   noReceiveMemory.details,
 ];
 

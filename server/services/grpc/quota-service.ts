@@ -1,7 +1,7 @@
 // The Quota service (quoratepb): manages prefix quotas and rate limits, and reports usage for `quorate top`.
 
 import { ServerError, Status } from "nice-grpc-common";
-import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
+import { QuotaDefinition, type UserResources } from "../../../proto/gen/quoratepb/quota.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { UserPermissions } from "../../core/state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
@@ -13,12 +13,14 @@ import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";
+import type { UserReport } from "../quota/user-reports.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { expectResult } from "./kv-service.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
 export interface QuotaServiceOptions extends ServiceOptions {
   readonly quotaMonitor: QuotaMonitor;
+  readonly listUsers: () => readonly UserReport[];
   readonly clock: Clock;
 }
 
@@ -28,7 +30,7 @@ const path = (method: string): string => `/${QuotaDefinition.fullName}/${method}
 const topPageKeys = 1000;
 
 export function createQuotaService(options: QuotaServiceOptions): BoundService {
-  const { replica, header, interceptor, quotaMonitor, clock } = options;
+  const { replica, header, interceptor, quotaMonitor, listUsers, clock } = options;
   const { machine } = replica;
 
   /** Returns the caller's permissions, or undefined if it may see everything. */
@@ -107,9 +109,10 @@ export function createQuotaService(options: QuotaServiceOptions): BoundService {
     }),
     topClients: interceptor.unary(path("TopClients"), async (_request, _context, caller) => {
       const granted = restrictionsOf(caller);
+      const isVisible = ({ user }: { user: ByteString }): boolean => (granted?.user.name ?? user) === user;
       const records = quotaMonitor.clients
         .list()
-        .filter((record) => record.recent("requests") > 0 && (granted?.user.name ?? record.user) === record.user);
+        .filter((record) => record.recent("requests") > 0 && isVisible(record));
       return {
         header: header.fields(),
         clients: records.map((record) => ({
@@ -121,9 +124,22 @@ export function createQuotaService(options: QuotaServiceOptions): BoundService {
           rateLimited: BigInt(record.recent("rateLimited")),
         })),
         windowMs: BigInt(Math.ceil(quotaMonitor.clients.windowMs(clock.nowMs()))),
+        users: listUsers().filter(isVisible).map(toUserResources),
       };
     }),
   });
+}
+
+function toUserResources(report: UserReport): UserResources {
+  return {
+    user: textOfName(report.user),
+    connections: BigInt(report.connections),
+    watchers: BigInt(report.watchers),
+    waiters: BigInt(report.waiters),
+    leases: BigInt(report.leases),
+    bufferedBytes: BigInt(Math.round(report.bufferedBytes)),
+    exhausted: [...report.saturation].filter(([, value]) => value === 1).map(([resource]) => resource),
+  };
 }
 
 function warningAbout({ machine }: Replica, user: string): string {

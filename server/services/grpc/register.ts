@@ -12,6 +12,7 @@ import type { WaitingCalls } from "../concurrency/waiting-calls.ts";
 import { LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
+import type { UserReport } from "../quota/user-reports.ts";
 import { createAuthService } from "./auth-service.ts";
 import type { BoundService } from "./bound-service.ts";
 import { type CertificateServiceOptions, createCertificateService } from "./certificate-service.ts";
@@ -51,6 +52,8 @@ export interface ServicesOptions
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
   readonly quotaMonitor: QuotaMonitor;
+  /** Default: `top` shows no resources. */
+  readonly listUsers?: () => readonly UserReport[];
   readonly pki?: CertificateServiceOptions["pki"];
   /** The memory pool for large responses. Default: unlimited. */
   readonly responsePool?: MemoryBudget;
@@ -76,7 +79,7 @@ export const pipelinedPaths = [
 /** Returns the services for a GrpcServer and for local calls. */
 export function createServices(options: ServicesOptions): BoundService[] {
   const { config, replica, hub, snapshots, quotaMonitor, clock, random, logger, metrics } = options;
-  const { checkPeerUrls, pki, storeSizeBytes, hasDivergedPeer } = options;
+  const { checkPeerUrls, pki, storeSizeBytes, hasDivergedPeer, listUsers = () => [] } = options;
   const { electionTimeoutMs, maxTxnOps, initialClusterToken, maxLearners, apiVersion, quotaBytes } = config;
   const header = new Header({
     clusterId: options.clusterId,
@@ -149,7 +152,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
     createTokenService({ replica, header, interceptor, clock, tokenAuthority: pki?.tokenAuthority }),
     createCertificateService({ replica, header, interceptor, clock, logger, pki }),
     createHistoryService({ replica, header, interceptor }),
-    createQuotaService({ replica, header, interceptor, quotaMonitor, clock }),
+    createQuotaService({ replica, header, interceptor, quotaMonitor, listUsers, clock }),
     createLineageService({ replica, header, interceptor }),
   ];
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));

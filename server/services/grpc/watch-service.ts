@@ -63,7 +63,8 @@ function serveStream(
 ): AsyncIterable<EncodedMessage> {
   const { hub } = options;
   const { signal } = context;
-  const stream = hub.openStream(() => responseStream.wake());
+  const account = context.connection?.account;
+  const stream = hub.openStream(() => responseStream.wake(), account?.shareOf("watch_events"));
   const progressIntervalMs = options.progressIntervalMs * (1 + options.random.next() / 10);
   let progress: Timer | undefined;
   const authorizer = new WatchAuthorizer(options, stream, context);
@@ -76,7 +77,7 @@ function serveStream(
       hub.reject(stream, isProbe(create) && create.wantsProgress ? denial + describeWatchersBehind(stream) : denial);
       return;
     }
-    hub.create(stream, create);
+    hub.create(stream, create, account?.shareOfCaller(context.user, "watchers"));
     if (create.wantsProgress) progress ??= repeat(options.clock, progressIntervalMs, () => hub.notifyProgress(stream));
   };
   const sender = new WatchSender(sending, stream, authorizer, context, () => responseStream.wake());

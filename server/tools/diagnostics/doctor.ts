@@ -21,6 +21,7 @@ import {
   checkSpace,
   checkStorageHealth,
 } from "./doctor/storage.ts";
+import { checkUserShares } from "./doctor/user-shares.ts";
 import { checkWorkloads } from "./doctor/workloads.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";
@@ -40,6 +41,7 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkCorruption,
   checkSpace,
   checkPrefixQuotas,
+  checkUserShares,
   checkBackups,
   checkBackupLocation,
   checkRecoveryKey,
@@ -51,13 +53,15 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkCaRotation,
 ];
 
-/** Findings that a member's start or stop also causes briefly. They are reported only if a second sample agrees. */
+/** Findings that a member's start or stop, or one large read, also causes briefly. They are reported only if a second sample agrees. */
 const transientCodes: readonly Finding["code"][] = [
   "peer.partitioned",
   "peer.oneWay",
   "member.hidden",
   "member.moved",
   "quorum.moved",
+  "user.exhausted",
+  "user.low",
 ];
 /** Longer than the maximum backoff of a peer connection. */
 const confirmAfterMs = 1500;

@@ -68,6 +68,15 @@ export interface MemberMetrics {
   readonly prefixQuotas: readonly PrefixQuotaMetrics[];
   /** The prefixes whose quota has made this member reject a write. */
   readonly rejectedPrefixes: readonly string[];
+  readonly userShares: readonly UserShareMetrics[];
+}
+
+export interface UserShareMetrics {
+  /** Empty for unauthenticated connections. */
+  readonly user: string;
+  readonly resource: string;
+  /** The part of the share that is in use. 1 if it has recently caused a rejection. */
+  readonly saturation: number;
 }
 
 /** A limit of 0 means none. */
@@ -169,6 +178,11 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles } : undefined,
     prefixQuotas: prefixQuotasOf(samples),
     rejectedPrefixes: [...byPrefix(samples, "rejections_total").keys()],
+    userShares: (samples.get("quorate_user_share_saturation") ?? []).map(({ labels, value }) => ({
+      user: labelOf(labels, "user") ?? "",
+      resource: labelOf(labels, "resource") ?? "",
+      saturation: value,
+    })),
   };
 }
 

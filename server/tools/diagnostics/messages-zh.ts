@@ -193,6 +193,12 @@ export const messagesZh = {
     "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}。如果它已挂起，请重启该进程并设置 runTimeout。",
   "schedule.late": "定时任务 {name} 的下一次运行应在 {lateSeconds}前开始，但尚未开始。请检查其 leader 的日志和时钟。",
   "schedule.timedOut": "定时任务 {name} 上一次结束的运行超过了 runTimeout。",
+  "user.exhausted":
+    "用户 {user} 已用尽其在 {members} 上的 {resources} 份额，无法再获得更多。此命令会显示它占用的资源。请停止它的客户端，用 'quorate app delete' 或 'quorate user delete' 删除它，或调大 --memory-budget-bytes。",
+  "user.low":
+    "用户 {user} 即将用尽其在 {members} 上的 {resources} 份额。此命令会显示它占用的资源。如果它需要更多，请调大 --memory-budget-bytes。",
+  "user.unauthenticated":
+    "没有有效用户的连接已达到其在 {members} 上的 {resources} 份额，旧连接会被关闭以接纳新连接。日志行 'closed an unauthenticated connection' 给出了它们的地址。",
   "quota.keys": "前缀 {prefix} 已有 {keys} 个键，配额为 {maxKeys} 个。请删除键，或用此命令将配额加倍。",
   "quota.bytes": "前缀 {prefix} 已使用 {usedBytes}，配额为 {maxBytes}。请删除键，或用此命令将配额加倍。",
   "backup.failing":

@@ -214,6 +214,12 @@ export const texts = {
   "schedule.late":
     "The next slot of schedule {name} was due {lateSeconds} ago and has not started. Check the log and the clock of its leader.",
   "schedule.timedOut": "The last finished run of schedule {name} exceeded its runTimeout.",
+  "user.exhausted":
+    "The user {user} has exhausted its share of {resources} on {members}, so it is denied more. This command shows what it holds. Stop its clients, delete it with 'quorate app delete' or 'quorate user delete', or raise --memory-budget-bytes.",
+  "user.low":
+    "The user {user} holds almost its whole share of {resources} on {members}. This command shows what it holds. If it needs more, raise --memory-budget-bytes.",
+  "user.unauthenticated":
+    "Connections without a valid user have reached their share of {resources} on {members}, so old ones are closed for new ones. The log line 'closed an unauthenticated connection' gives their address.",
   "quota.keys":
     "The prefix {prefix} has {keys} of the {maxKeys} keys that its quota allows. Delete keys, or double the quota with this command.",
   "quota.bytes":

@@ -52,7 +52,8 @@ export class PipelineStream extends GrpcCall implements MessageSink {
     super(environment, stream, method, head);
     this.#environment = environment;
     // Not the connection's budget: its large uploads could exhaust that, and all pipelined calls would fail.
-    const budget = new MemoryBudget(maxMessageBytes, receivePool, maxMessageBytes);
+    const share = environment.connection.account?.shareOf("receive_buffers");
+    const budget = new MemoryBudget(maxMessageBytes, receivePool, maxMessageBytes).within(share);
     this.#assembler = new MessageAssembler(budget, maxMessageBytes);
   }
 

@@ -51,7 +51,8 @@ export class HttpError extends Error {
  */
 export async function readBody(request: HttpRequest, maxBytes: number, pool?: MemoryBudget): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
-  const budget = new MemoryBudget(maxBytes, pool, guaranteedConnectionBytes);
+  const share = request.connection.account?.shareOf("receive_buffers");
+  const budget = new MemoryBudget(maxBytes, pool, guaranteedConnectionBytes).within(share);
   try {
     for await (const chunk of request.body) {
       if (budget.usedBytes + chunk.length > maxBytes) throw tooLarge(maxBytes);

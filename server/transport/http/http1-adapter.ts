@@ -7,7 +7,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { nextTurn, sleep } from "../../lib/sleep.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
-import type { TransportLimits } from "../limits.ts";
+import { streamOverheadBytes, type TransportLimits } from "../limits.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond } from "./http-handler.ts";
 
 export interface Http1AdapterOptions {
@@ -113,6 +113,7 @@ export class Http1Adapter {
     const connection = this.#connections.get(socket)!;
     // A pipelined request must not run if it cannot get a response.
     if (connection.isLingering) return;
+    if (!chargeExchange(connection, message, response)) return;
     const exchange: Exchange = {
       message,
       response,
@@ -215,6 +216,24 @@ export class Http1Adapter {
       }
     }
   }
+}
+
+/** Charges a request to its user like an HTTP/2 stream, or rejects it and returns false. */
+function chargeExchange(connection: Connection, message: IncomingMessage, response: ServerResponse): boolean {
+  const share = connection.info.account?.shareOf("streams");
+  if (share === undefined) return true;
+  const bytes = message.rawHeaders.reduce((sum, text) => sum + text.length, streamOverheadBytes);
+  const isPipelined = connection.exchanges.size > 0;
+  if (share.admit(bytes, !isPipelined)) {
+    share.take(bytes);
+    response.once("close", () => share.release(bytes));
+    return true;
+  }
+  connection.isLingering = true;
+  // The response to a pipelined request would wait behind others that may never end, while more requests arrive.
+  if (isPipelined) message.socket.destroy();
+  else response.writeHead(429, { connection: "close" }).end("too many requests in flight\n");
+  return false;
 }
 
 /** Resolves on "drain" or "close". Removes both listeners, since a long-lived stream calls this many times. */

@@ -1,58 +1,67 @@
 // Limits concurrent TLS handshakes, in total and per remote address, so that half-open connections cannot exhaust
-// memory or file descriptors.
-
+// memory or file descriptors. At a limit an old handshake gives way, so that they cannot lock other clients out either.
 import type { Socket } from "node:net";
 import { unmapped } from "../../lib/system/system-dual-stack.ts";
+import type { EvictableConnections } from "../connection-account.ts";
+import { EvictionQueue } from "../eviction-queue.ts";
 
-export class HandshakeLimiter {
+export class HandshakeLimiter implements EvictableConnections {
   readonly #maxTotal: number;
   readonly #maxPerAddress: number;
-  #total = 0;
-  readonly #byAddress = new Map<string, Set<Socket>>();
+  readonly #onEvicted: (socket: Socket) => void;
+  readonly #tcp = new EvictionQueue<Socket>();
+  /** Handshakes on Unix sockets cannot be told apart when they complete, so they are only counted, and never evicted. */
+  readonly #unix = new Set<Socket>();
 
-  constructor(maxTotal: number, maxPerAddress: number) {
+  /** @param onEvicted Must close the socket. */
+  constructor(maxTotal: number, maxPerAddress: number, onEvicted: (socket: Socket) => void) {
     this.#maxTotal = maxTotal;
     this.#maxPerAddress = maxPerAddress;
+    this.#onEvicted = onEvicted;
   }
 
   /** Number of handshakes in progress. */
-  get total(): number {
-    return this.#total;
+  get size(): number {
+    return this.#tcp.size + this.#unix.size;
   }
 
-  /** Tracks a connection until its handshake completes or it closes. Returns false if a limit is reached. */
+  /** Tracks a connection until its handshake completes or it closes. Returns false if there is no room for it. */
   enter(socket: Socket): boolean {
-    const address = unmapped(socket.remoteAddress ?? "");
-    const ofAddress = this.#byAddress.get(address) ?? new Set();
-    if (this.#total >= this.#maxTotal || ofAddress.size >= this.#maxPerAddress) return false;
-    this.#byAddress.set(address, ofAddress.add(socket));
-    this.#total += 1;
+    const address = socket.remoteAddress && unmapped(socket.remoteAddress);
+    if (address === undefined && this.#unix.size >= this.#maxPerAddress) return false;
+    if (address !== undefined && this.#tcp.of(address).size >= this.#maxPerAddress) this.evict(address);
+    if (this.size >= this.#maxTotal && !this.evict()) return false;
+    if (address === undefined) this.#unix.add(socket);
+    else this.#tcp.add(address, socket);
     socket.once("close", () => this.#leave(address, socket));
     return true;
   }
 
+  /** Closes the oldest handshake of `address`, by default of the address that has the most. */
+  evict(address?: string): boolean {
+    const socket = this.#tcp.shift(address);
+    if (socket !== undefined) this.#onEvicted(socket);
+    return socket !== undefined;
+  }
+
   /** Stops tracking the connection from this address and port. */
-  leave(remoteAddress: string | undefined, remotePort: number | undefined): void {
-    const address = unmapped(remoteAddress ?? "");
-    for (const socket of this.#byAddress.get(address) ?? []) {
-      // Unix sockets have no port, so the first one matches. Only the count matters.
-      if (socket.remotePort !== remotePort) continue;
+  leave(remoteAddress: string | undefined, port: number | undefined): void {
+    const address = remoteAddress && unmapped(remoteAddress);
+    for (const socket of address === undefined ? this.#unix : this.#tcp.of(address)) {
+      // Unix sockets have no port, so the first one matches.
+      if (socket.remotePort !== port) continue;
       this.#leave(address, socket);
       return;
     }
   }
 
-  /** Closes connections with a handshake in progress, except Unix sockets, which cannot be told apart. */
+  /** Closes connections with a handshake in progress, except Unix sockets. */
   closeAll(): void {
-    for (const sockets of [...this.#byAddress.values()]) {
-      for (const socket of [...sockets]) if (socket.remotePort !== undefined) socket.destroy();
-    }
+    for (const socket of [...this.#tcp]) socket.destroy();
   }
 
-  #leave(address: string, socket: Socket): void {
-    const ofAddress = this.#byAddress.get(address);
-    if (ofAddress?.delete(socket) !== true) return;
-    this.#total -= 1;
-    if (ofAddress.size === 0) this.#byAddress.delete(address);
+  #leave(address: string | undefined, socket: Socket): void {
+    if (address === undefined) this.#unix.delete(socket);
+    else this.#tcp.delete(address, socket);
   }
 }

@@ -42,6 +42,8 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_audit_events_total: "server/services/audit.test.ts",
   quorate_audit_events_dropped_total: "server/services/audit.test.ts",
   quorate_rate_limit_rejections_total: "server/services/quotas.test.ts",
+  quorate_user_share_saturation: "server/services/user-shares.test.ts",
+  quorate_user_share_rejections_total: "server/services/user-shares.test.ts",
   quorate_backup_age_seconds: "server/backup/scheduled.test.ts",
   quorate_backup_interval_seconds: "server/backup/scheduled.test.ts",
   quorate_backup_consecutive_failures: "robustness/doctor/storage-scenarios.ts",

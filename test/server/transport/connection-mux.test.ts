@@ -241,11 +241,19 @@ test("connections above the limit are closed until others end", async () => {
   const { url, port } = await open.listen("http://127.0.0.1:0");
   const clients = await Promise.all([1, 2, 3].map(() => BareSocket.connect(port!)));
   while (open.mux.connectionCount < 3) await new Promise(setImmediate);
-  const fourth = await BareSocket.connect(port!);
-  await open.logger.until(({ fields }) => fields["reason"] === "too many connections");
-  await fourth.closed();
-  assert.deepEqual(open.rejections, ["limit"]);
-  for (const client of clients) client.destroy();
+  // Connections that have sent nothing give way to new ones.
+  const served: BareSocket[] = [];
+  while (served.length < 3) {
+    served.push(await BareSocket.connect(port!));
+    served.at(-1)!.write(Buffer.from("GET /wait HTTP/1.1\r\nhost: a\r\n\r\n"));
+  }
+  await Promise.all(clients.map((client) => client.closed()));
+  await waitFor("the requests are served", () => open.journal.events.length === 3);
+  const rejected = await BareSocket.connect(port!);
+  await rejected.closed();
+  assert.equal(open.logger.lines.at(-1)?.fields["reason"], "too many connections");
+  assert.equal(open.rejections.filter((kind) => kind === "limit").length, 4);
+  for (const client of served) client.destroy();
   while (open.mux.connectionCount > 0) await new Promise(setImmediate);
   assert.equal((await http1(`${url}/page`)).status, 200);
 });

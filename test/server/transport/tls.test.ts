@@ -370,6 +370,8 @@ test("tls: pending handshakes are limited and time out, while normal clients sti
   );
   await open.logger.until(({ fields }) => fields["reason"] === "too many pending TLS handshakes");
   assert(open.mux.handshakeCount <= limits.maxHandshakesPerAddress);
+  // The oldest handshake gives way, even to a client with the attacker's address.
+  (await handshake({ port: port!, host: "127.0.0.1", ca: authority.certPem })).destroy();
   // Another address is still below its limit.
   const elsewhere = connect({ port: port!, host: "127.0.0.1", localAddress: "127.0.0.2" });
   const other = await handshake({ socket: elsewhere, ca: authority.certPem });

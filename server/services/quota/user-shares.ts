@@ -1,0 +1,344 @@
+// Divides a member's connections and memory among its users, so that none can take all of any resource.
+//
+// Every connection has an account, which charges what the connection holds to its owner:
+// - A user, once a certificate or a token has identified it. A user may hold a quarter of each resource, and is rejected
+//   beyond that. Users with the root role have no limit.
+// - Nobody, until then. These connections share a sixteenth of each resource. A new one may be root's, so it is never
+//   rejected: an old one is closed instead.
+// - Everybody, while auth is disabled. There is no limit.
+
+import type { AuthStore } from "../../core/state/auth/auth-store.ts";
+import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import type { Metrics } from "../../lib/metrics/metrics.ts";
+import type { Share, WaitableShare } from "../../lib/share.ts";
+import { repeat } from "../../lib/sleep.ts";
+import type {
+  AccountedConnection,
+  ConnectionAccount,
+  ConnectionAccounts,
+  EvictableConnections,
+  SharedResource,
+} from "../../transport/connection-account.ts";
+import { EvictionQueue } from "../../transport/eviction-queue.ts";
+import { type ShareLimits, type UsageShare, UserUsage } from "./user-usage.ts";
+
+export interface UserSharesOptions {
+  readonly auth: Pick<AuthStore, "isEnabled" | "revision" | "permissionsOf">;
+  readonly limits: ShareLimits;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+}
+
+const fractions = {
+  user: 1 / 4,
+  unauthenticated: 1 / 16,
+  /** Users without the root role are rejected when all users hold this part of the connections. The rest is for root. */
+  allUsers: 15 / 16,
+} as const;
+
+const tickMs = 1000;
+/** How long a rejected connection, or one of a deleted user, stays open so that its client learns the reason. */
+const closeDelayMs = 2000;
+/** A share counts as exhausted for this long after a rejection. */
+const exhaustedMs = 60_000;
+
+export class UserShares implements ConnectionAccounts {
+  readonly unauthenticated: EvictableConnections;
+  readonly #options: UserSharesOptions;
+  readonly #everybody: UserUsage;
+  readonly #nobody: UserUsage;
+  readonly #users = new Map<string, UserUsage>();
+  readonly #accounts = new Set<Account>();
+  /** The open accounts that nobody owns. */
+  readonly #evictable = new EvictionQueue<Account>();
+  /** The accounts to close, with the time at which to do so. */
+  readonly #closing = new Map<Account, number>();
+  readonly #timer: Timer;
+  #seenAuthState = "";
+
+  constructor(options: UserSharesOptions) {
+    this.#options = { ...options, logger: options.logger.child("services/quota") };
+    this.#everybody = this.#createUsage("", undefined);
+    this.#nobody = this.#createUsage("", fractions.unauthenticated);
+    const evictable = this.#evictable;
+    this.unauthenticated = {
+      get size() {
+        return evictable.size;
+      },
+      evict: () => this.#evict(evictable.shift(), "connections"),
+    };
+    this.#timer = repeat(options.clock, tickMs, () => this.#tick());
+  }
+
+  open(connection: AccountedConnection): Account {
+    const account = new Account(connection, this, this.#everybody);
+    account.shareOf("connections").take(1);
+    this.#accounts.add(account);
+    this.#assign(account);
+    if (account.owner === this.#nobody && !this.#nobody.shares.connections.fits(0, false)) this.unauthenticated.evict();
+    return account;
+  }
+
+  /** Gives an account that has no user to the user of its certificate, or else to its latest caller, if they exist. */
+  #assign(account: Account): void {
+    const { isEnabled } = this.#options.auth;
+    this.#move(account, isEnabled ? this.#nobody : this.#everybody);
+    const { commonName } = account.connection;
+    if (isEnabled && commonName) this.identify(account, nameOfText(commonName));
+    if (account.latestCaller !== undefined) account.identify(account.latestCaller);
+  }
+
+  /** See {@link ConnectionAccount.identify}. A name that is not a user's, such as a deleted user's, identifies nobody. */
+  identify(account: Account, name: string): void {
+    const user = this.#accounts.has(account) ? this.usageOf(name) : undefined;
+    if (user === undefined) return;
+    const { connections } = user.shares;
+    const ownedCount = this.#accounts.size - this.#evictable.size;
+    const isReserved = ownedCount >= this.#options.limits.connections(fractions.allUsers);
+    if (user.fraction === undefined || (!isReserved && connections.fits(1, false))) {
+      account.rejection = undefined;
+      this.#closing.delete(account);
+      this.#move(account, user);
+      return;
+    }
+    if (account.rejection !== undefined) return;
+    const cause = connections.fits(1, false)
+      ? "the member's remaining connections are reserved for root"
+      : `user ${JSON.stringify(textOfName(name))} is limited to ${connections.limit} connections per member`;
+    account.rejection = `quorate: too many connections: ${cause}`;
+    this.#onRejected(user, "connections");
+    this.#closeSoon(account);
+  }
+
+  /** Returns undefined if auth is disabled or there is no such user. */
+  usageOf(name: string): UserUsage | undefined {
+    const { auth } = this.#options;
+    const permissions = auth.isEnabled ? auth.permissionsOf(name) : undefined;
+    if (permissions === undefined) return undefined;
+    const usage = this.#users.get(name) ?? this.#createUsage(name, undefined);
+    usage.fraction = permissions.isRoot ? undefined : fractions.user;
+    this.#users.set(name, usage);
+    return usage;
+  }
+
+  /** Decides whether a connection may take more of a resource, and makes room for one that has no user yet. */
+  admit(account: Account, resource: SharedResource, amount: number, isSmall: boolean): boolean {
+    const share = account.owner.shares[resource];
+    if (account.owner !== this.#nobody) return share.admit(amount, isSmall);
+    if (share.fits(amount, false)) return true;
+    let largest: Account | undefined;
+    let largestAmount = isSmall ? 0 : account.usedOf(resource) + amount;
+    for (const other of this.#evictable) {
+      if (other === account || other.usedOf(resource) <= largestAmount) continue;
+      largest = other;
+      largestAmount = other.usedOf(resource);
+    }
+    return this.#evict(largest, resource) || share.admit(amount, isSmall);
+  }
+
+  onClosed(account: Account): void {
+    if (!this.#accounts.delete(account)) return;
+    this.#evictable.delete(account.connection.address, account);
+    this.#closing.delete(account);
+    account.shareOf("connections").release(1);
+  }
+
+  /** Returns the users that hold anything or were recently rejected. Connections without a user have an empty name. */
+  list(): UserUsage[] {
+    return [this.#everybody, this.#nobody, ...this.#users.values()].filter((usage) => this.#isActive(usage));
+  }
+
+  /** Returns the part of a share that is in use, or 1 if its limit has recently caused a rejection. */
+  saturationOf({ used, limit, rejectedAtMs }: UsageShare): number {
+    return this.#options.clock.nowMs() - rejectedAtMs < exhaustedMs ? 1 : Math.min(1, used / limit);
+  }
+
+  close(): void {
+    this.#timer.cancel();
+  }
+
+  #createUsage(name: string, fraction: number | undefined): UserUsage {
+    return new UserUsage(name, fraction, this.#options.limits, (user, resource) => this.#onRejected(user, resource));
+  }
+
+  #isActive(usage: UserUsage): boolean {
+    return usage.entries().some(([, share]) => share.used > 0 || this.saturationOf(share) > 0);
+  }
+
+  #move(account: Account, owner: UserUsage): void {
+    account.moveTo(owner);
+    if (owner === this.#nobody) this.#evictable.add(account.connection.address, account);
+    else this.#evictable.delete(account.connection.address, account);
+  }
+
+  #closeSoon(account: Account): void {
+    if (!this.#closing.has(account)) this.#closing.set(account, this.#options.clock.nowMs() + closeDelayMs);
+  }
+
+  #evict(account: Account | undefined, resource: SharedResource): boolean {
+    if (account === undefined) return false;
+    this.onClosed(account);
+    // The connection releases its memory later. Until then, that must not cause further evictions.
+    account.moveTo(this.#everybody);
+    account.connection.destroy();
+    // The rejection of its user has already been reported.
+    if (account.rejection !== undefined) return true;
+    const { address, commonName } = account.connection;
+    this.#count(this.#nobody, resource);
+    this.#options.logger.log("warn", "closed an unauthenticated connection to make room for another", {
+      address,
+      "common-name": commonName,
+      reason: `too many ${resource} without a user`,
+    });
+    return true;
+  }
+
+  #onRejected(user: UserUsage, resource: SharedResource): void {
+    const { used, limit } = user.shares[resource];
+    const name = textOfName(user.name);
+    const holder = name === "" ? "unauthenticated connections" : `user ${JSON.stringify(name)}`;
+    this.#count(user, resource);
+    // The logger samples by `reason`, so one user's rejections do not hide another's.
+    const fields = { user: name, resource, used, limit, reason: `${resource} of ${holder}` };
+    this.#options.logger.log("warn", "rejected a request: user share exhausted", fields);
+  }
+
+  #count(user: UserUsage, resource: SharedResource): void {
+    const { clock, metrics } = this.#options;
+    user.shares[resource].rejectedAtMs = clock.nowMs();
+    metrics.counter("quorate_user_share_rejections_total", { user: textOfName(user.name), resource }).add(1);
+  }
+
+  #tick(): void {
+    const { auth, clock } = this.#options;
+    const authState = `${auth.isEnabled} ${auth.revision}`;
+    if (authState !== this.#seenAuthState) this.#onAuthChange();
+    this.#seenAuthState = authState;
+    const nowMs = clock.nowMs();
+    for (const [account, dueMs] of this.#closing) {
+      if (dueMs > nowMs) continue;
+      this.#closing.delete(account);
+      account.connection.drain();
+    }
+    for (const [name, usage] of this.#users) if (!this.#isActive(usage)) this.#users.delete(name);
+  }
+
+  #onAuthChange(): void {
+    const { auth, logger } = this.#options;
+    if (!auth.isEnabled) this.#closing.clear();
+    for (const usage of this.#users.values()) {
+      if (this.usageOf(usage.name) !== undefined) continue;
+      const connections = usage.shares.connections.used;
+      if (auth.isEnabled && connections > 0)
+        logger.log("info", "closing the connections of a deleted user", { user: textOfName(usage.name), connections });
+      // Doctor must no longer report the user.
+      usage.fraction = undefined;
+      for (const [, share] of usage.entries()) share.rejectedAtMs = Number.NEGATIVE_INFINITY;
+    }
+    for (const account of this.#accounts) {
+      const { name } = account.owner;
+      if (name !== "" && this.usageOf(name) !== undefined) continue;
+      if (name !== "" && auth.isEnabled) this.#closeSoon(account);
+      if (!auth.isEnabled) account.rejection = undefined;
+      this.#assign(account);
+    }
+  }
+}
+
+class Account implements ConnectionAccount {
+  readonly connection: AccountedConnection;
+  readonly users: UserShares;
+  owner: UserUsage;
+  rejection: string | undefined = undefined;
+  /** Takes over the connection of a proxy when its owner is deleted. */
+  latestCaller: string | undefined = undefined;
+  readonly #shares: { [Resource in SharedResource]?: ConnectionShare } = {};
+
+  constructor(connection: AccountedConnection, users: UserShares, owner: UserUsage) {
+    this.connection = connection;
+    this.users = users;
+    this.owner = owner;
+  }
+
+  shareOf(resource: SharedResource): ConnectionShare {
+    return (this.#shares[resource] ??= new ConnectionShare(this, resource));
+  }
+
+  shareOfCaller(user: string | undefined, resource: SharedResource): Share {
+    const usage = user === undefined ? undefined : this.users.usageOf(user);
+    return (usage ?? this.owner).shares[resource];
+  }
+
+  identify(user: string): void {
+    this.latestCaller = user;
+    if (this.owner.name === "") this.users.identify(this, user);
+  }
+
+  onClosed(): void {
+    this.users.onClosed(this);
+  }
+
+  usedOf(resource: SharedResource): number {
+    return this.#shares[resource]?.used ?? 0;
+  }
+
+  moveTo(owner: UserUsage): void {
+    if (owner === this.owner) return;
+    this.owner = owner;
+    for (const share of Object.values(this.#shares)) share.onOwnerChanged();
+  }
+}
+
+/** What one connection holds of its owner's share. */
+class ConnectionShare implements WaitableShare {
+  used = 0;
+  readonly #account: Account;
+  readonly #resource: SharedResource;
+  #owners: UsageShare;
+
+  constructor(account: Account, resource: SharedResource) {
+    this.#account = account;
+    this.#resource = resource;
+    this.#owners = account.owner.shares[resource];
+  }
+
+  get isFull(): boolean {
+    return this.#owners.isFull;
+  }
+
+  get isUnderPressure(): boolean {
+    return this.#owners.isUnderPressure;
+  }
+
+  get isAwaited(): boolean {
+    return this.#owners.isAwaited;
+  }
+
+  admit(amount: number, isSmall: boolean): boolean {
+    return this.#account.users.admit(this.#account, this.#resource, amount, isSmall);
+  }
+
+  take(amount: number): void {
+    this.used += amount;
+    this.#owners.take(amount);
+  }
+
+  release(amount: number): void {
+    this.used -= amount;
+    this.#owners.release(amount);
+  }
+
+  onPressureRelieved(callback: () => void): void {
+    this.#owners.onPressureRelieved(callback);
+  }
+
+  onOwnerChanged(): void {
+    const previous = this.#owners;
+    this.#owners = this.#account.owner.shares[this.#resource];
+    this.#owners.take(this.used);
+    previous.release(this.used);
+  }
+}

@@ -1,0 +1,99 @@
+// What one user holds of each shared resource of a member, and how much it may hold.
+import type { WaitableShare } from "../../lib/share.ts";
+import type { SharedResource } from "../../transport/connection-account.ts";
+
+/** Returns a limit for each resource. Limits of memory shrink while other kinds of load use the member's budget. */
+export type ShareLimits = { readonly [Resource in SharedResource]: (fraction: number) => number };
+
+/** Small connections and streams may take a share to this multiple of its limit. */
+const smallAllowance = 1.25;
+
+export class UsageShare implements WaitableShare {
+  used = 0;
+  /** The number of reservations. It counts objects, such as watchers, if each is taken and released as a whole. */
+  count = 0;
+  /** When the limit last caused a rejection, on the monotonic clock. */
+  rejectedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #limit: () => number;
+  readonly #onRejected: () => void;
+  #listeners: (() => void)[] = [];
+
+  constructor(limit: () => number, onRejected: () => void) {
+    this.#limit = limit;
+    this.#onRejected = onRejected;
+  }
+
+  /** Infinity for a trusted user. */
+  get limit(): number {
+    return this.#limit();
+  }
+
+  get isFull(): boolean {
+    return this.used > 0 && this.used >= this.limit;
+  }
+
+  get isUnderPressure(): boolean {
+    return this.used > 0 && this.used * 2 >= this.limit;
+  }
+
+  get isAwaited(): boolean {
+    return this.#listeners.length > 0;
+  }
+
+  /** Like `admit`, but reports nothing. An empty share admits any amount, or no retry could ever succeed. */
+  fits(amount: number, isSmall: boolean): boolean {
+    return this.used === 0 || this.used + amount <= this.limit * (isSmall ? smallAllowance : 1);
+  }
+
+  admit(amount: number, isSmall: boolean): boolean {
+    if (this.fits(amount, isSmall)) return true;
+    this.#onRejected();
+    return false;
+  }
+
+  take(amount: number): void {
+    this.used += amount;
+    this.count += 1;
+  }
+
+  release(amount: number): void {
+    this.used -= amount;
+    this.count -= 1;
+    if (this.#listeners.length === 0 || this.isUnderPressure) return;
+    const waiting = this.#listeners;
+    this.#listeners = [];
+    for (const callback of waiting) callback();
+  }
+
+  onPressureRelieved(callback: () => void): void {
+    this.#listeners.push(callback);
+  }
+}
+
+export class UserUsage {
+  /** A byte string. Empty for connections without a user. */
+  readonly name: string;
+  /** The part of each resource that the user may hold. Undefined: no limit. */
+  fraction: number | undefined;
+  readonly shares: { readonly [Resource in SharedResource]: UsageShare };
+
+  constructor(
+    name: string,
+    fraction: number | undefined,
+    limits: ShareLimits,
+    onRejected: (user: UserUsage, resource: SharedResource) => void,
+  ) {
+    this.name = name;
+    this.fraction = fraction;
+    const shares = (Object.keys(limits) as SharedResource[]).map((resource) => {
+      const limitOf = limits[resource];
+      const limit = (): number => (this.fraction === undefined ? Number.POSITIVE_INFINITY : limitOf(this.fraction));
+      return [resource, new UsageShare(limit, () => onRejected(this, resource))];
+    });
+    this.shares = Object.fromEntries(shares);
+  }
+
+  entries(): [SharedResource, UsageShare][] {
+    return Object.entries(this.shares) as [SharedResource, UsageShare][];
+  }
+}

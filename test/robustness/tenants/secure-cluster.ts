@@ -1,0 +1,73 @@
+// A cluster from `quorate init` and `--join`: member processes with managed certificates and auth.
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { cleanEnvironment, longTimeouts, type ProcessResult, runQuorate } from "../../e2e/cli/run-program.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { launch, type TestProcess } from "../../support/process.ts";
+import { waitFor } from "../../support/wait.ts";
+import { joinFlagsOf } from "../doctor/member-scenarios.ts";
+
+export class SecureCluster implements AsyncDisposable {
+  readonly dir = mkdtempSync(join(tmpdir(), "quorate-tenants-"));
+  readonly members: TestProcess[] = [];
+  readonly endpoints: string[] = [];
+
+  get pids(): number[] {
+    return this.members.map(({ child }) => child.pid!);
+  }
+
+  /** Resolves when all members are voters. */
+  async start(size: number, budgetBytes: number): Promise<void> {
+    const founder = await this.#launch(["init"], budgetBytes);
+    await founder.waitForOutput("recovery key");
+    while (this.members.length < size) await this.#launch(joinFlagsOf(founder.stdout), budgetBytes);
+    const isComplete = async (): Promise<boolean> => {
+      const { members } = JSON.parse(await this.must("member list -w json"));
+      const voters = members.filter(
+        (member: { name?: string; isLearner?: boolean }) => member.name && !member.isLearner,
+      );
+      return voters.length === size;
+    };
+    await waitFor("all members have joined", isComplete, 240_000, 3000);
+  }
+
+  async #launch(args: readonly string[], budgetBytes: number): Promise<TestProcess> {
+    const name = `m${this.members.length + 1}`;
+    const home = join(this.dir, name);
+    const [clientUrl, peerUrl] = (await freePorts(2)).map((port) => `https://127.0.0.1:${port}`);
+    const flags = [
+      ...[`--name=${name}`, `--data-dir=${join(home, "data")}`, `--pki-dir=${join(home, "pki")}`],
+      ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
+      ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
+      // The drill saturates a small machine, which must not cause elections.
+      "--election-timeout=10000",
+      `--memory-budget-bytes=${budgetBytes}`,
+    ];
+    const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home, TEST_CODE_CACHE: "off" };
+    const member = launch(process.execPath, [quorateProgram, ...args, ...flags], { env });
+    this.members.push(member);
+    this.endpoints.push(clientUrl!);
+    return member;
+  }
+
+  /** Runs a command as root on the first member's machine. Each run opens new connections. */
+  run(command: string): Promise<ProcessResult> {
+    const flags = [`--pki-dir=${join(this.dir, "m1", "pki")}`, "--keepalive-time=30s", "--keepalive-timeout=30s"];
+    return runQuorate([...command.split(" "), ...flags], { env: longTimeouts, timeoutMs: 120_000 });
+  }
+
+  /** Like {@link run}, but asserts success and returns the output. */
+  async must(command: string): Promise<string> {
+    const { status, stdout, stderr } = await this.run(command);
+    assert.equal(status, 0, `quorate ${command}: ${stderr}`);
+    return stdout.toString();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.members.map((member) => member.kill()));
+    rmSync(this.dir, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,227 @@
+// No user can take all of a member's connections, watchers or memory. test/robustness/tenants does the same at full scale.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect as connectTcp, type Socket } from "node:net";
+import { type TestContext, test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { SimpleTokenTable } from "../../../server/core/replica/simple-token-table.ts";
+import type { Logger } from "../../../server/lib/logger.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { startMemberOn } from "../../../server/server.ts";
+import { memberConfigOf } from "../../../server/testing/member-config.ts";
+import { MemoryEnv } from "../../../server/testing/memory-env.ts";
+import { TestClock } from "../../../server/testing/test-clock.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { waitFor } from "../../support/wait.ts";
+import { field, frame, RawGrpc, repeat, responseOf } from "../limits/raw-grpc.ts";
+
+/** Below the minimum of the flag, which keeps the limits small. */
+const memoryBudgetBytes = 80 * 1024 * 1024;
+const limits = { connections: 192, watchers: 1400, waiters: 32, streams: 384 } as const;
+const watchPath = "/etcdserverpb.Watch/Watch";
+
+async function startMember(t: TestContext) {
+  const logged: string[] = [];
+  const logger: Logger = {
+    log: (_level, message, fields) => void logged.push(`${message} ${JSON.stringify(fields)}`),
+    child: () => logger,
+  };
+  const clock = new TestClock();
+  const config = memberConfigOf("http://127.0.0.1:1", { memoryBudgetBytes, advertiseClientUrls: [] });
+  const onFailed = (error: unknown): never => assert.fail(String(error));
+  const member = await startMemberOn(new MemoryEnv(clock), config, { logger, onFailed });
+  t.after(() => member.close().finally(() => clock.close()));
+  const url = member.clientUrls[0]!;
+  const run = (args: string) => runInProcess([`--endpoints=${url}`, "--user=root:secret", ...args.split(" ")]);
+  const must = async (args: string): Promise<string> => {
+    const { status, stdout, stderr } = await run(args);
+    assert.equal(status, 0, stderr);
+    return stdout.toString();
+  };
+  for (const user of ["root", "staging", "production"]) await must(`user add ${user}:secret`);
+  await must("role add app");
+  await must("role grant-permission app readwrite app/ --prefix");
+  for (const user of ["staging", "production"]) await must(`user grant-role ${user} app`);
+  return { url, run, must, logged };
+}
+
+test("user shares", async (t) => {
+  const { url, run, must, logged } = await startMember(t);
+  const tokenOf = async (name: string): Promise<string> => {
+    const body = JSON.stringify({ name, password: "secret" });
+    const response = await fetch(`${url}/v3/auth/authenticate`, { method: "POST", body });
+    return ((await response.json()) as { token: string }).token;
+  };
+  const usageOf = async (name: string) =>
+    JSON.parse(await must("top --clients")).users.find(({ user }: { user: string }) => user === name);
+  const untilExhausted = (user: string, resource: string): Promise<void> =>
+    waitFor(`${user} has exhausted ${resource}`, () =>
+      logged.some((line) => line.includes(`share exhausted {"user":"${user}","resource":"${resource}"`)),
+    );
+
+  /** Opens connections that stay idle after one request, and returns their responses. */
+  async function openIdle(t: TestContext, count: number, token: string) {
+    const sockets: Socket[] = [];
+    const responses: string[] = [];
+    t.after(() => Promise.all(sockets.map((socket) => socket.closed || once(socket.end(), "close"))));
+    while (sockets.length < count) {
+      const socket = connectTcp(Number(new URL(url).port), "127.0.0.1").on("error", () => undefined);
+      sockets.push(socket);
+      const headers = `host: 127.0.0.1\r\nauthorization: ${token}\r\ncontent-length: 2`;
+      socket.write(`POST /v3/maintenance/status HTTP/1.1\r\n${headers}\r\n\r\n{}`);
+      responses.push(String(await new Promise((resolve) => socket.on("data", resolve).on("close", resolve))));
+    }
+    return { responses, openCount: () => sockets.filter(({ closed }) => !closed).length };
+  }
+
+  function openGrpc(t: TestContext): RawGrpc {
+    const grpc = new RawGrpc(url);
+    t.after(() => grpc[Symbol.dispose]());
+    return grpc;
+  }
+
+  /** A new instance of production writes a large value and creates watchers. */
+  async function assertProductionWorks(watcherCount = 1): Promise<void> {
+    const credentials = { username: "production", password: "secret" };
+    await using client = await connect({ endpoints: url, credentials, retry: { maxAttempts: 1 } });
+    const { revision } = await client.kv.put("app/production", "x".repeat(200_000));
+    await client.kv.delete("app/production");
+    const watchOnce = async (index: number): Promise<void> => {
+      const startRevision = revision + 1n;
+      for await (const _ of client.watch({ from: "app/p", to: `app/q${index}` }, { startRevision })) break;
+    };
+    await Promise.all(Array.from({ length: watcherCount }, (_, index) => watchOnce(index)));
+  }
+
+  await t.test("without auth, one client may take all connections", async (t) => {
+    const idle = await openIdle(t, limits.connections - 10, "");
+    assert.equal(idle.openCount(), limits.connections - 10);
+  });
+  await must("auth enable");
+  const [root, staging] = [await tokenOf("root"), await tokenOf("staging")];
+
+  await t.test("root may take more than a share", async (t) => {
+    const idle = await openIdle(t, limits.connections - 10, root);
+    assert(idle.responses.every((response) => response.startsWith("HTTP/1.1 200")));
+    // The last connections are kept for root.
+    const { responses } = await openIdle(t, 1, staging);
+    assert.match(responses[0]!, /^HTTP\/1.1 429/);
+    await must("get k");
+  });
+
+  await t.test("unauthenticated connections give way to new ones", async (t) => {
+    await openIdle(t, limits.connections + 10, "invalid");
+    await assertProductionWorks();
+    assert.match((await run("doctor")).stdout.toString(), /without a valid user .* connections/);
+  });
+
+  await t.test("unauthenticated streams give way to new ones", async (t) => {
+    for (let i = 0; i < 30; i++) {
+      const grpc = openGrpc(t);
+      for (let n = 0; n < 30; n++) grpc.open(watchPath);
+      await grpc.call("/etcdserverpb.Auth/AuthStatus", frame(Buffer.alloc(0)));
+    }
+    await assertProductionWorks();
+    assert(logged.some((line) => line.includes("too many streams without a user")));
+  });
+
+  await t.test("watchers", async (t) => {
+    const grpc = openGrpc(t);
+    const requests = repeat(frame(field(1, field(1, "app/k"))), 60);
+    for (let i = 0; i < limits.watchers / 25; i++) grpc.open(watchPath, { token: staging }).resume().write(requests);
+    await untilExhausted("staging", "watchers");
+    // More than any stream is guaranteed.
+    await assertProductionWorks(70);
+    const { watchers } = await usageOf("staging");
+    assert(watchers >= limits.watchers / 4 && watchers < limits.watchers * 0.35, String(watchers));
+  });
+
+  await t.test("watch events that are not read", async (t) => {
+    const grpc = openGrpc(t);
+    const put = frame(Buffer.concat([field(1, "app/large"), field(2, Buffer.alloc(30_000))]));
+    for (let i = 0; i < 10; i++) await grpc.call("/etcdserverpb.KV/Put", put, { token: staging });
+    const fromFirstRevision = frame(field(1, field(1, "app/large"), Buffer.from([3 << 3, 1])));
+    const queuedBytes = async (): Promise<number> => {
+      const metrics = await (await fetch(`${url}/metrics`)).text();
+      return Number(/pool="watch_events"} (\d+)/.exec(metrics)![1]);
+    };
+    // Streams that start one after the other share no events.
+    for (let i = 0; i < 60; i++) {
+      const stream = grpc.open(watchPath, { token: staging });
+      stream.write(fromFirstRevision);
+      await once(stream, "response");
+    }
+    await assertProductionWorks();
+    assert((await queuedBytes()) < 1_500_000);
+  });
+
+  await t.test("lock waiters", async (t) => {
+    const grpc = openGrpc(t);
+    const lock = (name: string, token: string) => grpc.call("/v3lockpb.Lock/Lock", frame(field(1, name)), { token });
+    assert.equal((await lock("app/lock", staging)).status, 0);
+    const rejected = await Promise.race(
+      Array.from({ length: limits.waiters / 4 + 1 }, () => lock("app/lock", staging)),
+    );
+    assert.equal(rejected.status, 8);
+    assert.match(rejected.message, /too many Lock and Campaign calls/);
+    // As behind a proxy, another user on the same connection has its own share.
+    assert.equal((await lock("app/other", await tokenOf("production"))).status, 0);
+  });
+
+  await t.test("streams", async (t) => {
+    for (let i = 0; i < 30; i++) {
+      const grpc = openGrpc(t);
+      await grpc.call("/etcdserverpb.Maintenance/Status", frame(Buffer.alloc(0)), { token: staging });
+      for (let n = 0; n < limits.streams / 12; n++) grpc.open(watchPath);
+    }
+    await untilExhausted("staging", "streams");
+    await assertProductionWorks();
+  });
+
+  await t.test("incomplete requests", async (t) => {
+    await waitFor("the streams are closed", async () => (await usageOf("staging")).bufferedBytes === 0);
+    const incomplete = frame(Buffer.alloc(500_000)).subarray(0, 400_000);
+    for (let i = 0; i < 12; i++) {
+      const grpc = openGrpc(t);
+      await grpc.call("/etcdserverpb.Maintenance/Status", frame(Buffer.alloc(0)), { token: staging });
+      const stream = grpc.open("/etcdserverpb.KV/Put");
+      void responseOf(stream);
+      stream.write(incomplete);
+    }
+    await untilExhausted("staging", "receive_buffers");
+    await assertProductionWorks();
+  });
+
+  await t.test("connections are limited, reported, and closed when their user is deleted", async (t) => {
+    await waitFor("staging has disconnected", async () => (await usageOf("staging")).connections <= 1);
+    const idle = await openIdle(t, limits.connections + 10, staging);
+    assert.match(idle.responses.at(-1)!, /user \\"staging\\" is limited to 48 connections/);
+    await assertProductionWorks();
+    const usage = await usageOf("staging");
+    assert.equal(usage.connections, limits.connections / 4);
+    assert(usage.exhausted.includes("connections"));
+    const doctor = await run("doctor");
+    assert.equal(doctor.status, 1);
+    assert.match(doctor.stdout.toString(), /user \\?"staging\\?" has exhausted its share of connections/);
+    const metrics = await (await fetch(`${url}/metrics`)).text();
+    assert.match(metrics, /quorate_user_share_saturation{user="staging",resource="connections"} 1\n/);
+    assert.match(metrics, /quorate_user_share_rejections_total{user="staging",resource="connections"} [1-9]/);
+
+    await must("user delete staging");
+    await waitFor("the connections are closed", () => idle.openCount() === 0);
+    // The lease of the lock remains, because it has a key.
+    const none = { connections: 0, watchers: 0, waiters: 0, bufferedBytes: 0, exhausted: [] };
+    assert.deepEqual(await usageOf("staging"), { user: "staging", ...none, leases: 1 });
+  });
+});
+
+test("a user's logins do not evict the tokens of others", () => {
+  const table = new SimpleTokenTable(systemClock, 300_000);
+  const login = (name: string, index: number): void =>
+    table.onResult({ kind: "login", index, login: { name, passwordHash: "", tokenDigest: `${index}` } } as never);
+  login("production", 0);
+  for (let index = 1; index <= 100_010; index++) login("staging", index);
+  assert.deepEqual([table.find("0")?.name, table.find("1")], ["production", undefined]);
+  table.close();
+});
