@@ -72,7 +72,7 @@ export function limitGarbage(
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
       uncountedBytes: Math.min(lowest.uncountedBytes, used.uncountedBytes),
     };
-    const hasNativeGarbage = nativeGarbageBytes() - collectedNativeBytes > maxBytes / 8;
+    const hasNativeGarbage = nativeGarbageBytes() - collectedNativeBytes > maxBytes / 16;
     if (!hasNativeGarbage && !exceeds(used, 1 / 4)) return;
     collect ??= exposeCollector();
     // V8 frees buffers in the background, and the next minor collection waits for that. A later measurement could

@@ -21,6 +21,8 @@ export interface UserReport {
 
 /** Shares that are less saturated are not exported, which bounds the number of series. */
 const minExportedSaturation = 0.5;
+/** The limit of leases moves whenever another user grants or revokes one, so a user at its limit may be just below it. */
+const exhaustedLeaseSaturation = 0.99;
 const bufferResources = [
   "streams",
   "receive_buffers",
@@ -50,8 +52,9 @@ export function reportUsers(userShares: UserShares, state: AuthState, leaseCapac
     report.leases = count;
     // Computing a limit visits every owner, so skip the users that are far below any limit.
     const mayBeSaturated = count >= guaranteedLeases * minExportedSaturation;
-    if (mayBeSaturated && state.auth.isEnabled && state.auth.user(user) !== undefined)
-      report.saturation.set("leases", Math.min(1, count / leaseLimitOf(state, user, leaseCapacity)));
+    if (!mayBeSaturated || !state.auth.isEnabled || state.auth.user(user) === undefined) continue;
+    const saturation = count / leaseLimitOf(state, user, leaseCapacity);
+    report.saturation.set("leases", saturation >= exhaustedLeaseSaturation ? 1 : saturation);
   }
   return [...reports.values()];
 }
