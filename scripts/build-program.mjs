@@ -14,7 +14,7 @@ const bundled = [
   // Every start loads these.
   /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
   // Node.js 22 before 22.12 cannot require these ES modules.
-  /^(@inquirer\/password|@peculiar\/x509|jose)($|\/)/,
+  /^(@inquirer\/password|@peculiar\/x509|agent-base|https?-proxy-agent|jose)($|\/)/,
 ];
 
 const isOwn = (path) => path.startsWith(join(root, "dist", sep));
