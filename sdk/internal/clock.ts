@@ -26,7 +26,8 @@ export const systemClock: Clock = {
       timer = leftMs > maxTimerMs ? setTimeout(start, maxTimerMs, leftMs - maxTimerMs) : setTimeout(callback, leftMs);
       if (!options?.ref) timer.unref();
     };
-    start(delayMs);
+    // A deadline may have passed, and Node.js 22 and later warn about a negative delay.
+    start(Math.max(0, delayMs));
     return { cancel: () => clearTimeout(timer) };
   },
   nextTurn: (callback) => void setImmediate(callback),

@@ -17,7 +17,8 @@ export class SystemTimer implements Timer {
   constructor(delayMs: number, callback: () => void, { keepsProcessAlive }: { readonly keepsProcessAlive: boolean }) {
     this.#callback = callback;
     this.#keepsProcessAlive = keepsProcessAlive;
-    this.#leftMs = delayMs;
+    // A deadline may have passed, and Node.js 22 and later warn about a negative delay.
+    this.#leftMs = Math.max(0, delayMs);
     this.#handle = this.#startStage();
   }
 
