@@ -205,6 +205,8 @@ export class Kubernetes {
       exec "$@"`;
     return this.#machines.get(ordinal)!.launch("unshare", ["--mount", "sh", "-ec", script, "-", ...args], {
       env: { PATH: `${this.#dir}:${process.env["PATH"]}`, ...env },
+      // The discovery pod runs shell scripts there. Their children must end with them, as they do in a container.
+      detached: ordinal === clientOrdinal,
     });
   }
 
