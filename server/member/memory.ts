@@ -59,7 +59,7 @@ export class MemberMemory {
   /** The part of the pools for requests that waiting Lock and Campaign calls may hold. */
   readonly waitingCallsBytes: number;
   readonly walCacheBytes: number;
-  /** The number of leases that users without the root role share. */
+  /** The number of leases that the budget provides for. A user without the root role may own a fixed part of it. */
   readonly leaseCapacity: number;
   readonly #maxMessageBytes: number;
   #tlsListener: ConnectionCounts | undefined;

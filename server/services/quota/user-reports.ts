@@ -1,7 +1,7 @@
 // Reports what each user holds on this member, for `quorate top` and for the metrics that doctor reads.
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { textOfName } from "../../core/state/auth/user-role-codec.ts";
-import { guaranteedLeases, leaseLimitOf } from "../../core/state/lease/lease-owners.ts";
+import { leaseLimitOf } from "../../core/state/lease/lease-owners.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { PrometheusMetrics } from "../../lib/metrics/prometheus-metrics.ts";
 import type { UserShares } from "./user-shares.ts";
@@ -21,8 +21,6 @@ export interface UserReport {
 
 /** Shares that are less saturated are not exported, which bounds the number of series. */
 const minExportedSaturation = 0.5;
-/** The limit of leases moves whenever another user grants or revokes one, so a user at its limit may be just below it. */
-const exhaustedLeaseSaturation = 0.99;
 const bufferResources = [
   "streams",
   "receive_buffers",
@@ -50,11 +48,8 @@ export function reportUsers(userShares: UserShares, state: AuthState, leaseCapac
   for (const [user, count] of state.leases.countsByOwner()) {
     const report = reportOf(user);
     report.leases = count;
-    // Computing a limit visits every owner, so skip the users that are far below any limit.
-    const mayBeSaturated = count >= guaranteedLeases * minExportedSaturation;
-    if (!mayBeSaturated || !state.auth.isEnabled || state.auth.user(user) === undefined) continue;
-    const saturation = count / leaseLimitOf(state, user, leaseCapacity);
-    report.saturation.set("leases", saturation >= exhaustedLeaseSaturation ? 1 : saturation);
+    if (state.auth.isEnabled && state.auth.user(user) !== undefined)
+      report.saturation.set("leases", Math.min(1, count / leaseLimitOf(state, user, leaseCapacity)));
   }
   return [...reports.values()];
 }

@@ -175,9 +175,10 @@ test("quotas and rate limits", async (t) => {
     const grantAll = async (): Promise<void> => {
       for (let count = 0; count < 200; count++) await staging.lease.grant({ ttl: "1h" });
     };
-    const limited = { code: "QUOTA_EXCEEDED", outcome: "notApplied", message: /"staging" is limited to 1228\d leases/ };
+    const limited = { code: "QUOTA_EXCEEDED", outcome: "notApplied", message: /"staging" is limited to 3072 leases/ };
     await Promise.all(Array.from({ length: 128 }, () => assert.rejects(grantAll(), limited)));
-    assertLogged(/lease limit exceeded {"user":"staging","leases":1228\d/);
+    assertLogged(/lease limit exceeded {"user":"staging","leases":3072/);
+    assert.match(await metrics(), /quorate_user_share_saturation{user="staging",resource="leases"} 1\n/);
     for (const client of [app, root]) await client.lease.revoke((await client.lease.grant({ ttl: "1h" })).id);
     await app.lease.revoke(id);
     await must("root", "user delete staging");

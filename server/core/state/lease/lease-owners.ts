@@ -9,8 +9,8 @@ import type { Command } from "../command.ts";
 import { LeaseLimitError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 
-/** Every user may own this many leases, however many the others own. */
-export const guaranteedLeases = 256;
+/** A user's share of the capacity is fixed, so that other users cannot lower it. This many users can reach theirs within the capacity. */
+const sharesPerCapacity = 8;
 
 /**
  * Other commands wait while a user's deletion removes its leases. Above this many, that is left to the checkpoints, which
@@ -20,17 +20,9 @@ const maxLeasesPerDeletion = 50_000;
 
 const hasRootRole = (auth: AuthStore, user: ByteString): boolean => auth.user(user)?.roles.includes(rootName) === true;
 
-/**
- * Returns how many leases a user may own now: half of what the other users have left of `capacity`, so that no user can take
- * the rest. Users with the root role have no limit, and their leases take none of the capacity.
- */
-export function leaseLimitOf({ auth, leases }: AuthState, user: ByteString, capacity: number): number {
-  if (hasRootRole(auth, user)) return Number.POSITIVE_INFINITY;
-  let available = capacity;
-  for (const [owner, count] of leases.countsByOwner()) {
-    if (owner !== user && !hasRootRole(auth, owner)) available -= count;
-  }
-  return Math.max(guaranteedLeases, Math.floor(available / 2));
+/** Returns how many leases a user may own. Users with the root role have no limit. */
+export function leaseLimitOf({ auth }: AuthState, user: ByteString, capacity: number): number {
+  return hasRootRole(auth, user) ? Number.POSITIVE_INFINITY : Math.floor(capacity / sharesPerCapacity);
 }
 
 /**
@@ -40,8 +32,6 @@ export function leaseLimitOf({ auth, leases }: AuthState, user: ByteString, capa
 export function checkLeaseLimit(state: AuthState, user: Principal, capacity: number | undefined): void {
   if (user === undefined || capacity === undefined) return;
   const count = state.leases.countOf(user);
-  // The limit is at least this high, which usually saves visiting every owner.
-  if (count < guaranteedLeases || count + state.leases.size + 2 <= capacity) return;
   const limit = leaseLimitOf(state, user, capacity);
   if (count >= limit) throw new LeaseLimitError(user, count, limit);
 }

@@ -389,20 +389,25 @@ export function deleteLeaseOwner(): void {
   assert.deepEqual([ids(), [...leases.countsByOwner()]], [[1n, 5n], [["b", 1]]]);
 }
 
-/** Lets root and then two users take as many leases as they can. */
+/** Lets root and then ten users take as many leases as they can, which is more than the capacity. */
 export function exhaustLeases(): void {
   const { apply } = withTwoUsers();
   apply({ kind: "feature-version", version: 4 });
   let id = 0n;
-  const take = (user: string, capacity = 1200): number => {
-    for (let count = 0; count < 1500; count++) {
-      const word = wordOf(apply({ kind: "lease-grant", id: ++id, ttlSeconds: 60, capacity }, user));
+  const take = (user: string): number => {
+    for (let count = 0; count < 100; count++) {
+      const word = wordOf(apply({ kind: "lease-grant", id: ++id, ttlSeconds: 60, capacity: 80 }, user));
       if (word === "too-many-leases") return count;
       assert.equal(word, "lease-grant");
     }
     return Number.POSITIVE_INFINITY;
   };
-  assert.deepEqual([take("root"), take("a"), take("b", 1), take("b")], [Number.POSITIVE_INFINITY, 600, 256, 44]);
+  assert.equal(take("root"), Number.POSITIVE_INFINITY);
+  for (let number = 0; number < 10; number++) {
+    const name = `user${number}`;
+    apply({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
+    assert.equal(take(name), 10, name);
+  }
 }
 
 function isCommand(request: AccessRequest): request is Command {

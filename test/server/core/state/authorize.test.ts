@@ -25,7 +25,7 @@ test("lease authorization does not depend on the progress of an incremental dele
 
 test("deleting a user removes its leases without keys, and keeps its locks", deleteLeaseOwner);
 
-test("a user gets half of the leases that the others have left, and root has no limit", exhaustLeases);
+test("a user's lease limit does not depend on other users, and root has none", exhaustLeases);
 
 const names = [
   "state/auth-one-branch",
