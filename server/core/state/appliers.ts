@@ -14,7 +14,7 @@ import type { CompactionTracker } from "./compaction-tracker.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
 import { leaseOwnerFeatureVersion } from "./feature-version.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
-import { checkLeaseLimit, removeIfAbandoned, removeLeasesOf } from "./lease/lease-owners.ts";
+import { checkLeaseLimit, maxLeasesPerDeletion, removeIfAbandoned, removeLeasesOf } from "./lease/lease-owners.ts";
 import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
@@ -129,10 +129,17 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   "member-promote": applyMembershipChange,
   "auth-enable": applyAuthChange,
   "auth-disable": applyAuthChange,
-  "user-add": applyAuthChange,
+  *"user-add"(machine, command) {
+    // The new user must not start with the leases that the deletion of its predecessor left to the checkpoints.
+    const isNew = machine.auth.user(command.name) === undefined;
+    const removedLeaseIds = isNew ? yield* removeLeasesOf(machine, command.name, machine.budget) : [];
+    applyAuth(machine.auth, command);
+    return done({ kind: "auth", revision: machine.mvcc.currentRevision, removedLeaseIds });
+  },
   *"user-delete"(machine, command) {
     applyAuth(machine.auth, command);
-    const removedLeaseIds = yield* removeLeasesOf(machine, command.name, machine.budget);
+    const isDeferred = machine.leases.countOf(command.name) > maxLeasesPerDeletion;
+    const removedLeaseIds = isDeferred ? [] : yield* removeLeasesOf(machine, command.name, machine.budget);
     return done({ kind: "auth", revision: machine.mvcc.currentRevision, removedLeaseIds });
   },
   "user-change-password": applyAuthChange,

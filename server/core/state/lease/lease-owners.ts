@@ -14,9 +14,9 @@ const sharesPerCapacity = 8;
 
 /**
  * Other commands wait while a user's deletion removes its leases. Above this many, that is left to the checkpoints, which
- * take a thousand at a time.
+ * take a thousand at a time, or to the creation of a user with the same name.
  */
-const maxLeasesPerDeletion = 50_000;
+export const maxLeasesPerDeletion = 50_000;
 
 const hasRootRole = (auth: AuthStore, user: ByteString): boolean => auth.user(user)?.roles.includes(rootName) === true;
 
@@ -51,10 +51,9 @@ export function removeIfAbandoned(state: AuthState, id: bigint): boolean {
   return true;
 }
 
-/** Removes the leases without keys of a user that was just deleted, and returns their IDs. */
+/** Removes the leases without keys of a deleted user, and returns their IDs. */
 export function* removeLeasesOf(state: AuthState, user: ByteString, budget: WorkBudget): Steps<readonly bigint[]> {
   const removedIds: bigint[] = [];
-  if (state.leases.countOf(user) > maxLeasesPerDeletion) return removedIds;
   for (const id of state.leases.idsOf(user)) {
     if (removeIfAbandoned(state, id)) removedIds.push(id);
     if (budget.spend(3)) yield;
@@ -67,6 +66,6 @@ export function* removeLeasesOf(state: AuthState, user: ByteString, budget: Work
  * at a different speed on each member.
  */
 export function mayRemoveAbandoned(state: AuthState, command: Command): boolean {
-  if (command.kind === "user-delete") return state.leases.countOf(command.name) > 0;
+  if (command.kind === "user-delete" || command.kind === "user-add") return state.leases.countOf(command.name) > 0;
   return command.kind === "lease-checkpoint" && command.checkpoints.some(({ id }) => isOwnerDeleted(state, id));
 }

@@ -13,7 +13,8 @@ import type {
   RangeOperation,
 } from "../../../../server/core/state/command.ts";
 import { type KeyRange, keyRangeOf, rangeIncludes } from "../../../../server/core/state/key-range.ts";
-import type { ApplyOutcome } from "../../../../server/core/state/outcome.ts";
+import { maxLeasesPerDeletion } from "../../../../server/core/state/lease/lease-owners.ts";
+import { type ApplyOutcome, endedLeasesOf } from "../../../../server/core/state/outcome.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
@@ -387,6 +388,21 @@ export function deleteLeaseOwner(): void {
   assert.deepEqual([ids(), leases.get(3n)?.owner, machine.mvcc.current("lock1")?.lease], [[1n, 3n, 5n], "a", 3n]);
   applyDuringDelete("lock", { kind: "lease-checkpoint", checkpoints });
   assert.deepEqual([ids(), [...leases.countsByOwner()]], [[1n, 5n], [["b", 1]]]);
+}
+
+/** Deletes and recreates a user that has too many leases for the deletion to remove them. */
+export function recreateLeaseOwner(): void {
+  const { machine, apply } = withTwoUsers();
+  apply({ kind: "feature-version", version: 4 });
+  for (let id = 1; id <= maxLeasesPerDeletion + 1; id++) machine.leases.grant(BigInt(id), 600, "a");
+  const flags = { value: new Uint8Array(1), wantsPrevious: false, ignoresValue: false, ignoresLease: false };
+  apply({ kind: "put", key: "lock", lease: 1n, ...flags }, "a");
+  const add = { kind: "user-add", name: "a", passwordHash: "", hasNoPassword: true } as const;
+  assert.equal(wordOf(apply(add)), "user-exists");
+  apply({ kind: "user-delete", name: "a" });
+  assert.equal(machine.leases.countOf("a"), maxLeasesPerDeletion + 1);
+  assert.equal(endedLeasesOf(apply(add).result).length, maxLeasesPerDeletion);
+  assert.deepEqual([...machine.leases.idsOf("a")], [1n]);
 }
 
 /** Lets root and then ten users take as many leases as they can, which is more than the capacity. */

@@ -5,7 +5,13 @@ import { createRandom } from "../../../../server/lib/random.ts";
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
-import { AuthChecker, deleteLeaseOwner, exhaustLeases, putDuringIncrementalDelete } from "./auth-checker.ts";
+import {
+  AuthChecker,
+  deleteLeaseOwner,
+  exhaustLeases,
+  putDuringIncrementalDelete,
+  recreateLeaseOwner,
+} from "./auth-checker.ts";
 
 const trees = iterations(10_000, 300_000);
 /** Requests per run. Users and keys accumulate during a run, so each new one starts from an empty state. */
@@ -24,6 +30,8 @@ test("authorization of random requests matches the per-key model", (t) => {
 test("lease authorization does not depend on the progress of an incremental delete", putDuringIncrementalDelete);
 
 test("deleting a user removes its leases without keys, and keeps its locks", deleteLeaseOwner);
+
+test("a new user does not inherit the idle leases of a deleted user with the same name", recreateLeaseOwner);
 
 test("a user's lease limit does not depend on other users, and root has none", exhaustLeases);
 
