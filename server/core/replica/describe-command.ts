@@ -6,27 +6,34 @@ import { type KeyRange, rangeEndOf, startOf } from "../state/key-range.ts";
 import type { OperationResult } from "../state/outcome.ts";
 
 /**
- * - `complete`: every write and whole keys, for a request that may have changed something. Its size is proportional to the request's.
+ * - `complete`: every write, for a request that may have changed something. The size of each write is bounded.
  * - `brief`: of bounded size, for anything that any client can cause at no cost.
  */
 export type Detail = "brief" | "complete";
 
-/** In a brief description, longer keys and names are truncated, because clients choose them. */
-export const maxLoggedBytes = 256;
+/** Longer keys and names are truncated, because clients choose them, and log collectors drop or cut long lines. */
+export const maxLoggedBytes: { readonly [D in Detail]: number } = { brief: 256, complete: 1024 };
 const maxBriefWrites = 16;
 
 /** Converts a key or name to text. Invalid UTF-8 becomes U+FFFD. */
 export function loggedText(bytes: ByteString, detail: Detail = "brief"): string {
-  const isTruncated = detail === "brief" && bytes.length > maxLoggedBytes;
-  const text = Buffer.from(isTruncated ? bytes.slice(0, maxLoggedBytes) : bytes, "latin1").toString();
-  return isTruncated ? `${text}…` : text;
+  const text = Buffer.from(bytes.slice(0, maxLoggedBytes[detail]), "latin1").toString();
+  return bytes.length > maxLoggedBytes[detail] ? `${text}…` : text;
 }
 
-/** Returns the field `name`. If its text does not identify the key, a complete description also has it in hexadecimal. */
+/**
+ * Returns the field `name`. A complete description also has the logged bytes in hexadecimal if they are not UTF-8, and the
+ * size of a key that is truncated.
+ */
 export function describeKey(name: string, key: ByteString, detail: Detail): LogFields {
   const text = loggedText(key, detail);
-  if (detail === "brief" || !text.includes("\ufffd")) return { [name]: text };
-  return { [name]: text, [`${name}Hex`]: Buffer.from(key, "latin1").toString("hex") };
+  if (detail === "brief") return { [name]: text };
+  const logged = key.slice(0, maxLoggedBytes.complete);
+  return {
+    [name]: text,
+    ...(text.includes("\ufffd") && { [`${name}Hex`]: Buffer.from(logged, "latin1").toString("hex") }),
+    ...(logged.length < key.length && { [`${name}Bytes`]: key.length }),
+  };
 }
 
 export const describeRange = (range: KeyRange, detail: Detail = "brief"): LogFields => ({

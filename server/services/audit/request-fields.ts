@@ -43,15 +43,19 @@ export function requestFieldsOf(request: unknown, detail: Detail = "brief"): Log
   const nameOf = (name: string): string => (name === "action" && "alarm" in request ? "alarmAction" : name);
   const fieldsOf = ([name, value]: [string, unknown]): LogFields =>
     value instanceof Uint8Array
-      ? describeKey(name, byteStringFrom(detail === "brief" ? value.subarray(0, maxLoggedBytes + 1) : value), detail)
+      ? describeKey(
+          name,
+          byteStringFrom(detail === "brief" ? value.subarray(0, maxLoggedBytes.brief + 1) : value),
+          detail,
+        )
       : { [name]: loggedValue(nameOf(name), value, detail) };
   return Object.assign({}, ...entries.map(fieldsOf));
 }
 
 function loggedValue(name: string, value: unknown, detail: Detail): unknown {
   const isBrief = detail === "brief";
-  if (typeof value === "string")
-    return isBrief && value.length > maxLoggedBytes ? `${value.slice(0, maxLoggedBytes)}…` : value;
+  const maxLength = maxLoggedBytes[detail];
+  if (typeof value === "string") return value.length > maxLength ? `${value.slice(0, maxLength)}…` : value;
   if (typeof value === "bigint") return idFields.has(name) ? hex(value) : value.toString();
   if (typeof value === "number") return enumNames[name]?.[value] ?? value;
   if (Array.isArray(value))

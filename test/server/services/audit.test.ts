@@ -231,7 +231,7 @@ test("writes are audited by option, in the server log by default", async (t) => 
   );
 });
 
-test("every write of an applied txn is audited with its whole key, and a rejected txn is abbreviated", async (t) => {
+test("every write of an applied txn is audited, and a rejected txn is abbreviated", async (t) => {
   const logger = createMemoryLogger();
   await using member = await startLocalMember(tempDir(t), undefined, ["--audit-log-writes"], logger);
   await using client = await connect({ endpoints: member.clientUrls });
@@ -268,6 +268,19 @@ test("every write of an applied txn is audited with its whole key, and a rejecte
   );
   const rejected = takeEvents().map(({ writeCount, writes }) => [writeCount, (writes as LogFields[]).length]);
   assert.deepEqual(rejected, [[301, 16]]);
+});
+
+test("a range delete with a padded end is audited on a line of bounded size", async (t) => {
+  const logger = createMemoryLogger();
+  await using member = await startLocalMember(tempDir(t), undefined, [], logger);
+  const rangeEnd = `staging/\xff${"\x01".repeat(100_000)}`;
+  const body = JSON.stringify({ key: btoa("staging/"), range_end: btoa(rangeEnd) });
+  await (await fetch(`${member.clientUrls[0]}/v3/kv/deleterange`, { method: "POST", body })).text();
+  const { fields } = await logger.until((line) => line.fields["action"] === "KV/DeleteRange");
+  const details = fields["details"] as LogFields;
+  assert.deepEqual([fields["outcome"], details["key"], details["rangeEndBytes"]], ["success", "staging/", 100_009]);
+  assert.match(String(details["rangeEndHex"]), /^73746167696e672fff(01){1015}$/);
+  assert(JSON.stringify(fields).length < 10_000);
 });
 
 test("a change is audited with its real outcome even if the client cancels the call", async (t) => {
