@@ -24,10 +24,16 @@ const rejectionCodes: ReadonlySet<Status> = new Set([
   Status.RESOURCE_EXHAUSTED,
 ]);
 
+/** Rejections whose status codes also stand for unknown outcomes. An unlisted failure is logged completely. */
+const rejectionTexts = /^etcdserver: (too many requests|no leader|unhealthy cluster)/;
+
+const isRejection = (status: GrpcStatus): boolean =>
+  isDenial(status) || rejectionCodes.has(status.code) || rejectionTexts.test(status.details);
+
 /** Without a user, a request can also fail before it is authorized, so only some failures count. */
 function mayHaveBeenApplied(status: GrpcStatus, { user }: ObservedCall): boolean {
   if (status.code === Status.OK || isIndeterminate(status.details)) return true;
-  return user !== undefined && !isDenial(status) && !rejectionCodes.has(status.code);
+  return user !== undefined && !isRejection(status);
 }
 
 /**

@@ -31,9 +31,9 @@ const maxSources = 100;
 
 const overLimit = /^\w+: quorate: (rate limit|prefix quota|lease limit) exceeded/;
 
-/** Whether an error means that the request was proposed, and was or may still be applied. */
+/** Whether an error can mean that the request was proposed, and was or may still be applied. */
 export const isIndeterminate = (error: string): boolean =>
-  /^(\w+: )?etcdserver: (request timed out|the request was applied)/.test(error);
+  /^(\w+: )?etcdserver: (request timed out|leader changed|server stopped|the request was applied)/.test(error);
 
 /** Log collectors drop or cut long lines, so a txn's further writes continue on another line after about this many characters. */
 const maxWritesLength = 8 * 1024;

@@ -8,11 +8,13 @@ import { test } from "node:test";
 import { methodShapes } from "../../../proto/gen/descriptors.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { compare, connect, op } from "../../../sdk/index.ts";
+import { ReplicaError, type ReplicaErrorCode } from "../../../server/core/replica/errors.ts";
 import type { LogFields } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { formatJoinToken, generateJoinToken } from "../../../server/pki/join-token.ts";
 import { auditCalls } from "../../../server/services/audit/audit-calls.ts";
 import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-log.ts";
+import { wireStatusOf } from "../../../server/services/grpc/errors.ts";
 import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
@@ -354,6 +356,29 @@ test("a user that keeps exceeding a limit cannot flood the audit log", () => {
   for (let i = 0; i < 100; i++) observer.afterHandler?.({ path: "/etcdserverpb.KV/Put" } as GrpcMethod, status, call);
   log.flush();
   assert.deepEqual([lines.length, lines.at(-1)?.["suppressed"]], [21, 80]);
+});
+
+test("a failed txn is audited with all its writes, and never suppressed, only if it may have been applied", () => {
+  const success = Array.from({ length: 20 }, (_, i) => ({ kind: "put", key: `k${i}`, lease: 0n }));
+  const request = { operation: { kind: "txn", compares: [], success, failure: [] }, bytes: new Uint8Array() };
+  /** Returns the number of writes on each line that 25 such failures cause. */
+  const logFailures = (errorCode: ReplicaErrorCode, user: string | undefined): number[] => {
+    const counts: number[] = [];
+    const write = ({ details }: LogFields) => counts.push((details as { writes: unknown[] }).writes.length);
+    const log = new AuditLog({ write, clock: new VirtualClock(), metrics: noMetrics });
+    const observer = auditCalls({}, (event) => log.record(event), true);
+    const [code, details] = wireStatusOf(new ReplicaError(errorCode))!;
+    const call = { peer: "host:1", user, request, requestBytes: 0, responseBytes: 0 };
+    for (let i = 0; i < 25; i++)
+      observer.afterHandler?.({ path: "/etcdserverpb.KV/Txn" } as GrpcMethod, { code, details }, call);
+    return counts;
+  };
+  for (const code of ["timed-out", "leader-changed", "stopped-waiting", "response-dropped"] as const)
+    assert.deepEqual(logFailures(code, undefined), Array(25).fill(20), code);
+  for (const code of ["too-many-requests", "no-leader", "disk-full", "stalled"] as const) {
+    assert.deepEqual(logFailures(code, undefined), Array(20).fill(16), code);
+    assert.deepEqual(logFailures(code, "app"), Array(25).fill(16), code);
+  }
 });
 
 test("only the listed RPCs are exempt from auditing, and no secret field is logged", () => {
