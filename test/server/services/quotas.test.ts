@@ -16,6 +16,7 @@ import { TestClock } from "../../../server/testing/test-clock.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { fill } from "../../support/fill.ts";
 import { waitFor } from "../../support/wait.ts";
+import { startProxy } from "../tools/proxy/support.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");
 
@@ -291,6 +292,18 @@ test("quotas and rate limits", async (t) => {
     await Promise.all([put, (await acquiring).release()]);
     assert.equal((await root.kv.get("app/once"))?.version, 1n);
     await session.close();
+  });
+
+  await t.test("a rate limit does not block a revoke through a proxy with a namespace", async (t) => {
+    const proxy = await startProxy(t, url, { namespace: Buffer.from("app/") });
+    const credentials = { username: "app", password: "secret" };
+    await using proxied = await connect({ endpoints: proxy.url, credentials, retry: { maxAttempts: 1 } });
+    const { id } = await app.lease.grant({ ttl: "1h" });
+    await must("root", "rate-limit set app --requests-per-second=4");
+    await exhaust();
+    await proxied.lease.revoke(id);
+    assert.equal(member.replica.machine.leases.has(id), false);
+    await must("root", "rate-limit delete app");
   });
 
   await t.test("a write rate admits a large write and then delays further writes, but not reads", async () => {
