@@ -83,7 +83,7 @@ export class GrpcProxy implements AsyncDisposable {
     const upstream = new Upstream(client);
     const resolverPrefix = resolver === undefined ? "" : `${Buffer.from(options.namespace)}${resolver.prefix}`;
     const namespace = options.namespace.length === 0 ? undefined : createNamespace(options.namespace);
-    const leases = namespace && new NamespaceLeases(upstream, namespace);
+    const leases = namespace && new NamespaceLeases(upstream, namespace, clock);
     const { request: prefixRange = same, response: stripRange = same } = namespace?.rewrites.get(rangePath) ?? {};
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);

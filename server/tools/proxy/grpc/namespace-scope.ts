@@ -10,6 +10,8 @@ import {
   LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponse,
 } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { raceTimeout } from "../../../lib/sleep.ts";
 import type { RpcPath } from "../../../services/auth/rpc-path.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { Namespace } from "./namespace.ts";
@@ -31,6 +33,8 @@ const keylessPaths: ReadonlySet<string> = new Set<RpcPath>([
 
 /** Limits the memory for leases that need no check. A lease that is forgotten is checked again. */
 const maxKnownLeases = 100_000;
+/** The check of a keepalive waits for the member's apply loop, which the keepalive itself does not. */
+const maxRenewalDelayMs = 500;
 
 const outsideError = (action: string, cause: string): ServerError =>
   new ServerError(Status.PERMISSION_DENIED, `quorate: failed to ${action}: ${cause}; connect to a member instead`);
@@ -49,12 +53,14 @@ export const withoutPrefixSeries = (metrics: string): string => metrics.replace(
 export class NamespaceLeases {
   readonly #upstream: Upstream;
   readonly #namespace: Namespace;
+  readonly #clock: Clock;
   /** Leases that were granted through this proxy or have passed the check. */
   readonly #known = new Set<bigint>();
 
-  constructor(upstream: Upstream, namespace: Namespace) {
+  constructor(upstream: Upstream, namespace: Namespace, clock: Clock) {
     this.#upstream = upstream;
     this.#namespace = namespace;
+    this.#clock = clock;
   }
 
   readonly grant = async (request: Uint8Array, context: CallContext): Promise<Uint8Array> => {
@@ -76,17 +82,18 @@ export class NamespaceLeases {
 
   /**
    * Rejects if the lease must not be renewed. Returns undefined if it needs no check, so that most keepalives do not wait.
-   * A check that fails lets the keepalive pass: that can only delay an expiry, whereas a rejection could end a session.
+   * A check that fails or is slow lets the keepalive pass: that can only delay an expiry, whereas a rejection could end a session.
    */
   readonly checkRenewal = (id: bigint, context: CallContext): Promise<void> | undefined => {
     if (this.#known.has(id)) return undefined;
-    return this.#hasOutsideKeys(id, context).then(
+    const checked = this.#hasOutsideKeys(id, context).then(
       (hasOutsideKeys) => {
         if (hasOutsideKeys) throw outsideKeysError("renew");
         this.#remember(id);
       },
       () => undefined,
     );
+    return raceTimeout(this.#clock, maxRenewalDelayMs, checked);
   };
 
   async #hasOutsideKeys(id: bigint, context: CallContext): Promise<boolean> {

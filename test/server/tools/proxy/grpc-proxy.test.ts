@@ -16,12 +16,18 @@ import {
 } from "../../../../sdk/index.ts";
 import { type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
 import type { RunningMember } from "../../../../server/server.ts";
+import { TestClock } from "../../../../server/testing/test-clock.ts";
+import { createNamespace } from "../../../../server/tools/proxy/grpc/namespace.ts";
+import { NamespaceLeases } from "../../../../server/tools/proxy/grpc/namespace-scope.ts";
+import type { Upstream } from "../../../../server/tools/proxy/grpc/upstream.ts";
 import type { GrpcProxy } from "../../../../server/tools/proxy/grpc-proxy.ts";
+import type { CallContext } from "../../../../server/transport/call-context.ts";
 import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import { frame, RawGrpc } from "../../limits/raw-grpc.ts";
 import { listOf, rangeStreamPath, watchOf, watchPath } from "../../limits/slow-loads.ts";
@@ -231,7 +237,11 @@ test("stalled range streams are dropped when the queues are full", async (t) => 
 
 test("a namespace rejects the calls that reach outside it", async (t) => {
   const url = (await startMemberHere(t)).clientUrls[0]!;
-  const proxy = await startProxy(t, url, { namespace: Buffer.from("staging/") });
+  // With a running clock, a slow check would let the keepalive pass.
+  const clock = new TestClock();
+  clock.stop();
+  const proxy = await startProxy(t, url, { namespace: Buffer.from("staging/"), clock });
+  t.after(() => clock.close());
   const [direct, client] = [await connectTo(t, url), await connectTo(t, proxy.url)];
   const [outside, inside] = [await direct.lease.grant({ ttl: "1h" }), await direct.lease.grant({ ttl: "1h" })];
   await direct.kv.put("production/a", "", { leaseId: outside.id });
@@ -265,6 +275,21 @@ test("a namespace rejects the calls that reach outside it", async (t) => {
     (await direct.kv.keys({ prefix: "" })).map(({ key }) => key),
     ["production/a"],
   );
+  clock.start();
+});
+
+test("a namespace check that hangs delays a keepalive by only 500 ms", async () => {
+  const clock = new VirtualClock();
+  const upstream = { unary: () => new Promise(() => undefined) } as unknown as Upstream;
+  const leases = new NamespaceLeases(upstream, createNamespace(Buffer.from("staging/")), clock);
+  let hasPassed = false;
+  void leases.checkRenewal(1n, {} as CallContext)?.then(() => {
+    hasPassed = true;
+  });
+  await clock.advance(499);
+  assert.equal(hasPassed, false);
+  await clock.advance(1);
+  assert.equal(hasPassed, true);
 });
 
 test("MemberList returns the registered proxies, and /health reports the cluster", async (t) => {
