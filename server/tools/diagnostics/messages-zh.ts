@@ -24,7 +24,8 @@ export const messagesZh = {
   "lock.waiting": "{who} 排在第 {place} 位。",
   "lock.waitingSince": "{who} 排在第 {place} 位，已等待 {waitedSeconds}。",
   "waiters.more": "其后还有 {count} 个在等待。",
-  "lock.revoke": "如果 {who} 已卡死，此命令会结束它的会话。该租约下的其他键也会一并删除。",
+  "lock.revoke":
+    "如果 {who} 已卡死，此命令会结束它的会话。该租约下的其他键也会一并删除。启用认证后，请以 root 或租约所有者的身份运行。",
   "lock.before": "在此之前由 {who} 持有，直到修订版本 {revision}。",
   "lock.foreignKey": "键 {key} 位于排队区域内，但不属于该锁。Go 客户端和 etcdctl 的锁会一直等到它被删除。",
 
@@ -81,7 +82,7 @@ export const messagesZh = {
   "lease.hidden": "该租约绑定了当前用户无权读取的键。",
   "lease.key": "键 {key} 绑定到该租约。",
   "lease.moreKeys": "另有 {count} 个键绑定到该租约。",
-  "lease.end": "此命令会立即结束该租约并删除其所有键。",
+  "lease.end": "此命令会立即结束该租约并删除其所有键。启用认证后，请以 root 或租约所有者的身份运行。",
 
   // --- who made a change ---
   "change.request": "由 {who} 于 {time} 更改。",

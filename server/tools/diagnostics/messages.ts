@@ -24,7 +24,8 @@ export const texts = {
   "lock.waiting": "{who} is waiting at position {place}.",
   "lock.waitingSince": "{who} has been waiting at position {place} for {waitedSeconds}.",
   "waiters.more": "{count} more are waiting.",
-  "lock.revoke": "If {who} is stuck, revoke its lease. This also deletes all other keys attached to the lease.",
+  "lock.revoke":
+    "If {who} is stuck, revoke its lease. This also deletes all other keys attached to the lease. With auth enabled, run the command as root or as the lease's owner.",
   "lock.before": "{who} held the lock until revision {revision}.",
   "lock.foreignKey":
     "Key {key} is under the lock's prefix but is not part of the lock. The Go client and etcdctl will block until it is deleted.",
@@ -87,7 +88,8 @@ export const texts = {
   "lease.hidden": "The user lacks permission to read some of the attached keys.",
   "lease.key": "Key {key} is attached.",
   "lease.moreKeys": "{count} more keys are attached.",
-  "lease.end": "Revoking the lease deletes its keys immediately.",
+  "lease.end":
+    "Revoking the lease deletes its keys immediately. With auth enabled, run the command as root or as the lease's owner.",
 
   // --- who made a change ---
   "change.request": "Changed by {who} at {time}.",

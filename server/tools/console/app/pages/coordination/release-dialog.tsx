@@ -13,6 +13,7 @@ import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { KeyList } from "../leases/key-list.tsx";
+import { OwnerHint } from "../leases/owner-hint.tsx";
 import { ContenderName } from "./contender.tsx";
 
 const text = texts({
@@ -98,6 +99,7 @@ export function ReleaseDialog({ name, contender, onClose }: ReleaseDialogProps):
         </fieldset>
         {scope === "lease" && lease.value !== undefined && <KeyList lease={{ ...lease.value, keys, keyCount }} />}
         <ErrorNotice error={lease.error ?? error} loadedAtMs={0} />
+        {scope === "lease" && error?.code === "FORBIDDEN" && <OwnerHint />}
         <ConfirmButtons label={t.confirm} disabled={isBusy || !lease.value} onConfirm={release} onCancel={onClose} />
       </div>
     </Dialog>

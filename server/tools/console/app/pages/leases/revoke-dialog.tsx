@@ -9,6 +9,7 @@ import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { KeyList } from "./key-list.tsx";
+import { OwnerHint } from "./owner-hint.tsx";
 
 const text = texts({
   en: {
@@ -61,6 +62,7 @@ export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
           </>
         )}
         {error !== undefined && <Notice level="problem">{error.message}</Notice>}
+        {error?.code === "FORBIDDEN" && <OwnerHint />}
         <ConfirmButtons label={text().revoke} disabled={!lease || isBusy} onConfirm={revoke} onCancel={cancel} />
       </div>
     </Dialog>
