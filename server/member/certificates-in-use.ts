@@ -21,6 +21,24 @@ const ownUnits = new RegExp(`^O=Quorate\\nOU=(server|${localUnit})(\\n|$)`);
 
 type Tracked = { -readonly [Field in keyof Sighting]: Sighting[Field] };
 
+function newSighting(certificate: X509Certificate, user: string, address: string, nowMs: number): Tracked {
+  const credential = credentialOf(certificate);
+  const expiresMs = expiryMsOf(certificate);
+  const startMs = Date.parse(certificate.validFrom);
+  return {
+    user,
+    address,
+    certificate,
+    credential,
+    expiresMs,
+    keyId: credential?.keyId ?? keyIdOf(certificate),
+    ttlMs: ownUnits.test(certificate.subject) ? leafTtlMs : (renewalTtlMsOf(certificate) ?? expiresMs - startMs),
+    firstMs: nowMs,
+    lastMs: nowMs,
+    openConnections: 0,
+  };
+}
+
 /** The certificates of the open connections, and of the latest closed one of each client. */
 class Sightings {
   /** By address and fingerprint. */
@@ -41,17 +59,7 @@ class Sightings {
     // A member renews these much earlier, so one that expires soon is a copy.
     if (socket.destroyed || (isOwn && expiresMs - nowMs > noticeMsOf(leafTtlMs))) return;
     const known = this.#open.get(key) ?? (closed?.certificate.raw.equals(certificate.raw) ? closed : undefined);
-    const sighting = known ?? {
-      user,
-      address,
-      certificate,
-      expiresMs,
-      keyId: keyIdOf(certificate),
-      ttlMs: isOwn ? leafTtlMs : (renewalTtlMsOf(certificate) ?? expiresMs - Date.parse(certificate.validFrom)),
-      firstMs: nowMs,
-      lastMs: nowMs,
-      openConnections: 0,
-    };
+    const sighting = known ?? newSighting(certificate, user, address, nowMs);
     sighting.lastMs = nowMs;
     sighting.openConnections += 1;
     this.#open.set(key, sighting);
@@ -63,7 +71,7 @@ class Sightings {
     if (sighting.openConnections > 0) return;
     this.#open.delete(key);
     // The cluster would not learn that the certificate of another PKI has been replaced.
-    if (!sighting.certificate.subject.startsWith("O=Quorate\n")) return;
+    if (sighting.credential === undefined) return;
     this.#closed.set(client, sighting);
     if (this.#closed.size > maxClosedSightings) this.#closed.delete(this.#closed.keys().next().value!);
   }
@@ -84,9 +92,7 @@ export function describeCertificatesInUse(
       (record) =>
         auth.user(nameOfText(record.user)) !== undefined && recordRevokedFromMs(settings, record) === Infinity,
     );
-    const seen = sightings
-      .list()
-      .filter(({ certificate }) => revokedFromMs(settings, credentialOf(certificate)) === Infinity);
+    const seen = sightings.list().filter(({ credential }) => revokedFromMs(settings, credential) === Infinity);
     const needed = new NeededCertificates(records, seen, clock.wallMs());
     const all = needed.list().sort((a, b) => a.expiresMs - b.expiresMs);
     const expiring = firstOfEach(

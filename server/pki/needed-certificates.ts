@@ -3,6 +3,7 @@
 import type { X509Certificate } from "node:crypto";
 import { dayMs } from "../transport/tls/x509-library.ts";
 import { type CertificateRecord, recordedKeyIdOf, survivesRestart } from "./client-certificates.ts";
+import type { Credential } from "./revocation.ts";
 
 /** A certificate with which a client at one address has connected to this member. */
 export interface Sighting {
@@ -10,6 +11,8 @@ export interface Sighting {
   readonly address: string;
   readonly keyId: string;
   readonly certificate: X509Certificate;
+  /** Undefined for a certificate of another PKI. Deriving it is too slow to repeat for each scrape. */
+  readonly credential: Credential | undefined;
   readonly expiresMs: number;
   readonly ttlMs: number;
   /** When the first and the latest connection were opened. */

@@ -366,6 +366,19 @@ test("doctor and the metric name each certificate that a restart would need, unt
     await waitFor(`${user} is cleared`, async () => Number.isNaN(await metricOf(founder.metricsUrl, inUse(user))));
 });
 
+test("a scrape does not parse the certificates of clients again", async (t) => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const path = await createApp(cluster, founder, "shop");
+  const parses = t.mock.method(X509Certificate.prototype, "toLegacyObject").mock;
+  const count = () => parses.calls.filter((call) => (call.this as X509Certificate).subject.endsWith("CN=shop")).length;
+  await mustRunCli(`--context=${path}`, "get", "services/shop/a");
+  const before = count();
+  assert(before > 0);
+  await metricOf(founder.metricsUrl, inUse("shop"));
+  assert.equal(count(), before);
+});
+
 test("doctor follows a CA rotation, and names the members and clients on the old CA", async () => {
   await using cluster = new ManagedCluster();
   const { founder, token } = await cluster.init();
