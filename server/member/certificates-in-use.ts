@@ -13,18 +13,23 @@ import type { ManagedPki } from "../pki/managed-pki.ts";
 import { type NeededCertificate, NeededCertificates, noticeMsOf, type Sighting } from "../pki/needed-certificates.ts";
 import { expiryMsOf, leafTtlMs, localUnit } from "../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../pki/revocation.ts";
+import { dayMs } from "../transport/tls/x509-library.ts";
 
 const maxSeries = 100;
 const maxClosedSightings = 1000;
-/** Certificates that members issue to themselves. Their holders read the renewed files for each connection. */
-const ownUnits = new RegExp(`^O=Quorate\\nOU=(server|${localUnit})(\\n|$)`);
+/**
+ * Certificates that members and the Helm chart's discovery pods issue to themselves. Their holders read the renewed files
+ * for each connection.
+ */
+const ownSubjects = new RegExp(`^O=Quorate\\nOU=(server|${localUnit}|client\\nCN=chart-discovery)(\\n|$)`);
 
 type Tracked = { -readonly [Field in keyof Sighting]: Sighting[Field] };
 
 function newSighting(certificate: X509Certificate, user: string, address: string, nowMs: number): Tracked {
   const credential = credentialOf(certificate);
   const expiresMs = expiryMsOf(certificate);
-  const startMs = Date.parse(certificate.validFrom);
+  // The validity of a managed certificate starts with that of its CA, which may be years earlier.
+  const startMs = credential?.firstIssuedMs || Date.parse(certificate.validFrom);
   return {
     user,
     address,
@@ -32,7 +37,7 @@ function newSighting(certificate: X509Certificate, user: string, address: string
     credential,
     expiresMs,
     keyId: credential?.keyId ?? keyIdOf(certificate),
-    ttlMs: ownUnits.test(certificate.subject) ? leafTtlMs : (renewalTtlMsOf(certificate) ?? expiresMs - startMs),
+    ttlMs: ownSubjects.test(certificate.subject) ? leafTtlMs : (renewalTtlMsOf(certificate) ?? expiresMs - startMs),
     firstMs: nowMs,
     lastMs: nowMs,
     openConnections: 0,
@@ -55,8 +60,8 @@ class Sightings {
     const closed = this.#closed.get(client);
     this.#closed.delete(client);
     const expiresMs = expiryMsOf(certificate);
-    const isOwn = ownUnits.test(certificate.subject);
-    // A member renews these much earlier, so one that expires soon is a copy.
+    const isOwn = ownSubjects.test(certificate.subject);
+    // Their holders renew these much earlier, so one that expires soon is a copy.
     if (socket.destroyed || (isOwn && expiresMs - nowMs > noticeMsOf(leafTtlMs))) return;
     const known = this.#open.get(key) ?? (closed?.certificate.raw.equals(certificate.raw) ? closed : undefined);
     const sighting = known ?? newSighting(certificate, user, address, nowMs);
@@ -72,6 +77,8 @@ class Sightings {
     this.#open.delete(key);
     // The cluster would not learn that the certificate of another PKI has been replaced.
     if (sighting.credential === undefined) return;
+    // Nobody restarts with a certificate that was issued for one short task.
+    if (sighting.ttlMs < dayMs && renewalTtlMsOf(sighting.certificate) === undefined) return;
     this.#closed.set(client, sighting);
     if (this.#closed.size > maxClosedSightings) this.#closed.delete(this.#closed.keys().next().value!);
   }

@@ -379,6 +379,32 @@ test("a scrape does not parse the certificates of clients again", async (t) => {
   assert.equal(count(), before);
 });
 
+test("the certificates that the chart's discovery pods issue to themselves are not reported", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  // As in the chart, the directory names no endpoints, so nothing is recorded.
+  const shared = join(cluster.dir, "shared");
+  cpSync(join(founder.pki.path, "ca"), join(shared, "ca"), { recursive: true });
+  const open = async (user: string, ttl: string) => {
+    const flags = [`--pki-dir=${shared}`, `--ttl=${ttl}`, `--output=${cluster.dir}/${user}`];
+    const files = JSON.parse(await mustRunCli("cert", "issue", user, ...flags));
+    const tls = { caFile: files.cacert, certFile: files.cert, keyFile: files.key };
+    return connect({ endpoints: founder.clientUrl, tls });
+  };
+  const isReported = async (user: string) => !Number.isNaN(await metricOf(founder.metricsUrl, inUse(user)));
+  for (const user of ["chart-discovery", "web"]) await asRoot(founder, "user", "add", user, "--no-password");
+  await (await open("root", "10m")).close();
+  await using _discovery = await open("chart-discovery", "720h");
+  await using _web = await open("web", "48h");
+  await cluster.advance(9 * 60_000);
+  await waitFor("the closed connection is forgotten", async () => !(await isReported("root")));
+  // The notice is a quarter of 48 hours, although the CA's validity has started a day earlier.
+  await cluster.advance(33 * 3600_000);
+  assert.equal(await isReported("web"), false);
+  await cluster.advance(24 * dayMs);
+  assert.deepEqual([await isReported("web"), await isReported("chart-discovery")], [true, false]);
+});
+
 test("doctor follows a CA rotation, and names the members and clients on the old CA", async () => {
   await using cluster = new ManagedCluster();
   const { founder, token } = await cluster.init();

@@ -81,6 +81,7 @@ spec:
           volumeMounts:
             - { name: run, mountPath: /run/quorate, readOnly: true }
         # Only this container has the CAs. It renews the certificate, and creates its user if that is missing.
+        # Members know that user's name, and report its certificate only if it connects with under 23 days left.
         - name: credentials
           {{- include "quorate.container" . | nindent 10 }}
           resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 256Mi } }
