@@ -31,7 +31,10 @@ export interface Renewal {
   readonly fileId?: string | undefined;
   /** The expiry of the certificate that the client had started with, or had stored last. */
   readonly sourceExpiresMs?: number | undefined;
-  /** Whether the client has reported that its file contains the renewal. */
+  /**
+   * Whether a client has reported that its file contains the renewal. Earlier builds set it before the client had tried
+   * to write the file; their records have no `fileId`.
+   */
   readonly isStored: boolean;
   /** Whether an earlier renewal of that certificate was stored and then lost; see {@link hasLostRenewal}. */
   readonly wasLost?: boolean | undefined;
@@ -69,7 +72,8 @@ export const recordRevokedFromMs = (settings: Settings, record: CertificateRecor
 export const caIdOf = (certificate: X509Certificate): string => caHashOf(certificate).slice(0, 16);
 
 /** Whether a restart of the client would use a renewal. */
-export const survivesRestart = ({ isStored, wasLost }: Renewal): boolean => isStored && wasLost !== true;
+export const survivesRestart = ({ isStored, fileId, wasLost }: Renewal): boolean =>
+  isStored && fileId !== undefined && wasLost !== true;
 
 type RenewalPlace = Pick<Renewal, "address" | "keyId" | "fileId">;
 

@@ -153,10 +153,13 @@ function placeOf({ address, expiresMs }: Sighting, { renewals }: Family): Place 
 
 /** Returns the latest client that has a renewal which a restart would lose, even if its connection uses that renewal. */
 function lastUnkeptRenewal({ renewals }: Family): Place | undefined {
-  const record = renewals.findLast(({ renewal }, index) => {
+  const record = renewals.findLast(({ renewal, expiresMs }, index) => {
     if (survivesRestart(renewal!)) return false;
+    const { fileId, isStored } = renewal!;
+    // The record of an earlier build names no file, so any file with that renewal or a later one confirms it.
+    if (isStored && fileId === undefined)
+      return !renewals.some((other) => other.expiresMs >= expiresMs && survivesRestart(other.renewal!));
     // The client may have become able to store it, and have another address by now.
-    const { fileId } = renewal!;
     return fileId === undefined || !renewals.slice(index + 1).some((later) => later.renewal!.fileId === fileId);
   });
   if (record === undefined) return undefined;

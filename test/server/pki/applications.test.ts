@@ -13,7 +13,8 @@ import { method } from "../../../sdk/call/methods.ts";
 import { type ClientOptions, type Clock, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { readTls } from "../../../sdk/internal.ts";
-import { caIdOf } from "../../../server/pki/client-certificates.ts";
+import { type CertificateRecord, caIdOf } from "../../../server/pki/client-certificates.ts";
+import { NeededCertificates } from "../../../server/pki/needed-certificates.ts";
 import { certificateList } from "../../../server/tools/diagnostics/credentials.ts";
 import type { Finding } from "../../../server/tools/diagnostics/finding.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
@@ -403,6 +404,25 @@ test("the certificates that the chart's discovery pods issue to themselves are n
   assert.equal(await isReported("web"), false);
   await cluster.advance(24 * dayMs);
   assert.deepEqual([await isReported("web"), await isReported("chart-discovery")], [true, false]);
+});
+
+test("a renewal that an earlier build recorded as stored counts only once a client has confirmed it", () => {
+  const recordOf = (day: number) => ({
+    user: "shop",
+    serialNumber: `${day}`,
+    issuedMs: day * dayMs,
+    expiresMs: (day + 90) * dayMs,
+    isRenewable: true,
+  });
+  const renewal = { address: "10.0.0.1", keyId: "key", isStored: true };
+  const earlier = [recordOf(0), { ...recordOf(45), renewal }];
+  const expiringDays = (records: CertificateRecord[]): number[] =>
+    new NeededCertificates(records, [], 80 * dayMs)
+      .list()
+      .filter(({ isExpiring }) => isExpiring)
+      .map(({ expiresMs }) => expiresMs / dayMs);
+  assert.deepEqual(expiringDays(earlier), [90]);
+  assert.deepEqual(expiringDays([...earlier, { ...recordOf(45), renewal: { ...renewal, fileId: "file" } }]), []);
 });
 
 test("doctor follows a CA rotation, and names the members and clients on the old CA", async () => {
