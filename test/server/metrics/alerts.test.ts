@@ -27,6 +27,7 @@ const recently = (before: number, value: number, count: number): string =>
 const m2 = 'instance="m2"';
 const peer = '{Local="1",Remote="2"}';
 const expiry = "quorate_certificate_expiry_timestamp_seconds";
+const original = 'quorate_client_original_certificate_expiry_timestamp_seconds{user="shop"}';
 const handled = (code: string, service = "etcdserverpb.KV", type = "unary"): string =>
   `grpc_server_handled_total{grpc_type="${type}",grpc_service="${service}",grpc_code="${code}"}`;
 /** A histogram in which `slowPercent` of the observations are between 1 and 2 seconds, and the rest below 10 ms. */
@@ -157,6 +158,10 @@ const cases: { readonly [alert: string]: { readonly firing: readonly Series[]; r
     QuorateClientCertificateExpiring: {
       firing: [{ 'quorate_client_certificate_expiry_timestamp_seconds{user="shop",address="10.0.0.9"}': 13 * day }],
       silent: [{ 'quorate_client_certificate_expiry_timestamp_seconds{user="shop",address="10.0.0.9"}': 15 * day }],
+    },
+    QuorateOriginalCertificateExpiring: {
+      firing: [{ [original]: 13 * day }, { [original]: 1 }],
+      silent: [{ [original]: 15 * day }],
     },
     QuorateAuditLogFailing: {
       firing: [{ 'quorate_audit_events_dropped_total{reason="write_error"}': recently(0, 1, 2) }],

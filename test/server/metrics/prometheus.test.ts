@@ -124,7 +124,9 @@ test("Prometheus finds every series of the rules and the dashboard, and alerts w
     const variables = dashboard.templating.list.flatMap(
       ({ query }) => /^label_values\((.*), \w+\)$/.exec(query)?.[1] ?? [],
     );
-    const selectors = [...rules.map(({ expr }) => expr), ...panels].flatMap(selectorsOf);
+    // This cluster has its own PKI, so it renews no certificate. pki/applications.test.ts covers that rule's series.
+    const applicable = rules.filter(({ alert }) => alert !== "QuorateOriginalCertificateExpiring");
+    const selectors = [...applicable.map(({ expr }) => expr), ...panels].flatMap(selectorsOf);
     let empty = [...new Set([...selectors, ...variables.map(expand), ...panels])];
     const isComplete = async (): Promise<boolean> => {
       // Rates need traffic, including an error.

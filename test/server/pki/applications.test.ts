@@ -365,6 +365,12 @@ test("doctor and the metric name each certificate that a restart would need, unt
   await asRoot(founder, "cert", "revoke", copied);
   for (const user of ["secret", "copied"])
     await waitFor(`${user} is cleared`, async () => Number.isNaN(await metricOf(founder.metricsUrl, inUse(user))));
+
+  // A deploy of the original fails only after its expiry on day 90.
+  await cluster.advance(22 * dayMs);
+  assert.equal(await metricOf(founder.metricsUrl, original), storedExpiryMs(healthy) / 1000);
+  await cluster.advance(6 * dayMs);
+  assert(Number.isNaN(await metricOf(founder.metricsUrl, original)));
 });
 
 test("a scrape does not parse the certificates of clients again", async (t) => {

@@ -216,6 +216,15 @@ groups:
           summary: "The certificate that the client {{ $labels.user }}{{ with $labels.address }} at {{ . }}{{ end }} needs for a restart expires within 14 days, or has expired."
           runbook_url: docs/operations/runbooks.md#quorateclientcertificateexpiring
 
+      # This also fires once for each healthy application, so it must not page anyone.
+      - alert: QuorateOriginalCertificateExpiring
+        expr: min by (job, user) (quorate_client_original_certificate_expiry_timestamp_seconds{job=~"quorate.*"}) - time() < 14 * 86400
+        for: 10m
+        labels: { severity: info }
+        annotations:
+          summary: "The original file of the client {{ $labels.user }} expires within 14 days, or has expired. This matters only if each deploy copies that file."
+          runbook_url: docs/operations/runbooks.md#quorateoriginalcertificateexpiring
+
       - alert: QuorateAuditLogFailing
         expr: increase(quorate_audit_events_dropped_total{job=~"quorate.*", reason="write_error"}[15m]) > 0
         labels: { severity: warning }
