@@ -131,9 +131,15 @@ function describeRotation(
 ): void {
   metrics.replaceGauges("quorate_ca_rotation_step", [[{ ca: caIdOf(rotation.newestCa), step: rotation.step }, 1]]);
   const missingOf = missingForNewCa(rotation);
-  const dependents = all.flatMap((needed) => {
-    const missing = missingOf(needed);
-    return missing === undefined ? [] : [{ user: needed.user, address: needed.address, missing }];
+  const states = all.map((needed) => ({ ...needed, missing: missingOf(needed) }));
+  const usersAheadOf = {
+    trust: new Set(states.filter(({ missing }) => missing !== "trust").map(({ user }) => user)),
+    certificate: new Set(states.filter(({ missing }) => missing === undefined).map(({ user }) => user)),
+  };
+  const dependents = states.flatMap(({ user, address, isConnected, missing }) => {
+    if (missing === undefined) return [];
+    // A client keeps its connection when its files are replaced, so only the next one shows whether it has the newer files.
+    return [{ user, address, missing: isConnected && usersAheadOf[missing].has(user) ? "reconnect" : missing }];
   });
   metrics.replaceGauges(
     "quorate_client_on_old_ca",

@@ -29,6 +29,8 @@ export interface NeededCertificate {
   readonly expiresMs: number;
   /** Whether it is time to report the expiry. */
   readonly isExpiring: boolean;
+  /** Whether this member has an open connection with the key. */
+  readonly isConnected: boolean;
   /** See {@link CertificateRecord.caIds}. */
   readonly caIds: readonly string[] | undefined;
   /** A certificate with the same key and issuer, if this member has seen one. */
@@ -114,6 +116,7 @@ export class NeededCertificates {
       address,
       expiresMs,
       isExpiring: expiresMs - this.#nowMs <= noticeMs,
+      isConnected: sightings.some(({ openConnections }) => openConnections > 0),
       caIds: record?.caIds,
       sample: sightings[0]?.certificate,
     });

@@ -250,6 +250,8 @@ export const messagesZh = {
   "rotation.restart": "CA 轮换尚未完成，因为使用旧证书的连接可能仍然存在。请逐个重启 {members}。",
   "rotation.trust": "客户端 {client} 的文件不信任新的 CA。请在 sign 步骤之前为它换发文件。",
   "rotation.certificate": "客户端 {client} 的证书由旧 CA 签发。请在 sign 步骤之后、finish 步骤之前为它换发证书。",
+  "rotation.reconnect":
+    "客户端 {client} 当前连接所用的文件依赖旧 CA，而其用户已有更新的文件。请确认它已换用新文件，否则它将无法再次连接。重启该客户端即可消除此警告。",
   "rotation.lockedOut":
     "客户端 {client} 的文件依赖已被替换的 CA，因此无法再次连接。请为它换发文件；若已不再使用，请吊销其证书。",
 } as const satisfies { readonly [code in Code]: string };

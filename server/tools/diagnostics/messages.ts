@@ -281,6 +281,8 @@ export const texts = {
   "rotation.trust": "The files of the client {client} do not trust the new CA. Give it new ones before the step sign.",
   "rotation.certificate":
     "The client {client} has a certificate from the old CA. Give it a new one after the step sign and before the step finish.",
+  "rotation.reconnect":
+    "The client {client} is connected with files that depend on the old CA, and its user has newer ones. Check that it has those, or it will be locked out. Restarting it clears this warning.",
   "rotation.lockedOut":
     "The files of the client {client} depend on a CA that was replaced, so it cannot connect again. Give it new ones, or revoke its certificate if it is no longer used.",
 } as const;

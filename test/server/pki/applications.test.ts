@@ -464,8 +464,9 @@ test("doctor follows a CA rotation, and names the members and clients on the old
     1,
   );
   await rotate("trust", founder);
-  await web.close();
   await issue("web");
+  assert((await findings()).includes('warning rotation.reconnect "web" (127.0.0.1)'));
+  await web.close();
   await waitFor("the connection has closed", async () => (await findings()).length === 3);
   assert.deepEqual(await findings(), [
     'note rotation.certificate "web"',

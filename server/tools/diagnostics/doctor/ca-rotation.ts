@@ -30,7 +30,9 @@ export function checkCaRotation({ report }: CheckContext): readonly Finding[] {
   for (const { user, address, missing } of distinctClients(clients, (one) => `${one.user} ${one.missing}`)) {
     const before = missing === "trust" ? "sign" : "finish";
     const values = { client: address === "" ? JSON.stringify(user) : `${JSON.stringify(user)} (${address})` };
-    if (Math.max(...progress) > nextSteps.indexOf(before)) {
+    if (missing === "reconnect") {
+      findings.push(finding("warning", "rotation.reconnect", values));
+    } else if (Math.max(...progress) > nextSteps.indexOf(before)) {
       // After the rotation, the file may just be abandoned.
       findings.push(finding(step === undefined ? "warning" : "problem", "rotation.lockedOut", values));
     } else {
