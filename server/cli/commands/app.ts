@@ -15,6 +15,7 @@ import {
   fileFlags,
   generatePassword,
   hasManagedCertificates,
+  hasValidCertificate,
   outputPathOf,
   writeAppFile,
 } from "../credentials/app-file.ts";
@@ -55,6 +56,18 @@ async function confirmChanges(context: CommandContext, changes: readonly string[
   if (changes.length === 0 || flags.boolean("yes")) return;
   if (io.input.isTTY === true && (await confirm("Continue?", io))) return;
   throw new CommandError(`failed to change access: it was not confirmed, so nothing was changed; ${remedy}`);
+}
+
+/** Returns the prefix under which an application registers. */
+const registrationOf = ({ flags, namespace }: CommandContext, name: string): string =>
+  `${namespace}${parseServicePrefix(flags.string("service-prefix"))}${name}/`;
+
+/** Whether the flags ask for a new file of an existing application, or may change the service prefix that its file names. */
+function needsNewFile(context: CommandContext, name: string, before: readonly RolePermission[]): boolean {
+  if (context.flags.isSet("output") || context.flags.isSet("ttl")) return true;
+  const keys = new Set(grantsOf(context, name).map(({ key }) => key));
+  const losesRegistration = before.some(({ key }) => key.endsWith(`/${name}/`) && !keys.has(key));
+  return losesRegistration || !before.some(({ key }) => key === registrationOf(context, name));
 }
 
 function usageOf(user: string, path: string, { contents }: AppFile): string {
@@ -109,8 +122,13 @@ const create: Command = {
     }
     const remedy = before === undefined ? "add --yes" : "add --yes, or run `quorate app reissue` for a new file only";
     await confirmChanges(context, riskyChanges(context, { user, permissions }, applications), remedy);
+    // A certificate that nobody uses would be reported before it expires.
+    const keepsFiles =
+      held?.includes(role) && !needsNewFile(context, name, before ?? []) && (await hasValidCertificate(client, user));
     // The file comes first, so that an interrupted run cannot leave a user whose password is lost.
-    const file = await writeAppFile(context, client, { user, path, hasUser: held !== undefined });
+    const file = keepsFiles
+      ? undefined
+      : await writeAppFile(context, client, { user, path, hasUser: held !== undefined });
     if (before === undefined) await roles.add(role);
     // Grant before revoking, so that a running application never lacks a permission that it keeps.
     for (const { type, key, isPrefix } of grants)
@@ -120,15 +138,19 @@ const create: Command = {
       const request = { role, key: old.keyBytes, rangeEnd: old.rangeEndBytes };
       await client.raw.call(rpcMethods.auth.roleRevokePermission, request);
     }
-    if (held === undefined) await users.add(user, file.newPassword);
+    if (held === undefined) await users.add(user, file?.newPassword);
     await users.grantRole(user, role);
     if (!(await client.auth.status()).isEnabled)
       context.warn("Auth is disabled, so the permissions have no effect yet.");
     if (path === undefined) return;
     const rows = permissions.map((permission) => [permission.type, describeKeys(permission)]);
-    const isFileKept = file.contents === undefined;
-    await print(context, { user, role, permissions: grants, context: path, isFileKept }, () =>
-      [table(["Permission", "Keys"], rows), usageOf(user, path, file)].join("\n"),
+    const isFileKept = file?.contents === undefined;
+    const usage =
+      file === undefined
+        ? lines([`The files of ${user} stay valid. For a new one, run \`quorate app reissue\`.`])
+        : usageOf(user, path, file);
+    await print(context, { user, role, permissions: grants, context: file ? path : null, isFileKept }, () =>
+      [table(["Permission", "Keys"], rows), usage].join("\n"),
     );
   },
 };
@@ -142,7 +164,7 @@ const reissue: Command = {
     "user has one password, so a new file replaces it, after confirmation.",
   flags: [...fileFlags, flag.boolean("yes", "Replace a password without confirmation")],
   async run(context) {
-    const { flags, namespace } = context;
+    const { flags } = context;
     const { name, user } = identityOf(context, "reissue");
     checkOutputFormat(context);
     const path = outputPathOf(context, user);
@@ -152,7 +174,7 @@ const reissue: Command = {
     if ((await client.auth.users.get(user).catch(ignoreCodes("NOT_FOUND"))) === undefined)
       throw new CommandError(`failed to ${action} ${user}: its user does not exist; run quorate app create`);
     // The file names the namespace and the service prefix. With others than the role's, it would not work.
-    const registration = `${namespace}${parseServicePrefix(flags.string("service-prefix"))}${name}/`;
+    const registration = registrationOf(context, name);
     if (!flags.isSet("service-prefix") && !permissions.some(({ key }) => key === registration)) {
       const hasNoPrefix = permissions.some(({ key }) => key === `${user}/`);
       const prefixFlag = hasNoPrefix ? "--service-prefix (probably none)" : "--service-prefix";

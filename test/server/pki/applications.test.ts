@@ -168,6 +168,24 @@ test("reissuing and listing change no access, and narrowing or sharing keys need
   assert.match((await app("reissue staging/worker --output=-")).stderr, /set the --namespace/);
 });
 
+test("changing permissions issues a certificate only if the application needs a new file", async (t) => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const cwd = process.cwd();
+  t.after(() => process.chdir(cwd));
+  process.chdir(tempDir(t));
+  const countAfter = async (...flags: string[]): Promise<number> => {
+    await asRoot(founder, "app", "create", "shop", "--yes", ...flags);
+    return JSON.parse(await asRoot(founder, "cert", "list")).length;
+  };
+  assert.equal(await countAfter(), 1);
+  assert.equal(await countAfter("--keys=shop"), 1);
+  assert.equal(await mustRunCli("--context=./shop.context.json", "put", "shop/a", "1"), "OK\n");
+  assert.equal(await countAfter("--service-prefix=none"), 2);
+  await asRoot(founder, "app", "revoke", "shop");
+  assert.equal(await countAfter("--service-prefix=none"), 3);
+});
+
 for (const target of targets()) {
   test(`without managed certificates, an application gets a password (${target.name})`, async (t) => {
     await using server = await target.start();
