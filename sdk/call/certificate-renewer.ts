@@ -19,7 +19,7 @@ import { raceAbort } from "../internal/abort.ts";
 import { replaceFile } from "../internal/atomic-file.ts";
 import type { Clock, Timer } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
-import { renewalTtlMsOf } from "../internal/renewable-certificate.ts";
+import { firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
 import type { Logger } from "../logger.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 import { method } from "./methods.ts";
@@ -41,6 +41,8 @@ const storedMethod = method(CertificatesDefinition, CertificatesDefinition.metho
 const overlayFileSystem = 0x794c7630;
 /** The files may be replaced, and timers are paused while the machine is suspended. */
 const maxCheckIntervalMs = 3_600_000;
+/** Closing a client waits for that report, which is rarely needed. */
+const inheritedReportTimeoutMs = 2000;
 
 export class CertificateRenewer {
   readonly #options: CertificateRenewerOptions;
@@ -50,6 +52,8 @@ export class CertificateRenewer {
   #lastWarning = "";
   /** The certificate that a restart would use, as far as the cluster knows. */
   #durable: X509Certificate | undefined;
+  /** A renewal that the file had at the start. The process that stored it may have died before it could report that. */
+  #inherited: X509Certificate | undefined;
 
   constructor(options: CertificateRenewerOptions) {
     this.#options = options;
@@ -82,9 +86,13 @@ export class CertificateRenewer {
       if (current !== undefined && ttlMs !== undefined) {
         // A failed renewal is retried at least ten times before the certificate expires.
         intervalMs = Math.min(intervalMs, ttlMs / 24);
-        if (this.#durable?.publicKey.equals(current.publicKey) !== true) this.#durable = stored;
+        if (this.#durable?.publicKey.equals(current.publicKey) !== true) {
+          this.#durable = stored;
+          this.#inherited = mayBeRenewal(current, ttlMs) ? stored : undefined;
+        }
         if (expiryMsOf(current) - clock.wallMs() <= ttlMs / 2) await this.#renew(current);
         if (await this.#store()) await this.#reportStored();
+        await this.#reportInherited();
       }
     } catch (error) {
       if (!this.#closed.signal.aborted)
@@ -98,6 +106,7 @@ export class CertificateRenewer {
 
   async #renew(current: X509Certificate): Promise<void> {
     const { source, invoker, logger } = this.#options;
+    this.#inherited = undefined;
     const request = {
       certificate: current.toString(),
       fileId: await fileIdOf(source),
@@ -118,7 +127,7 @@ export class CertificateRenewer {
       const { cert, ca } = await filesOf(source);
       if (cert === undefined) throw new Error("it is not from a file");
       await store(cert, renewal);
-      if ((await statfs(cert.path)).type === overlayFileSystem)
+      if (await isInContainerLayer(cert.path))
         throw new Error(`${cert.path} is not on a volume, so a new container starts with the original`);
       if (ca === undefined) return true;
       await store(ca, renewal).catch((error: unknown) =>
@@ -141,6 +150,23 @@ export class CertificateRenewer {
     const request = { certificate: stored.toString(), fileId: await fileIdOf(source) };
     await invoker.unary(storedMethod, request, { signal: this.#closed.signal });
     this.#durable = stored;
+    this.#inherited = undefined;
+  }
+
+  /** A failure is no warning, because it can only cause a false alert. The next check tries again. */
+  async #reportInherited(): Promise<void> {
+    const { source, invoker, logger } = this.#options;
+    if (this.#inherited === undefined) return;
+    try {
+      const { cert } = await filesOf(source);
+      if (cert !== undefined && !(await isInContainerLayer(cert.path))) {
+        const request = { certificate: this.#inherited.toString(), fileId: await fileIdOf(source) };
+        await invoker.unary(storedMethod, request, { signal: this.#closed.signal, timeout: inheritedReportTimeoutMs });
+      }
+      this.#inherited = undefined;
+    } catch (error) {
+      logger?.debug({ error }, "failed to report the stored client certificate");
+    }
   }
 
   #warn(text: string): void {
@@ -160,6 +186,12 @@ const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certific
 
 const isRenewalOf = (next: X509Certificate, old: X509Certificate | undefined): boolean =>
   old !== undefined && next.publicKey.equals(old.publicKey) && expiryMsOf(next) > expiryMsOf(old);
+
+/** No renewal is granted in the first third of the lifetime. Also true if the serial number has no time. */
+const mayBeRenewal = (certificate: X509Certificate, ttlMs: number): boolean =>
+  expiryMsOf(certificate) - firstIssuedMsOf(certificate.serialNumber) > ttlMs * 1.25;
+
+const isInContainerLayer = async (path: string): Promise<boolean> => (await statfs(path)).type === overlayFileSystem;
 
 /** Lets the cluster tell the copies of a certificate apart. Empty if it is not from a file. */
 async function fileIdOf(source: TlsSource): Promise<string> {

@@ -9,3 +9,12 @@ export function renewalTtlMsOf({ subject }: X509Certificate): number | undefined
   const seconds = /^O=Quorate\nOU=renewable for ([1-9]\d{0,9}) s\n/.exec(subject)?.[1];
   return seconds === undefined ? undefined : Number(seconds) * 1000;
 }
+
+/**
+ * Returns the time at which a certificate's key was first certified. Renewals keep it. It is 0 for a serial number
+ * without a time, so every revocation of the user covers such a certificate.
+ */
+export function firstIssuedMsOf(serial: string): number {
+  const digits = /^5([0-9A-F]{12})[0-9A-F]{19}$/.exec(serial)?.[1];
+  return digits === undefined ? 0 : Number.parseInt(digits, 16);
+}

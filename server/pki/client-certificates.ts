@@ -1,6 +1,6 @@
 // Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
 import { X509Certificate } from "node:crypto";
-import { renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { firstIssuedMsOf, renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
@@ -8,7 +8,7 @@ import { certificateNames } from "../transport/tls/certificate.ts";
 import { caHashOf, expiryMsOf } from "./pki-dir.ts";
 import { parseSetting, revokedFromMs } from "./revocation.ts";
 import { propose } from "./token-store.ts";
-import { type Authority, firstIssuedMsOf, signLeaf } from "./x509.ts";
+import { type Authority, signLeaf } from "./x509.ts";
 
 export interface CertificateRecord {
   readonly user: string;

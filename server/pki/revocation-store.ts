@@ -1,4 +1,6 @@
 // Writes the revocations that revocation.ts reads. Every write is conditional, so none can undo a concurrent one.
+
+import { firstIssuedMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";
@@ -20,7 +22,6 @@ import {
   userPrefix,
 } from "./revocation.ts";
 import { propose } from "./token-store.ts";
-import { firstIssuedMsOf } from "./x509.ts";
 
 /** With the certificate records, these leave room for other cluster settings. */
 const defaultLimits = { maxKeys: 1000, maxUsers: 4000 };

@@ -1,10 +1,10 @@
 // The replicated revocations of managed client certificates, and the check of a certificate against them. See DESIGN.md.
 import { createHash, type X509Certificate } from "node:crypto";
+import { firstIssuedMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { queueMicrotask } from "../lib/microtask.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { spkiOf } from "../transport/tls/x509-library.ts";
-import { firstIssuedMsOf } from "./x509.ts";
 
 /** What a certificate shares with all its renewals. */
 export interface Credential {

@@ -20,7 +20,7 @@ export interface LeafProfile {
   /** Makes a certificate with hosts valid only for clients, too. */
   readonly isClientOnly?: boolean;
   readonly ttlMs: number;
-  /** See {@link firstIssuedMsOf}. Default: the current time. */
+  /** See `firstIssuedMsOf`. Default: the current time. */
   readonly firstIssuedMs?: number;
 }
 
@@ -29,18 +29,9 @@ const caTtlMs = 3650 * dayMs;
 /** A positive 128-bit number without leading zeros. */
 const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}`;
 
-/** Like {@link serialNumber}: the digit 5, a time in 12 digits, and 76 random bits. */
+/** Like {@link serialNumber}: the digit 5, a time in 12 digits, and 76 random bits. `firstIssuedMsOf` reads the time. */
 const timedSerialNumber = (timeMs: number): string =>
   `5${Math.floor(timeMs).toString(16).padStart(12, "0")}${serialNumber().slice(13)}`;
-
-/**
- * Returns the time at which a certificate's key was first certified. Renewals keep it. It is 0 for a serial number
- * without a time, so every revocation of the user covers such a certificate.
- */
-export function firstIssuedMsOf(serial: string): number {
-  const digits = /^5([0-9A-F]{12})[0-9A-F]{19}$/.exec(serial)?.[1];
-  return digits === undefined ? 0 : Number.parseInt(digits, 16);
-}
 
 /**
  * Validity starts when the CA's does, so that a member whose clock runs ahead cannot issue a certificate that the

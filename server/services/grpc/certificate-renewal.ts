@@ -9,6 +9,7 @@ import type { Logger } from "../../lib/logger.ts";
 import {
   findRenewal,
   hasLostRenewal,
+  listCertificates,
   maxCertificateBytes,
   parseRenewable,
   recordCertificate,
@@ -92,6 +93,17 @@ export async function recordStored(
 ): Promise<void> {
   const { replica } = options;
   const { current, ttlMs, authority, place } = await verify(options, request, renewer, "record the stored certificate");
+  const known = listCertificates(replica.machine.settings).filter((each) => each.serialNumber === current.serialNumber);
+  // A client cannot tell whether a certificate from an earlier build is the original.
+  if (known.some(({ renewal }) => renewal === undefined)) return;
+  // The process that asked for the renewal may have died before its report, and had another address or host name.
+  const unreported = known.find(({ renewal }) => renewal!.fileId !== undefined && !renewal!.isStored);
+  if (unreported !== undefined)
+    await recordCertificate(
+      replica,
+      { ...unreported, renewal: { ...unreported.renewal!, isStored: true } },
+      systemUser,
+    );
   const earlier = findRenewal(replica.machine.settings, place);
   if (earlier?.serialNumber === current.serialNumber && earlier.renewal?.isStored === true) return;
   const record = renewalRecordOf(renewer.user, current, authority, { ...earlier?.renewal, ...place, isStored: true });

@@ -449,6 +449,29 @@ test("a renewal that an earlier build recorded as stored counts only once a clie
   assert.deepEqual(expiringDays([...earlier, { ...recordOf(45), renewal: { ...renewal, fileId: "file" } }]), []);
 });
 
+test("a client reports a renewal that its predecessor stored under another name before it died", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const path = await createApp(cluster, founder, "shop");
+  const file = JSON.parse(readFileSync(path, "utf8"));
+  await using predecessor = await connect(optionsOf(path));
+  await cluster.advance(46 * dayMs);
+  const request = { certificate: file.tls.cert, fileId: "0".repeat(16), sourceExpiresMs: 0n };
+  const { certificate: cert } = await predecessor.raw.call(renew, request);
+  await predecessor.close();
+  writeFileSync(path, JSON.stringify({ ...file, tls: { ...file.tls, cert } }));
+  await cluster.advance(34 * dayMs);
+  const isReportedAfterRun = async (): Promise<boolean> => {
+    await (await connect({ ...optionsOf(path), ...controlled(cluster).options })).close({ timeout: "1m" });
+    return !Number.isNaN(await metricOf(founder.metricsUrl, inUse("shop")));
+  };
+  fileSystem.type = 0x794c7630;
+  const isReportedInContainer = await isReportedAfterRun();
+  fileSystem.type = 0;
+  assert.equal(isReportedInContainer, true);
+  await waitFor("the renewal counts as stored", async () => !(await isReportedAfterRun()));
+});
+
 test("doctor follows a CA rotation, and names the members and clients on the old CA", async () => {
   await using cluster = new ManagedCluster();
   const { founder, token } = await cluster.init();
