@@ -23,6 +23,7 @@ import { connectTo, findEndpoints, readClientOptions } from "../client/connect.t
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
+import { expectedServerUrls, isServerUrl } from "../client/server-urls.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
 import { bootstrapCommand } from "./registry-xds-bootstrap.ts";
@@ -43,7 +44,7 @@ const requirements = [
     anyOf: ["http-addr"],
   },
   { names: ["cert-file", "key-file"], anyOf: ["http-addr", "xds-addr"] },
-  { names: ["datacenter"], anyOf: ["dns-addr", "http-addr"] },
+  { names: ["datacenter", "server-urls"], anyOf: ["dns-addr", "http-addr"] },
   { names: ["self-preservation-period", "self-preservation-threshold"], anyOf: ["dns-addr", "http-addr", "xds-addr"] },
   { names: ["check-max-concurrency", "check-min-interval"], anyOf: ["check-allow"] },
   { names: ["consul-id-scope", "consul-max-registrations", "consul-deregister-after"], anyOf: ["consul-register"] },
@@ -62,6 +63,10 @@ export const commands: readonly Command[] = [
       flag.string("dns-addr", "Address to serve DNS on (UDP and TCP), such as 127.0.0.1:8600"),
       flag.string("http-addr", "Address to serve the Consul and Prometheus APIs on, such as 127.0.0.1:8500"),
       flag.string("xds-addr", "Address to serve xDS on, for gRPC clients and Envoy, such as 127.0.0.1:8502"),
+      flag.list(
+        "server-urls",
+        "Comma-separated URLs of the HTTP APIs of all registry servers; a stale server fails DNS queries and /routable while one of them is current",
+      ),
       allowedHostsFlag,
       corsFlag,
       flag.string("cert-file", "Server certificate file for --http-addr and --xds-addr; enables TLS"),
@@ -137,6 +142,7 @@ async function run(context: CommandContext): Promise<void> {
   const registration = readRegistration(flags);
   const kvPrefixes = flags.list("consul-kv-prefix").map((prefix) => (prefix === "*" ? "" : prefix));
   const advertised = readAdvertisedAddress(flags);
+  const serverUrls = flags.list("server-urls").map(parseServerUrl);
   const threshold = flags.string("self-preservation-threshold");
   const share = Number(threshold);
   if (threshold.trim() === "" || !(share >= 0 && share <= 1)) {
@@ -171,6 +177,7 @@ async function run(context: CommandContext): Promise<void> {
       prefix: flags.string("prefix"),
       losses: { share, keepMs: flags.durationMs("self-preservation-period") },
       datacenter: flags.string("datacenter"),
+      serverUrls,
       dns,
       http: http && { ...http, consul, localHost },
       xds,
@@ -245,6 +252,13 @@ function readAdvertisedAddress(flags: FlagValues): string | undefined {
   if (address === "") return undefined;
   if (isIP(address) !== 0 && !/^[0.:]+$/.test(address)) return address;
   throw badArguments(`invalid --consul-advertise-addr: expected an IP address of this host, got "${address}"`);
+}
+
+function parseServerUrl(text: string): URL {
+  if (isServerUrl(text)) return new URL(text);
+  throw badArguments(
+    `invalid --server-urls: expected ${expectedServerUrls}, such as http://10.0.0.1:8500, got "${text}"`,
+  );
 }
 
 function readCount(flags: FlagValues, name: string): number {

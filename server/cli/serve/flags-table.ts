@@ -594,6 +594,12 @@ export const flagGroups: readonly FlagGroup[] = [
         "Address on which to serve the service registry over xDS, for gRPC clients and Envoy, such as 127.0.0.1:8502.",
       ),
       used(
+        "registry-server-urls",
+        "string",
+        "",
+        "Comma-separated URLs of the HTTP APIs of all registry servers. A stale server fails DNS queries and /routable while one of them is current.",
+      ),
+      used(
         "registry-cert-file",
         "string",
         "",

@@ -24,6 +24,7 @@ import {
 } from "../../tools/discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
+import { expectedServerUrls, isServerUrl } from "../client/server-urls.ts";
 import { withoutCredentials } from "../process/credentials.ts";
 import { readHostPort } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
@@ -56,6 +57,12 @@ const checks = [
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
   { name: "registry-xds-addr", example: "127.0.0.1:8502", ...address },
+  {
+    name: "registry-server-urls",
+    example: "http://10.0.0.1:8500,http://10.0.0.2:8500",
+    expected: expectedServerUrls,
+    isValid: (text: string) => text === "" || text.split(",").every(isServerUrl),
+  },
   { name: "registry-domain", example: "quorate", ...domain },
   {
     name: "registry-consul-advertise-addr",
@@ -137,6 +144,7 @@ export async function checkSidecars(table: SettingsTable, environment: Environme
     ...invalid,
     ...missing,
     ...checkInheritedPrefix(table, environment),
+    ...checkServerUrls(table),
     ...checkRegistryTls(table),
     ...checkConsoleTls(table),
   ];
@@ -149,6 +157,19 @@ function checkInheritedPrefix(table: SettingsTable, environment: Environment): P
   const isInherited = table.setting("service-prefix") === undefined && (hasRegistry(table) || hasConsole(table));
   if (!isInherited || !text || isServicePrefix(text)) return [];
   return [{ label, found: `"${text}"`, expected: expectedServicePrefix, suggestion: `${label}=${text}/` }];
+}
+
+function checkServerUrls(table: SettingsTable): Problem[] {
+  const isServed = table.string("registry-dns-addr") !== "" || table.string("registry-http-addr") !== "";
+  if (isServed || table.string("registry-server-urls") === "") return [];
+  return [
+    {
+      label: table.label("registry-server-urls"),
+      found: "set, but neither DNS nor the HTTP API is served",
+      expected: "an address for one of them",
+      suggestion: "--registry-http-addr=127.0.0.1:8500",
+    },
+  ];
 }
 
 function checkRegistryTls(table: SettingsTable): Problem[] {
@@ -247,7 +268,7 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   // Unset flags are omitted, so that the sidecar's own environment variables apply.
   const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
   const listeners = ["xds-addr", "cert-file", "key-file", "domain", "max-udp-payload-bytes"];
-  const forwarded = ["namespace", ...listeners, "check-allow", ...consul].flatMap((name) => {
+  const forwarded = ["namespace", ...listeners, "server-urls", "check-allow", ...consul].flatMap((name) => {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });

@@ -10,10 +10,10 @@ import { Responder } from "./dns/responder.ts";
 import { ReverseZone } from "./dns/reverse-zone.ts";
 import { ServiceZone } from "./dns/service-zone.ts";
 import { SkyDnsZone } from "./dns/skydns-zone.ts";
-import { StaleResponses } from "./dns/stale-responses.ts";
 import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
 import { DiscoveryHttp, type HttpOptions } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/status-endpoints.ts";
+import { OtherServers } from "./other-servers.ts";
 import { RegistryView } from "./registry-view.ts";
 import type { SelfPreservationOptions } from "./self-preservation.ts";
 import type { XdsOptions } from "./xds/xds-server.ts";
@@ -26,6 +26,8 @@ export interface DiscoveryOptions {
   readonly losses: SelfPreservationOptions;
   /** The age at which the list counts as stale. Default: 5,000. */
   readonly staleAfterMs?: number | undefined;
+  /** The HTTP APIs of the registry servers, to which this one turns clients away while it is stale. Default: none. */
+  readonly serverUrls?: readonly URL[] | undefined;
   /** The datacenter name reported to Consul clients. */
   readonly datacenter: string;
   readonly dns?: DnsOptions | undefined;
@@ -87,13 +89,16 @@ export class DiscoveryServer {
   static async start(options: DiscoveryOptions): Promise<DiscoveryServer> {
     const { client, prefix, datacenter, checker, metrics, clock, logger } = options;
     const view = new RegistryView(client, options);
-    const parts: Part[] = [view];
+    const others = new OtherServers({ urls: options.serverUrls ?? [], view, clock, logger });
+    const isSuperseded = (): boolean => others.isSuperseded;
+    const parts: Part[] = [view, others];
     try {
       if (checker !== undefined) parts.push(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
-      const dns = options.dns === undefined ? undefined : await startDns(view, options, options.dns, parts);
+      const dns = options.dns && (await startDns(view, isSuperseded, options, options.dns, parts));
       const xds = options.xds === undefined ? undefined : await startXds(view, options, options.xds, parts);
       if (options.http === undefined) return new DiscoveryServer(view, parts, dns, undefined, xds);
-      const http = await DiscoveryHttp.start({ ...options.http, view, datacenter, metrics, clock, logger });
+      const shared = { view, isSuperseded, datacenter, metrics, clock, logger };
+      const http = await DiscoveryHttp.start({ ...options.http, ...shared });
       parts.push(http);
       return new DiscoveryServer(view, parts, dns, http.port, xds);
     } catch (error) {
@@ -115,6 +120,7 @@ async function closeAll(parts: readonly Part[], timeoutMs: number): Promise<void
 /** Starts the DNS components, appends them to `parts`, and returns the port. */
 async function startDns(
   view: RegistryView,
+  isSuperseded: () => boolean,
   { client, datacenter, metrics, clock, logger }: DiscoveryOptions,
   { address, domain, ttlSeconds, maxUdpPayloadBytes, skydns, upstream: servers }: DnsOptions,
   parts: Part[],
@@ -134,10 +140,10 @@ async function startDns(
     upstream,
     ttlSeconds,
     maxUdpPayloadBytes,
+    isSuperseded,
     logger: logger.child("discovery/responder"),
   });
-  const staleResponses = new StaleResponses(view, clock);
-  const server = await DnsServer.start({ ...address, responder, staleResponses, metrics, logger });
+  const server = await DnsServer.start({ ...address, responder, metrics, logger });
   parts.push(server);
   return server.port;
 }

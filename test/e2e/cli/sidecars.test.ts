@@ -140,6 +140,16 @@ test("a DNS flag requires a DNS address, and the registry sidecar gets no flag t
   assert.deepEqual(resolved.config.sidecars[0]!.flags, ["--dns-addr=", "--http-addr=", "--xds-addr=127.0.0.1:8502"]);
 });
 
+test("the URLs of the registry servers are validated and passed to the sidecar", async () => {
+  const [dns, urls] = ["--registry-dns-addr=127.0.0.1:8600", "--registry-server-urls=http://a:8500,https://[::1]"];
+  for (const flags of [[urls], [dns, "--registry-server-urls=a:8500"]]) {
+    assert.equal((await resolveConfig(flags, {})).kind, "problems");
+  }
+  const resolved = await resolveConfig([dns, urls], {});
+  assert(resolved.kind === "config");
+  assert(resolved.config.sidecars[0]!.flags.includes(urls.replace("registry-", "")));
+});
+
 test("an invalid sidecar address or domain prevents startup", async () => {
   const resolved = await resolveConfig(
     ["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500", "--registry-domain=a..b"],

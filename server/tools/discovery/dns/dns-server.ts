@@ -8,7 +8,6 @@ import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
 import type { Responder } from "./responder.ts";
-import type { StaleResponses } from "./stale-responses.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 
 export interface DnsServerOptions {
@@ -16,7 +15,6 @@ export interface DnsServerOptions {
   /** 0 selects a free port. */
   readonly port: number;
   readonly responder: Responder;
-  readonly staleResponses: StaleResponses;
   readonly metrics: Metrics;
   readonly logger: Logger;
 }
@@ -64,7 +62,6 @@ export class DnsServer {
   }
 
   async close(): Promise<void> {
-    this.#options.staleResponses.close();
     for (const socket of this.#connections) socket.destroy();
     await Promise.all([
       ...this.#udp.map((socket) => new Promise<void>((resolve) => socket.close(resolve))),
@@ -90,11 +87,8 @@ export class DnsServer {
     socket.on("error", this.#onFault);
     socket.on("message", (packet, { port, address }) => {
       questions.add(1);
-      this.#respond(packet, false, (answer) => {
-        if (answer === undefined) return;
-        // Send errors are ignored: UDP clients retry lost responses.
-        this.#options.staleResponses.schedule(answer, () => socket.send(answer, port, address, ignore));
-      });
+      // Send errors are ignored: UDP clients retry lost responses.
+      this.#respond(packet, false, (answer) => answer && socket.send(answer, port, address, ignore));
     });
   }
 

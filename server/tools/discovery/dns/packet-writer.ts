@@ -69,8 +69,6 @@ export const bytesOf = (records: readonly DnsRecord[]): number =>
 
 export const isTruncated = (packet: Buffer): boolean => (packet.readUInt16BE(2) & flag.truncated) !== 0;
 
-export const isAuthoritative = (packet: Buffer): boolean => (packet.readUInt16BE(2) & flag.authoritative) !== 0;
-
 export function clearAuthoritative(packet: Buffer): void {
   packet.writeUInt16BE(packet.readUInt16BE(2) & ~flag.authoritative, 2);
 }

@@ -24,6 +24,8 @@ export interface ResponderOptions {
   readonly ttlSeconds: number;
   /** Maximum size of a UDP response to a client that accepts as much. Default: 1,232. */
   readonly maxUdpPayloadBytes?: number | undefined;
+  /** While this returns true, the names in the zones get SERVFAIL, so that resolvers ask another server. */
+  readonly isSuperseded?: () => boolean;
   readonly logger?: Logger;
 }
 
@@ -90,7 +92,8 @@ export class Responder {
   respond(packet: Buffer, isTcp: boolean): Buffer | Promise<Buffer | undefined> | undefined {
     // The key omits the query ID and includes the transport, because TCP responses can be longer.
     const key = `${isTcp ? "t" : "u"}${packet.toString("latin1", 2)}`;
-    const known = this.#cache.get(key);
+    const isSuperseded = this.#options.isSuperseded?.() ?? false;
+    const known = isSuperseded ? undefined : this.#cache.get(key);
     const cache = known?.currentVersion() === known?.version ? known : undefined;
     const ready = cache?.turns[cache.next];
     if (cache !== undefined && ready !== undefined) {
@@ -107,6 +110,7 @@ export class Responder {
       const { upstream } = this.#options;
       return upstream === undefined ? this.#reject(query, "refused") : forward(query, isTcp, upstream);
     }
+    if (isSuperseded) return this.#reject(query, "failed");
     const { aliases = [] } = answer;
     if (aliases.length > 0) return this.#resolve(query, read.question, answer, aliases);
     const targeted = answer.records.map((record, index) =>
@@ -186,7 +190,7 @@ export class Responder {
     };
   }
 
-  #reject(query: Query, why: "malformed" | "unsupported" | "refused"): Buffer {
+  #reject(query: Query, why: "malformed" | "unsupported" | "refused" | "failed"): Buffer {
     const isRecursive = this.#options.upstream !== undefined;
     return writePacket(query, { code: responseCodes[why], records: [], isAuthoritative: false, isRecursive });
   }

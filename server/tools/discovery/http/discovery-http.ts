@@ -42,6 +42,8 @@ export interface HttpOptions {
 
 export interface DiscoveryHttpOptions extends HttpOptions {
   readonly view: RegistryView;
+  /** Whether the view is stale and another server is current. Default: never. */
+  readonly isSuperseded?: () => boolean;
   /** The datacenter name reported to Consul clients. */
   readonly datacenter: string;
   readonly metrics: MetricsPage;
@@ -96,10 +98,11 @@ export class DiscoveryHttp {
       random: createRandom(randomInt(2 ** 32)),
     });
     const url = (): string => `${tls === undefined ? "http" : "https"}://localhost:${this.port}`;
+    const { isSuperseded = () => false } = options;
     this.#routes = [
       ...this.#consul.routes,
       ...prometheusRoutes(view, this.#recent),
-      ...pageRoutes({ view, recent: this.#recent, metrics, url }),
+      ...pageRoutes({ view, isSuperseded, recent: this.#recent, metrics, url }),
     ];
     const settings = {
       maxHeaderSize: maxHeaderBytes,

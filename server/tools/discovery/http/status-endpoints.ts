@@ -1,5 +1,6 @@
 // The index, health, readiness and metrics endpoints.
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
+import { ageHeader } from "../other-servers.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { showView } from "../view-gauges.ts";
 import type { HttpRequest } from "./request.ts";
@@ -15,13 +16,14 @@ export interface MetricsPage extends Metrics {
 
 export interface PagesOptions {
   readonly view: RegistryView;
+  readonly isSuperseded: () => boolean;
   readonly recent: ResponseCache;
   readonly metrics: MetricsPage;
   /** Base URL for the examples if the request has no valid Host header, such as `http://127.0.0.1:8500`. */
   readonly url: () => string;
 }
 
-export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readonly Route[] {
+export function pageRoutes({ view, isSuperseded, recent, metrics, url }: PagesOptions): readonly Route[] {
   return [
     { path: "/", handle: (request) => text(contents(view, baseOf(request, url()))) },
     { path: "/health", handle: () => text("ok\n") },
@@ -29,9 +31,18 @@ export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readon
       path: "/ready",
       handle: () => {
         recent.assertReady();
-        if (!view.isStale) return text("ready\n");
-        const ageSeconds = Math.round(view.staleForMs() / 1000);
+        const ageMs = Math.ceil(view.staleForMs());
+        if (!view.isStale) return { ...text("ready\n"), headers: { [ageHeader]: String(ageMs) } };
+        const ageSeconds = Math.round(ageMs / 1000);
         return text(`stale: the cluster has been unavailable for ${ageSeconds} s; serving the last list\n`, 503);
+      },
+    },
+    {
+      // Unlike /ready, this passes while all servers are stale, so a load balancer needs no fallback.
+      path: "/routable",
+      handle: () => {
+        recent.assertReady();
+        return isSuperseded() ? text("stale: another registry server is current\n", 503) : text("routable\n");
       },
     },
     {
@@ -74,6 +85,7 @@ Consul registration (with --consul-register) and KV reads (with --consul-kv-pref
 Health, readiness and metrics:
   curl '${base}/health'
   curl '${base}/ready'
+  curl '${base}/routable'
   curl '${base}/metrics'
 `;
 }

@@ -14,7 +14,6 @@ import { PrometheusMetrics } from "../../../../server/lib/metrics/prometheus-met
 import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { DnsServer } from "../../../../server/tools/discovery/dns/dns-server.ts";
 import { Responder } from "../../../../server/tools/discovery/dns/responder.ts";
-import { StaleResponses } from "../../../../server/tools/discovery/dns/stale-responses.ts";
 import { MessageReader, prefixed } from "../../../../server/tools/discovery/dns/tcp-messages.ts";
 import { Upstream } from "../../../../server/tools/discovery/dns/upstream.ts";
 import { testEachStore } from "../../../support/each-store.ts";
@@ -151,15 +150,7 @@ test("applies backpressure to a TCP client that does not read, and responds once
   const answer = { kind: "known" as const, records, zone: undefined, version };
   const responder = new Responder({ zones: [{ find: () => answer }], upstream: undefined, ttlSeconds: 5 });
   const metrics = new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions });
-  const staleResponses = new StaleResponses({ isStale: false }, systemClock);
-  const server = await DnsServer.start({
-    host: "127.0.0.1",
-    port: 0,
-    responder,
-    staleResponses,
-    metrics,
-    logger: silentLogger,
-  });
+  const server = await DnsServer.start({ host: "127.0.0.1", port: 0, responder, metrics, logger: silentLogger });
   const socket = connectTcp(server.port, "127.0.0.1");
   try {
     const question = encode({ type: "query", id: 7, questions: [{ name: "web.service.quorate", type: "A" }] });

@@ -15,6 +15,8 @@ import type { RegistryView } from "../../../../server/tools/discovery/registry-v
 
 export interface TestDns extends AsyncDisposable {
   readonly port: number;
+  /** Set if `serverUrls` is given. */
+  readonly httpPort: number | undefined;
   readonly view: RegistryView;
 }
 
@@ -26,6 +28,7 @@ export interface TestDnsOptions {
   readonly maxUdpPayloadBytes?: number;
   readonly upstreamPort?: number;
   readonly staleAfterMs?: number;
+  readonly serverUrls?: readonly string[];
   readonly skyDomains?: readonly string[];
 }
 
@@ -37,6 +40,8 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
     losses: { share: 0.5, keepMs: 60_000 },
     datacenter: "dc1",
     staleAfterMs: options.staleAfterMs,
+    serverUrls: options.serverUrls?.map((url) => new URL(url)),
+    http: options.serverUrls && { address: { host, port: 0 } },
     dns: {
       address: { host, port: 0 },
       domain: "quorate",
@@ -49,7 +54,8 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
     clock: options.clock ?? systemClock,
     logger: options.logger ?? silentLogger,
   });
-  return { port: server.dnsPort!, view: server.view, [Symbol.asyncDispose]: () => server.close(1_000) };
+  const { dnsPort, httpPort, view } = server;
+  return { port: dnsPort!, httpPort, view, [Symbol.asyncDispose]: () => server.close(1_000) };
 }
 
 export interface AskOptions {

@@ -76,7 +76,7 @@ testEachStore("returns 503 until the registry is loaded", async (server) => {
   server.partition({ as: "silence" });
   await using discovery = await startDiscovery(client, { isWaitedFor: false });
   const { get } = discovery;
-  const paths = ["/prometheus/targets", "/v1/catalog/services", "/v1/health/service/web", "/ready"];
+  const paths = ["/prometheus/targets", "/v1/catalog/services", "/v1/health/service/web", "/ready", "/routable"];
   for (const path of paths) {
     const reply = await get(path);
     assert.equal(reply.status, 503, path);

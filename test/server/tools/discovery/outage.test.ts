@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { Registry } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
+import { pollIntervalMs } from "../../../../server/tools/discovery/other-servers.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";
 import { type Store, testEachStore } from "../../../support/each-store.ts";
 import { outage } from "../../../support/outage.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { ask, startDns, type TestDns } from "./dns-support.ts";
-import { connectWithProxy, goValue, startDiscovery } from "./http-support.ts";
+import { ask as askHttp, connectWithProxy, goValue, startDiscovery } from "./http-support.ts";
 
 async function setUp({ endpoint }: Store) {
   const client = await connect({ endpoints: endpoint, ...lenientLiveness });
@@ -139,24 +140,37 @@ testEachStore(
   },
 );
 
-testEachStore("a server that is cut off answers DNS queries after a current one, with its last list", async (store) => {
+testEachStore("a stale server fails DNS queries and /routable only while another one is current", async (store) => {
   await using cut = await connectWithProxy(store.endpoint);
-  await using client = await connect(store.endpoint);
-  await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
+  await using otherCut = await connectWithProxy(store.endpoint);
+  await cut.client.kv.put("services/web/a", goValue("10.0.0.1:80"));
   const clock = new VirtualClock();
-  await using current = await startDns(client, { skyDomains: ["lan"] });
-  await using stale = await startDns(cut.client, { staleAfterMs: 300, clock, upstreamPort: current.port });
-  const addressFrom = async ({ port }: TestDns, name = "web.service.quorate") =>
-    ((await ask(port, name, "A")).answers as { data: string }[])[0]?.data;
-  await Promise.all([current.view.ready, stale.view.ready]);
+  // This one stays ready when it is cut off, like a server that is slower to notice an outage of the cluster.
+  await using other = await startDns(otherCut.client, { skyDomains: ["lan"], serverUrls: [], staleAfterMs: 600_000 });
+  const serverUrls = ["http://127.0.0.1:1", `http://localhost:${other.httpPort}`];
+  await using own = await startDns(cut.client, { staleAfterMs: 300, clock, upstreamPort: other.port, serverUrls });
+  const stateOf = async ({ port, httpPort }: TestDns): Promise<string> => {
+    const { rcode, answers } = await ask(port, "web.service.quorate", "A");
+    const { status } = await askHttp(`http://127.0.0.1:${httpPort}/routable`);
+    return [status, rcode, ...(answers as { data: string }[]).map(({ data }) => data)].join(" ");
+  };
+  const pollUntil = (expected: string): Promise<void> =>
+    waitFor(`the server responds with ${expected}`, async () => {
+      await clock.advance(pollIntervalMs / 10);
+      return (await stateOf(own)) === expected;
+    });
+  const [serving, failing] = ["200 NOERROR 10.0.0.1", "503 SERVFAIL"];
+  await pollUntil(serving);
   await cut.proxy.refuse();
-  await client.kv.put("services/web/a", goValue("10.0.0.2:80"));
-  await waitFor("the server is stale", () => stale.view.isStale);
-  await waitFor("the other has the change", async () => (await addressFrom(current)) === "10.0.0.2");
-  const delayed = addressFrom(stale);
-  // Forwarded responses are not delayed. This one also shows that the server has handled the query before it.
-  assert.equal(await addressFrom(stale, "other.lan"), undefined);
-  assert.equal(await Promise.race([delayed, addressFrom(current)]), "10.0.0.2");
-  await clock.advance(500);
-  assert.equal(await delayed, "10.0.0.1");
+  await pollUntil(failing);
+  assert.equal((await ask(own.port, "web.service.quorate", "A", { isTcp: true })).rcode, "SERVFAIL");
+  assert.equal((await ask(own.port, "other.lan", "A")).rcode, "NXDOMAIN", "other names are still forwarded");
+  await otherCut.proxy.refuse();
+  await pollUntil(serving);
+  assert.equal(await stateOf(own), serving, "the last list is served without a delay");
+  await otherCut.proxy.accept();
+  await pollUntil(failing);
+  await cut.proxy.accept();
+  await waitFor("the server is current", () => !own.view.isStale);
+  assert.equal(await stateOf(own), serving);
 });
