@@ -165,6 +165,24 @@ describe("the Helm chart", { skip }, () => {
     assert.deepEqual(find("PodMonitor").spec.selector, find("StatefulSet").spec.selector);
   });
 
+  test("discovery pods can find and reach each other, and are scraped apart from the members", async () => {
+    const values = "--set=dns.enabled=true,networkPolicy.enabled=true,monitoring.podMonitor=true";
+    const resources = await render("quorate", chartDir, required, values);
+    const specOf = (kind: string, name = "quorate-discovery"): Resource =>
+      resources.find((resource) => resource.kind === kind && resource.metadata.name === name).spec;
+    const { selector, template } = specOf("Deployment");
+    const [{ args, readinessProbe }] = template.spec.containers;
+    assert.equal(readinessProbe.httpGet.path, "/routable");
+    const headless = specOf("Service", /--server-urls=http:..([\w-]+)/.exec(args.join())![1]);
+    assert.deepEqual([headless.clusterIP, headless.selector], ["None", selector.matchLabels]);
+    assert.deepEqual(specOf("NetworkPolicy").ingress[1], {
+      ports: [{ port: "http" }],
+      from: [{ podSelector: selector }],
+    });
+    assert.deepEqual(specOf("PodMonitor").selector, selector);
+    assert.match(specOf("PodMonitor").podMetricsEndpoints[0].relabelings[0].replacement, /^registry\//);
+  });
+
   test("can be a dependency several times, each with its own names and pods", async () => {
     const parent = join(dir, "parent");
     cpSync(chartDir, join(parent, "charts/quorate"), { recursive: true });

@@ -103,6 +103,10 @@ const cases: { readonly [alert: string]: { readonly firing: readonly Series[]; r
       firing: [latencies("etcd_server_request_duration_seconds", 2)],
       silent: [latencies("etcd_server_request_duration_seconds", 0.5)],
     },
+    QuorateRegistryStale: {
+      firing: [{ 'quorate_registry_age_seconds{job="registry"}': rising(60) }],
+      silent: [{ quorate_registry_age_seconds: 0 }, { quorate_registry_age_seconds: recently(0, 30, 1) }],
+    },
     QuorateSlowDisk: {
       firing: [latencies("etcd_disk_wal_fsync_duration_seconds", 2)],
       silent: [latencies("etcd_disk_wal_fsync_duration_seconds", 0.5)],

@@ -80,6 +80,15 @@ groups:
           summary: "The p99 request latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook_url: docs/operations/runbooks.md#quorateslowrequests
 
+      # Registry servers have jobs of their own, with any name.
+      - alert: QuorateRegistryStale
+        expr: quorate_registry_age_seconds > 5
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The registry server {{ $labels.instance }} of {{ $labels.job }} has had no current list for {{ $value | humanizeDuration }}."
+          runbook_url: docs/operations/runbooks.md#quorateregistrystale
+
   - name: quorate-storage
     rules:
       - alert: QuorateSlowDisk

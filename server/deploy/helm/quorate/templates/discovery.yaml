@@ -1,6 +1,8 @@
 {{- if include "quorate.hasDiscovery" . }}
 {{- $cluster := include "quorate.name" . }}
 {{- $name := printf "%s-discovery" $cluster }}
+{{- /* The name of a cluster leaves 11 characters for a suffix. */}}
+{{- $podsName := printf "%s-disc-pods" $cluster }}
 {{- $selector := include "quorate.discoverySelector" . }}
 {{- $discovery := .Values.discovery }}
 {{- /* The members' own names, because the client Service has no endpoints while the disks are full. */}}
@@ -44,6 +46,7 @@ spec:
             - --cert=/run/quorate/cert.pem
             - --key=/run/quorate/key.pem
             - --http-addr=0.0.0.0:8500
+            - --server-urls=http://{{ $podsName }}.{{ .Release.Namespace }}.svc:8500
             {{- if .Values.dns.enabled }}
             - --dns-addr=0.0.0.0:8600
             {{- end }}
@@ -63,15 +66,17 @@ spec:
             {{- if .Values.xds.enabled }}
             - { name: xds, containerPort: 8502 }
             {{- end }}
-          # A pod joins the Service once it has a current list. /ready fails on every pod while the cluster is down, so
-          # it must not decide whether a pod stays.
+          # A pod joins the Service once it has a current list. It leaves if it is stale while another pod is current,
+          # but stays while the cluster is down, when /ready fails on every pod.
           startupProbe:
             httpGet: { path: /ready, port: http }
             periodSeconds: 2
             failureThreshold: 300
           readinessProbe:
-            httpGet: { path: /health, port: http }
+            httpGet: { path: /routable, port: http }
+            periodSeconds: 2
             timeoutSeconds: 5
+            failureThreshold: 2
           livenessProbe:
             httpGet: { path: /health, port: http }
             timeoutSeconds: 5
@@ -91,10 +96,13 @@ spec:
             - |
               trap exit TERM
               user=chart-discovery
+              hasUser() {
+                quorate cert issue root --pki-dir=/etc/quorate/shared --ttl=10m --output=/tmp >/dev/null || return
+                quorate user get $user | grep -q "Roles:.* $user"
+              }
               prepare() {
                 quorate cert issue $user --pki-dir=/etc/quorate/shared --ttl=720h --output=/run/quorate || return
-                quorate cert issue root --pki-dir=/etc/quorate/shared --ttl=10m --output=/tmp || return
-                quorate user get $user | grep -q "Roles:.* $user" && return
+                hasUser && return
                 # The role and the user may exist already, from another pod or an interrupted attempt.
                 quorate role add $user
                 quorate role grant-permission $user --prefix read services/ || return
@@ -103,8 +111,15 @@ spec:
                 quorate user grant-role $user $user
               }
               while :; do
-                if prepare; then sleep 3600 & else sleep 10 & fi
-                wait
+                if prepare; then
+                  # The user is missing after the restore of a snapshot that lacks it.
+                  for minute in $(seq 60); do
+                    sleep 60 & wait
+                    hasUser || break
+                  done
+                else
+                  sleep 10 & wait
+                fi
               done
           env:
             - { name: QUORATECTL_ENDPOINTS, value: {{ join "," $endpoints | quote }} }
@@ -138,6 +153,19 @@ spec:
     {{- if .Values.xds.enabled }}
     - { name: xds, port: 8502, targetPort: xds }
     {{- end }}
+---
+# A stale pod finds the others through this Service.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $podsName }}
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- $selector | nindent 4 }}
+  ports:
+    - { name: http, port: 8500, targetPort: http }
 ---
 {{ include "quorate.disruptionBudget" (dict "root" . "name" $name "selector" $selector) }}
 {{- end }}

@@ -17,6 +17,24 @@ spec:
         - { action: replace, targetLabel: job, replacement: "quorate/{{ .Release.Namespace }}/{{ $name }}" }
         # A pod keeps its name, but not its address.
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+{{- if include "quorate.hasDiscovery" . }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}-discovery
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: {{- include "quorate.discoverySelector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      interval: 15s
+      relabelings:
+        # The rules take every target of a job whose name starts with quorate for a member.
+        - { action: replace, targetLabel: job, replacement: "registry/{{ .Release.Namespace }}/{{ $name }}" }
+        - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+{{- end }}
 {{- end }}
 {{- if .Values.monitoring.rules }}
 ---

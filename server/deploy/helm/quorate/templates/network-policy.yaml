@@ -41,6 +41,8 @@ spec:
       from: {{ toJson . }}
       {{- end }}
     - ports: [{ port: http }]
+      from: [{ podSelector: { matchLabels: {{ include "quorate.discoverySelector" . | fromYaml | toJson }} } }]
+    - ports: [{ port: http }]
       {{- with $policy.metricsFrom }}
       from: {{ toJson . }}
       {{- end }}
