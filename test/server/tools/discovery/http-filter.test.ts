@@ -89,8 +89,8 @@ test("parses wait times as Go durations, with a limit and jitter", () => {
     assert.throws(() => parseWaitMs(text, 0), { status: 400 }, text);
   }
   assert.equal(parseWaitMs(`${"9".repeat(400)}h`, 0), 600_000);
-  assert.equal(parseIndex(null), 0);
-  assert.equal(parseIndex("18446744073709551615"), 2 ** 64);
+  assert.equal(parseIndex(null), 0n);
+  assert.equal(parseIndex("18446744073709551615"), 2n ** 64n - 1n);
   for (const text of ["-1", "1.5", "x", " 1", "1e3"]) assert.throws(() => parseIndex(text), { status: 400 }, text);
 });
 

@@ -63,21 +63,30 @@ test("Consul indexes across a restore", async (t) => {
   await t.test("a KV query blocks until the key changes", async () => {
     await client.kv.put("config/color", "green");
     const first = await discovery.get(path);
-    assert(first.text.includes(`"ModifyIndex":${indexOf(first)}}`), first.text);
-    let hasReturned = false;
-    const blocked = discovery.get(`${path}?raw&index=${indexOf(first)}`).finally(() => (hasReturned = true));
-    const isBlocked = async () => (await discovery.get("/metrics")).text.includes("_blocking_queries 1\n");
-    await waitFor("the query blocks or returns", async () => hasReturned || (await isBlocked()));
+    const unchanged = await discovery.get(`${path}?index=${newestModifyIndex(first)}&wait=1ms`);
+    assert.equal(indexOf(unchanged), indexOf(first));
+    const blocked = [indexOf(first), newestModifyIndex(first)].map((one) => discovery.get(`${path}?raw&index=${one}`));
+    const isBlocked = async () => (await discovery.get("/metrics")).text.includes("_blocking_queries 2\n");
+    await waitFor("the queries block", isBlocked);
     await client.kv.put("config/color", "yellow");
-    const next = await blocked;
-    assert.deepEqual([next.text, indexOf(next) > indexOf(first)], ["yellow", true]);
+    for (const next of await Promise.all(blocked)) {
+      assert.deepEqual([next.text, indexOf(next) > indexOf(first)], ["yellow", true]);
+    }
   });
 
-  await t.test("indexes fit in 32 bits, and queries block while they wrap around", async () => {
+  await t.test("a query with index 1 does not block", async () => {
+    // Nothing advances this clock, so a query that blocks never returns.
+    await using frozen = await startConsul(store, {}, { clock: new VirtualClock() });
+    for (const one of [path, "/v1/health/service/db"]) {
+      assert.equal((await frozen.discovery.get(`${one}?index=1`)).status, 200);
+    }
+  });
+
+  await t.test("fields fit in 32 bits, and X-Consul-Index keeps rising while they wrap around", async () => {
     await using other = await startConsul(store);
     const [prefix, service] = ["/v1/kv/config/app/?recurse", "/v1/health/service/db"];
     const isBlocked = async () => (await other.discovery.get("/metrics")).text.includes("_blocking_queries 3\n");
-    const indexes: number[] = [];
+    const fields: number[] = [];
     for (let round = 0; round < 5; round++) {
       const [keys, health] = [await discovery.get(prefix), await discovery.get(service)];
       const paths = [`${prefix}&index=${keys.index}`, `${prefix}&index=${newestModifyIndex(keys)}`];
@@ -94,17 +103,15 @@ test("Consul indexes across a restore", async (t) => {
       );
       await waitFor("both servers have the instance", () => discovery.view.instances("db").length === round + 1);
       for (const { index, text } of replies) {
-        indexes.push(
-          index,
-          ...[...text.matchAll(/(?:Create|Modify)Index":(\d+)/g)].map(([, digits]) => Number(digits)),
-        );
+        assert(index > Math.max(keys.index, health.index, 2 ** 31));
+        for (const [, digits] of text.matchAll(/(?:Create|Modify)Index":(\d+)/g)) fields.push(Number(digits));
       }
     }
     assert(
-      indexes.every((index) => index > 0 && index < 2 ** 31),
-      String(indexes),
+      fields.every((index) => index > 0 && index < 2 ** 31),
+      String(fields),
     );
-    assert(indexes[0]! > (await discovery.get(prefix)).index, "the indexes have wrapped around");
+    assert(Math.max(...fields) > newestModifyIndex(await discovery.get(prefix)), "the fields have wrapped around");
   });
 
   await t.test("the end of self-preservation raises the index of a service", async () => {

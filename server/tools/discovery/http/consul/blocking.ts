@@ -8,10 +8,10 @@ const maxWaitMs = 600_000;
 const jitterShare = 1 / 16;
 
 /** Returns the last index that the client saw, or 0 for a non-blocking query. */
-export function parseIndex(text: string | null): number {
-  if (text === null || text === "") return 0;
+export function parseIndex(text: string | null): bigint {
+  if (text === null || text === "") return 0n;
   if (!/^\d{1,20}$/.test(text)) throw new HttpError(400, "Invalid index: expected a number as in X-Consul-Index");
-  return Number(text);
+  return BigInt(text);
 }
 
 /** Parses a duration in Go's syntax, such as `1m30s`. An empty string is 0, and a negative or invalid one `undefined`. */

@@ -17,7 +17,7 @@ import { ConsulAgent, type RegistrationOptions } from "./agent.ts";
 import { parseIndex, parseMaxStaleMs, parseWaitMs } from "./blocking.ts";
 import { Callers, type CallersOptions } from "./callers.ts";
 import { ConsulCatalog, type Subject } from "./catalog.ts";
-import { maxLead, unwrap, wrap } from "./indexes.ts";
+import { wrap } from "./indexes.ts";
 import { ConsulKv } from "./kv.ts";
 import { checkReadParameters } from "./parameters.ts";
 import { type Reading, Readings } from "./readings.ts";
@@ -146,7 +146,7 @@ export class ConsulApi {
       return {
         ...json(recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
         headers: {
-          "X-Consul-Index": String(wrap(BigInt(this.#catalog.indexOf(reading.subject)))),
+          "X-Consul-Index": String(BigInt(this.#catalog.indexOf(reading.subject))),
           "X-Consul-Effective-Consistency": consistencyOf(query, staleForMs),
           "X-Consul-KnownLeader": String(staleForMs === 0),
           "X-Consul-LastContact": String(Math.round(staleForMs)),
@@ -172,13 +172,10 @@ export class ConsulApi {
     }
   }
 
-  /** Converts a client's index to one of the view. */
-  #unwrap(index: number, subject: Subject): number {
-    if (index === 0) return 0;
+  /** Converts a client's index to one of the view. A `ModifyIndex` blocks only if it is that of the last change. */
+  #unwrap(index: bigint, subject: Subject): number {
     const current = this.#catalog.indexOf(subject);
-    // The subject can be unchanged for longer than the indexes take to wrap around.
-    if (index === wrap(BigInt(current))) return current;
-    return Number(unwrap(index, BigInt(this.#options.view.horizon) + maxLead));
+    return index > 0n && index === wrap(BigInt(current)) ? current : Number(index);
   }
 }
 

@@ -16,7 +16,7 @@ import type { Clock } from "../../../../lib/clock.ts";
 import { raceTimeout } from "../../../../lib/sleep.ts";
 import type { HttpRequest } from "../request.ts";
 import { parseMaxStaleMs } from "./blocking.ts";
-import { indexFactor, indexOfRevision, unwrap } from "./indexes.ts";
+import { indexFactor, indexOfRevision, unwrap, wrap } from "./indexes.ts";
 
 /** Sorted, and without overlap. */
 export type Ranges = readonly KeyOrRange[];
@@ -39,17 +39,19 @@ export const newestRevision = ({ items }: Snapshot): bigint =>
   items.reduce((max, { modRevision }) => (modRevision > max ? modRevision : max), 0n);
 
 /** Returns the last revision up to the snapshot's that can have this index, or a later one if there is none. */
-export const revisionOf = (index: number, { revision }: Snapshot): bigint =>
+export const revisionOf = (index: bigint, { revision }: Snapshot): bigint =>
   unwrap(index, (revision + 1n) * indexFactor - 1n) / indexFactor;
 
 const storeStepOf = (snapshot: Snapshot): number =>
   firstStoreStep + Number((newestRevision(snapshot) + BigInt(snapshot.count)) % BigInt(firstStoreStep));
 
-export const storeIndexOf = (snapshot: Snapshot): number => indexOfRevision(snapshot.revision, storeStepOf(snapshot));
+export const storeIndexOf = (snapshot: Snapshot): bigint => indexOfRevision(snapshot.revision, storeStepOf(snapshot));
 
-/** Whether `index` is the ModifyIndex of the newest key. */
-export const isNewestModifyIndex = (snapshot: Snapshot, index: number): boolean =>
-  snapshot.count > 0 && index === indexOfRevision(newestRevision(snapshot));
+/** Whether `index` is the ModifyIndex of the newest key, wrapped or not. */
+export function isNewestModifyIndex(snapshot: Snapshot, index: bigint): boolean {
+  const newest = indexOfRevision(newestRevision(snapshot));
+  return snapshot.count > 0 && (index === newest || index === wrap(newest));
+}
 
 export class KvRange {
   readonly client: Client;
@@ -79,7 +81,7 @@ export class KvRange {
   }
 
   /** The index of a range whose last change was a put. */
-  newestIndexOf(snapshot: Snapshot): number {
+  newestIndexOf(snapshot: Snapshot): bigint {
     const step = this.#isOneKey ? 0 : 1 + (snapshot.count % (firstStoreStep - 1));
     return indexOfRevision(newestRevision(snapshot), step);
   }
@@ -88,11 +90,12 @@ export class KvRange {
    * Whether the range is as it was at `index`. If no key was written since the index's revision, keys can only have been
    * deleted, which changes their number. The revision of a key must match exactly, because a restore can roll it back.
    */
-  async isUnchanged(snapshot: Snapshot, index: number): Promise<boolean> {
+  async isUnchanged(snapshot: Snapshot, index: bigint): Promise<boolean> {
     const newest = newestRevision(snapshot);
     if (snapshot.count > 0 && index === this.newestIndexOf(snapshot)) return this.#hasSameCount(snapshot, newest);
-    if (isNewestModifyIndex(snapshot, index)) return this.#hasSameCountWithoutChecksum(snapshot, newest);
-    const revision = revisionOf(index, snapshot);
+    if (isNewestModifyIndex(snapshot, index))
+      return this.#isOneKey || this.#hasSameCountWithoutChecksum(snapshot, newest);
+    const revision = index / indexFactor;
     if (index !== indexOfRevision(revision, storeStepOf(snapshot))) return false;
     return newest <= revision && revision <= snapshot.revision && this.#hasSameCount(snapshot, revision);
   }

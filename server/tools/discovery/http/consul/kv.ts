@@ -8,7 +8,7 @@ import type { HttpRequest } from "../request.ts";
 import { ConnectionAbortError, formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";
 import { parseIndex, parseWaitMs } from "./blocking.ts";
 import { type Callers, isDenied } from "./callers.ts";
-import { indexFactor, indexOfRevision, lowestIndex, maxLead, unwrap } from "./indexes.ts";
+import { fieldOfRevision, indexFactor, indexOfRevision, lowestIndex, maxLead, unwrap } from "./indexes.ts";
 import {
   isNewestModifyIndex,
   KvRange,
@@ -32,7 +32,7 @@ export interface ConsulKvOptions {
 }
 
 /** No range has this index, so a client notices when its key starts to be served. */
-const notServedIndex = lowestIndex;
+const notServedIndex = BigInt(lowestIndex);
 const maxRememberedRanges = 2_000;
 /**
  * Spring Cloud Consul polls its prefixes one after another with `wait=55s`, so a change would wait for the queries of
@@ -49,7 +49,7 @@ const repeatWaitMs = 1_000;
 export class ConsulKv {
   readonly #options: ConsulKvOptions;
   /** The last index of recently read ranges, so that deleting the newest key does not lower it. */
-  readonly #lastIndexes = new Map<string, number>();
+  readonly #lastIndexes = new Map<string, bigint>();
   /** See {@link maxPromptRepeats}. Keyed by range and index. */
   readonly #repeats = new Map<string, number>();
   /** When the last read that a quorum confirmed began; initially the start of this server. */
@@ -102,7 +102,7 @@ export class ConsulKv {
     const { query, signal } = request;
     const seen = parseIndex(query.get("index"));
     const endMs = clock.nowMs() + waitMsOf(query, random);
-    while (seen > 0) {
+    while (seen > 0n) {
       const { revision, state } = await compare(range, seen);
       const restMs = endMs - clock.nowMs();
       if (state === "deleted" && this.#countRepeat(range, seen) > maxPromptRepeats) {
@@ -116,10 +116,11 @@ export class ConsulKv {
     const snapshot = await range.read(query.has("keys"));
     if (!snapshot.isStale) this.#lastQuorumMs = Math.max(this.#lastQuorumMs, readMs);
     if (snapshot.count > maxKeys) throw tooLarge(key);
-    const isUnchanged = seen > 0 && (await range.isUnchanged(snapshot, seen));
+    const isUnchanged = seen > 0n && (await range.isUnchanged(snapshot, seen));
     if (!isUnchanged && snapshot.isStale && isBehind(snapshot, seen)) throw new HttpError(503, "the member is behind");
+    const unwrapped = isNewestModifyIndex(snapshot, seen) ? indexOfRevision(newestRevision(snapshot)) : seen;
     const headers = {
-      "X-Consul-Index": String(isUnchanged ? seen : await this.#nextIndex(range, snapshot, seen)),
+      "X-Consul-Index": String(isUnchanged ? unwrapped : await this.#nextIndex(range, snapshot, seen)),
       "X-Consul-KnownLeader": String(!snapshot.isStale),
       "X-Consul-LastContact": String(snapshot.isStale ? Math.ceil(clock.nowMs() - this.#lastQuorumMs) : 0),
     };
@@ -158,22 +159,22 @@ export class ConsulKv {
   }
 
   /** Returns an index after `seen`, which stays the same while the range is unchanged. */
-  async #nextIndex(range: KvRange, snapshot: Snapshot, seen: number): Promise<number> {
+  async #nextIndex(range: KvRange, snapshot: Snapshot, seen: bigint): Promise<bigint> {
     const name = JSON.stringify(range.ranges);
     const last = this.#lastIndexes.get(name);
-    const seenRevision = seen === 0 ? 0n : revisionOf(seen, snapshot);
-    const lastRevision = last === undefined ? 0n : revisionOf(last, snapshot);
+    const seenRevision = revisionOf(seen, snapshot);
+    const lastRevision = (last ?? 0n) / indexFactor;
     if (last !== undefined && lastRevision > seenRevision && (await range.isUnchanged(snapshot, last))) return last;
     const newest = range.newestIndexOf(snapshot);
-    const hasNewKey = newestRevision(snapshot) > (seen === 0 ? lastRevision : seenRevision);
+    const hasNewKey = newestRevision(snapshot) > (seen === 0n ? lastRevision : seenRevision);
     const index = hasNewKey && (await range.isUnchanged(snapshot, newest)) ? newest : storeIndexOf(snapshot);
     if (this.#lastIndexes.size >= maxRememberedRanges) this.#lastIndexes.clear();
     this.#lastIndexes.set(name, index);
     return index;
   }
 
-  #countRepeat({ ranges }: KvRange, index: number): number {
-    const name = JSON.stringify([ranges, index]);
+  #countRepeat({ ranges }: KvRange, index: bigint): number {
+    const name = JSON.stringify([ranges, String(index)]);
     const count = (this.#repeats.get(name) ?? 0) + 1;
     if (this.#repeats.size >= maxRememberedRanges) this.#repeats.clear();
     this.#repeats.set(name, count);
@@ -202,7 +203,7 @@ interface Comparison {
 }
 
 /** Returns no keys, so that a blocked query retains none. */
-async function compare(range: KvRange, index: number): Promise<Comparison> {
+async function compare(range: KvRange, index: bigint): Promise<Comparison> {
   const snapshot = await range.read(true);
   const { revision, count } = snapshot;
   if (count > maxKeys) return { revision, state: "changed" };
@@ -211,9 +212,9 @@ async function compare(range: KvRange, index: number): Promise<Comparison> {
 }
 
 /** Whether the client has seen a later revision than the snapshot's. */
-function isBehind({ revision }: Snapshot, seen: number): boolean {
+function isBehind({ revision }: Snapshot, seen: bigint): boolean {
   const next = (revision + 1n) * indexFactor;
-  return seen > 0 && unwrap(seen, next + maxLead) >= next;
+  return unwrap(seen, next + maxLead) >= next;
 }
 
 function responseOf(snapshot: Snapshot, key: string, query: URLSearchParams): HttpResponse {
@@ -232,9 +233,9 @@ function responseOf(snapshot: Snapshot, key: string, query: URLSearchParams): Ht
     return { status: 200, type: "text/plain", body: Buffer.from(items[0]!.value!) };
   }
   // Clients block on the highest ModifyIndex, so a key from before the indexes wrapped around must not have it.
-  const highest = indexOfRevision(newestRevision(snapshot));
+  const highest = fieldOfRevision(newestRevision(snapshot));
   const indexOf = (revision: bigint): number => {
-    const index = indexOfRevision(revision);
+    const index = fieldOfRevision(revision);
     return index > highest ? lowestIndex : index;
   };
   const pairs = items.map(({ key, value = new Uint8Array(), createRevision, modRevision }) => ({

@@ -6,7 +6,7 @@ import { integerWeights } from "../../integer-weights.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { textsOfMetadata } from "../metadata-strings.ts";
 import type { Node } from "./catalog.ts";
-import { indexOfRevision, lowestIndex } from "./indexes.ts";
+import { fieldOfRevision, lowestIndex } from "./indexes.ts";
 
 export interface Texts {
   readonly [name: string]: string;
@@ -80,9 +80,9 @@ function weightOf(instance: Instance, view: RegistryView): number {
 export const consulIdOf = ({ id, consul }: Instance): string => consul?.id ?? id;
 
 const indexesOf = ({ createRevision, revision }: Instance): Indexes => {
-  const ModifyIndex = indexOfRevision(revision);
+  const ModifyIndex = fieldOfRevision(revision);
   // The indexes may have wrapped around since the registration.
-  return { CreateIndex: Math.min(indexOfRevision(createRevision), ModifyIndex), ModifyIndex };
+  return { CreateIndex: Math.min(fieldOfRevision(createRevision), ModifyIndex), ModifyIndex };
 };
 
 export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string): NodeRecord {
