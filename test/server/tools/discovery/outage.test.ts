@@ -99,6 +99,9 @@ testEachStore("a server that is cut off fails /ready and logs it, but serves the
   assert.match(logged.at(-1)!, /^warn the registry is stale/);
   assert.equal(await statusOf("/health"), 200);
   assert.match((await discovery.get("/prometheus/targets")).text, /10\.0\.0\.1/);
+  const statusAfter = (index: number) => statusOf(`/v1/health/service/web?index=${index}&wait=1ms`);
+  assert.equal(await statusAfter(discovery.view.horizon), 200);
+  assert.equal(await statusAfter(discovery.view.horizon + 1), 503, "it does not replace a newer list");
   await cut.proxy.accept();
   await waitFor("it is ready again", async () => (await statusOf("/ready")) === 200);
   assert.equal(logged.at(-1), "info the registry is current again");

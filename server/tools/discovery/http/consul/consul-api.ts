@@ -10,7 +10,7 @@ import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
-import { formatJson, HttpError, type HttpResponse, json } from "../response.ts";
+import { formatJson, HttpError, type HttpResponse, json, unavailable } from "../response.ts";
 import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { ConsulAgent, type RegistrationOptions } from "./agent.ts";
@@ -140,7 +140,11 @@ export class ConsulApi {
         query.set("near", dialsOwnMachine(request.remoteAddress) ? await this.#nodeName() : request.remoteAddress);
       }
       const reading = await find(name, query);
-      await this.#untilChanged(reading.subject, request);
+      const seen = this.#unwrap(parseIndex(query.get("index")), reading.subject);
+      await this.#untilChanged(reading.subject, seen, request);
+      if (view.isStale && seen > view.horizon) {
+        throw unavailable("this registry server is stale, and the client has a newer list");
+      }
       const staleForMs = checkedStaleForMs();
       const parameters = new URLSearchParams([...query].filter(([parameter]) => !uncachedParameters.has(parameter)));
       return {
@@ -156,10 +160,9 @@ export class ConsulApi {
     return { path, handle };
   }
 
-  /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
-  async #untilChanged(subject: Subject, { query, signal }: HttpRequest): Promise<void> {
+  /** Blocks a query until its subject's index exceeds `seen`, or until its wait time elapses. */
+  async #untilChanged(subject: Subject, seen: number, { query, signal }: HttpRequest): Promise<void> {
     const { view, held, clock, random } = this.#options;
-    const seen = this.#unwrap(parseIndex(query.get("index")), subject);
     const endMs = clock.nowMs() + parseWaitMs(query.get("wait"), random.next());
     while (seen > 0 && seen >= this.#catalog.indexOf(subject)) {
       const restMs = endMs - clock.nowMs();
