@@ -28,7 +28,7 @@ export interface XdsServerOptions extends XdsOptions {
   readonly logger: Logger;
   /** Default: 10,000. */
   readonly maxStreams?: number;
-  /** The memory for encoded resources, subscriptions and unacknowledged responses. Default: 512 MiB. */
+  /** The memory for encoded resources, subscriptions and unacknowledged responses. Default: {@link defaultMaxCacheBytes}. */
   readonly maxCacheBytes?: number;
   /** Default: the system resolver. */
   readonly lookup?: Lookup;
@@ -61,12 +61,17 @@ const shedIntervalPerStreamMs = 10;
 /** The time between GOAWAY and the end of the streams, in which a stream that has just started gets its resources. */
 export const shedGraceMs = 1_000;
 
+/** Returns 512 MiB, or a quarter of the container's memory limit if that is less. The limit is 0 if there is none. */
+export const defaultMaxCacheBytes = (limitBytes: number): number =>
+  Math.min(512 * 1024 * 1024, limitBytes > 0 ? limitBytes / 4 : Number.POSITIVE_INFINITY);
+
 export class XdsServer {
   readonly #options: XdsServerOptions;
   readonly #logger: Logger;
   readonly #grpc = new Server(channelOptions);
   readonly #listener: XdsListener;
   readonly #cache: ResourceCache;
+  readonly #maxCacheBytes: number;
   readonly #unsubscribes: readonly (() => void)[];
   /** The peer of each stream. */
   readonly #streams = new Map<AdsStream, string>();
@@ -80,6 +85,7 @@ export class XdsServer {
     this.#options = options;
     this.#logger = logger;
     this.#cache = new ResourceCache({ view, lookup, clock, logger });
+    this.#maxCacheBytes = options.maxCacheBytes ?? defaultMaxCacheBytes(process.constrainedMemory() ?? 0);
     this.#listener = new XdsListener({ grpc: this.#grpc, tls, admit: () => this.#admit(), clock, logger });
     this.#unsubscribes = [view.onChange(() => this.#onViewChange()), view.onStaleChange(() => this.#shedIfStale())];
     const serve = (call: AdsCall): void => void this.#serve(call);
@@ -183,11 +189,11 @@ export class XdsServer {
     peer: string,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    const { view, metrics, clock, maxStreams = 10_000, maxCacheBytes = 512 * 1024 * 1024 } = this.#options;
+    const { view, metrics, clock, maxStreams = 10_000 } = this.#options;
     // Clients would trust an empty list. After an error, they keep what they have and try again.
     if (!view.isReady) throw this.#notReady();
     const stream = new AdsStream({
-      ...{ view, cache: this.#cache, maxCacheBytes, clock },
+      ...{ view, cache: this.#cache, maxCacheBytes: this.#maxCacheBytes, clock },
       schedule: (wake) => this.#schedule(wake),
       onResponse: (type) => metrics.counter("quorate_registry_xds_responses_total", { type }).add(1),
       onNack: (type, reason, node) => {

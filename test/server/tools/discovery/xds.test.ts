@@ -18,6 +18,7 @@ import {
 } from "../../../../server/tools/discovery/xds/resource-cache.ts";
 import { evictionGraceMs, handshakeDelayMs } from "../../../../server/tools/discovery/xds/xds-listener.ts";
 import {
+  defaultMaxCacheBytes,
   shedGraceMs,
   shedIntervalMs,
   XdsServer,
@@ -280,6 +281,11 @@ test("an Envoy setting that cannot take effect is rejected", async () => {
     await assert.rejects(registry.persistent.add({ ...instance, metadata }), expected);
     await assert.rejects(registration.update({ metadata }), expected);
   }
+});
+
+test("the cache leaves most of a container's memory to the rest of the server", () => {
+  const inMib = (limit: number): number => defaultMaxCacheBytes(limit * 2 ** 20) / 2 ** 20;
+  assert.deepEqual([0, 512, 2 ** 44].map(inMib), [512, 128, 512]);
 });
 
 test("a client that has named its clusters and then drops them does not get all", async () => {
