@@ -13,7 +13,7 @@
 // alone decides the service; see `serviceOf`.
 import { type Codec, InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../../sdk/index.ts";
 import { validate } from "../../../sdk/internal.ts";
-import { readEnvoySettings } from "./envoy-settings.ts";
+import { checkEnvoySettings } from "./envoy-settings.ts";
 
 /** Identifies the process that wrote a record. Absent from records of other client libraries. */
 export interface Instance {
@@ -156,7 +156,7 @@ export function isInstanceOf(scope: RegistryScope, service: string, key: string,
 
 /** Validates the metadata of a registration, and returns it with `zone` added, if one is given. */
 export function checkedMetadata(metadata: unknown, zone: string | undefined): unknown {
-  readEnvoySettings(metadata);
+  checkEnvoySettings(metadata);
   if (zone === undefined) return metadata;
   if (zone === "")
     throw new InvalidArgumentError(

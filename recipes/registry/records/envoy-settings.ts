@@ -23,22 +23,37 @@ const defaultIdleTimeoutMs = 300_000;
 /** Envoy rejects the routes of all services if one duration is out of its range. */
 const maxTimeoutMs = 24 * 3_600_000;
 
-/** Returns the fields of `metadata` that are meant for Envoy, sorted by name. */
-export const envoyFieldsOf = (metadata: unknown): readonly (readonly [name: string, value: unknown])[] =>
+type Fields = readonly (readonly [name: string, value: unknown])[];
+
+const prefixedFieldsOf = (metadata: unknown): Fields =>
   Object.entries(typeof metadata === "object" && metadata !== null ? metadata : {})
     .filter(([name, value]) => name.startsWith(fieldPrefix) && value !== undefined)
     .sort(([a], [b]) => (a < b ? -1 : 1));
 
+/** Returns the fields of `metadata` that are known settings, sorted by name. */
+export const envoyFieldsOf = (metadata: unknown): Fields =>
+  prefixedFieldsOf(metadata).filter(([name]) => fieldNames.includes(name));
+
 /**
- * Returns `undefined` if the metadata has no settings.
+ * Validates the settings of a new registration.
  *
  * @throws {InvalidArgumentError} A setting is unknown or invalid, or cannot take effect.
+ */
+export function checkEnvoySettings(metadata: unknown): void {
+  for (const [name] of prefixedFieldsOf(metadata)) {
+    if (!fieldNames.includes(name)) throw invalid(name, `unknown setting; expected one of ${fieldNames.join(", ")}`);
+  }
+  readEnvoySettings(metadata);
+}
+
+/**
+ * Returns `undefined` if the metadata has no settings. Ignores unknown fields, which a later version may have written.
+ *
+ * @throws {InvalidArgumentError} A setting is invalid, or cannot take effect.
  */
 export function readEnvoySettings(metadata: unknown): EnvoySettings | undefined {
   const fields = new Map(envoyFieldsOf(metadata));
   if (fields.size === 0) return undefined;
-  const unknown = [...fields.keys()].find((name) => !fieldNames.includes(name));
-  if (unknown !== undefined) throw invalid(unknown, `unknown setting; expected one of ${fieldNames.join(", ")}`);
   const affinity = readAffinity(fields.get("envoy-affinity"));
   const timeoutMs = readTimeout(fields, "envoy-timeout");
   const attemptTimeoutMs = readTimeout(fields, "envoy-attempt-timeout");

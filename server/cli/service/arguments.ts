@@ -3,7 +3,7 @@ import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
 import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
 import { checkedId, checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
-import { readEnvoySettings } from "../../../recipes/registry/records/envoy-settings.ts";
+import { checkEnvoySettings } from "../../../recipes/registry/records/envoy-settings.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { flag } from "../client/command-description.ts";
@@ -57,7 +57,7 @@ function readMetadata(text: string, zone: string): unknown {
       `invalid --metadata: expected a JSON object, such as '{"version":2}', because --zone is stored in it`,
     );
   }
-  checked(() => readEnvoySettings(metadata));
+  checked(() => checkEnvoySettings(metadata));
   return metadata;
 }
 

@@ -254,7 +254,10 @@ test("Envoy gets the most common settings of a service's instances, and gRPC cli
     const value = goValue("10.0.0.9:80", { "envoy-timeout": "1000000d" });
     await world.change("web", () => world.client.kv.put(`services/web/${id}`, value));
   }
-  for (const port of [81, 82]) await world.add("web", `10.0.0.2:${port}`, { metadata: { "envoy-timeout": "3s" } });
+  for (const port of [81, 82]) {
+    const value = goValue(`10.0.0.2:${port}`, { "envoy-timeout": "3s", "envoy-of-a-later-version": "1" });
+    await world.change("web", () => world.client.kv.put(`services/web/${port}`, value));
+  }
   assert.equal(actionOf(await xds.fetch("route")).timeout, "3s");
   assert.deepEqual(
     world.logged.map(({ service, reason }) => [service, reason]),
