@@ -122,14 +122,16 @@ async function removeUnusedMemberDir(dir: string, clock: Clock): Promise<void> {
 /** A flag that was left over from an earlier restore would silently discard all that was written since. */
 function checkNotSuperseded(url: string, readRevision: () => number, backups: readonly StoredBackup[]): void {
   const latest = backups.at(-1);
+  if (latest === undefined) return;
   const named = parseBackupName(splitBackupUrl(url).name);
   const revision = named?.revision ?? readRevision();
   // A manual snapshot names no cluster. Revisions rise across restores, so it belongs to that of the backup before it.
-  const source = named ?? backups.findLast((backup) => backup.revision <= revision) ?? backups[0];
-  if (latest === undefined || source === undefined) return;
-  if (latest.identity === source.identity || latest.createdAtMs < source.createdAtMs) return;
+  const source = named ?? backups.findLast((backup) => backup.revision <= revision);
+  if (source !== undefined && (latest.identity === source.identity || latest.createdAtMs < source.createdAtMs)) return;
+  // If all backups are newer, they may all be from the cluster that an earlier restore of this snapshot created.
+  const cause = source === undefined ? "it is older than every backup, such as" : "a later cluster has saved";
   throw new StartError(
-    `failed to restore --initial-snapshot: a later cluster has saved ${latest.url}. Restore that file; ` +
+    `failed to restore --initial-snapshot: ${cause} ${latest.url}. Restore that file; ` +
       `to return to ${url}, set another --backup-location`,
   );
 }

@@ -88,11 +88,20 @@ test("a single member that has lost its data does not create an empty cluster", 
 });
 
 /** Writes a file that is named like a scheduled backup, and returns its path. */
-function writeBackup(dir: string, identity: bigint, createdAtMs: number): string {
-  const path = join(dir, backupNameOf({ clusterId: 1n, identity, createdAtMs, revision: 1 }));
+function writeBackup(dir: string, identity: bigint, createdAtMs: number, revision = 1): string {
+  const path = join(dir, backupNameOf({ clusterId: 1n, identity, createdAtMs, revision }));
   mkdirSync(dir, { recursive: true });
   writeFileSync(path, "");
   return path;
+}
+
+/** Starts a member with `--initial-snapshot`, which is expected to fail. */
+async function restore(cluster: ManagedCluster, node: Node, snapshot: string): Promise<void> {
+  const flags = [...node.flags, `--initial-snapshot=${snapshot}`, "--initial-cluster-state=existing"];
+  const resolved = await resolveConfig(flags, {});
+  assert(resolved.kind === "config");
+  const onFailed = (error: unknown) => assert.fail(String(error));
+  await (await startMember(resolved.config.member, { logger: cluster.logger, onFailed })).close();
 }
 
 test("backups of an earlier cluster prevent an empty one, and those of a later cluster a restore", async () => {
@@ -105,10 +114,17 @@ test("backups of an earlier cluster prevent an empty one, and those of a later c
   writeBackup(backups, 2n, 2000);
   const flags = [...node.flags, `--initial-snapshot=${first}`];
   assert.equal((await resolveConfig(flags, {})).kind, "problems", "it requires --initial-cluster-state=existing");
-  const resolved = await resolveConfig([...flags, "--initial-cluster-state=existing"], {});
-  assert(resolved.kind === "config");
-  const options = { logger: cluster.logger, onFailed: (error: unknown) => assert.fail(String(error)) };
-  await assert.rejects(startMember(resolved.config.member, options), /a later cluster has saved/);
+  await assert.rejects(restore(cluster, node, first), /a later cluster has saved/);
+});
+
+test("a manual snapshot is restored only if nothing has superseded it", async () => {
+  await using cluster = new ManagedCluster();
+  const shared = `--shared-ca-dir=${await createCas(cluster)}`;
+  const [snapshot, backups] = [join(cluster.dir, "last.db"), join(cluster.dir, "backups")];
+  await asRoot(await cluster.start(await cluster.define(shared)), "snapshot", "save", snapshot);
+  const node = await cluster.define(shared, `--backup-location=${backups}`);
+  writeBackup(backups, 1n, 1000, 1_000_000);
+  await assert.rejects(restore(cluster, node, snapshot), /it is older than every backup/);
 });
 
 test("a volume of a replaced cluster does not start beside the new one, even if a file has forced it", async () => {
