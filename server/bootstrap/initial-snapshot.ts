@@ -13,7 +13,7 @@ import {
 } from "../backup/location.ts";
 import type { MemberConfig } from "../config.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
-import { StartError, unfinishedName } from "../datadir/identity.ts";
+import { otherPeerUrls, StartError, unfinishedName } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 
@@ -91,8 +91,8 @@ export async function restoreInitialSnapshot(
       path: source.path,
       member: { ...config, initialCluster: [{ name, peerUrls }] },
       bumpRevision: "auto",
-      // The other members listen at the old URLs while they wait to join, and have confirmed that they have no data.
-      takeover: { maxSessionTtlMs: undefined, skipsOldClusterCheck: true },
+      // The other members may listen at the old URLs while they wait to join.
+      takeover: { maxSessionTtlMs: undefined, skipsOldClusterCheck: false, emptyPeerUrls: otherPeerUrls(config) },
       skipsHashCheck: false,
       clock,
       signal,

@@ -53,6 +53,8 @@ export interface Takeover {
   /** The longest session TTL in the old cluster. Default: a minute, or the longest TTL of a lock in the snapshot. */
   readonly maxSessionTtlMs: number | undefined;
   readonly skipsOldClusterCheck: boolean;
+  /** Peer URLs that are not checked, because the members there have confirmed that they have no data. */
+  readonly emptyPeerUrls?: readonly string[];
 }
 
 export interface RestoreResult extends ImportResult {
@@ -157,7 +159,7 @@ function recordOf(
   imported: ImportResult,
 ): RestoreRecord {
   // The other restored members may reuse old addresses and start first. Each checks its own address and waits.
-  const newPeerUrls = otherPeerUrls(member);
+  const newPeerUrls = [...otherPeerUrls(member), ...(takeover.emptyPeerUrls ?? [])];
   const oldPeerUrls = origin.peerUrls.filter((url) => !newPeerUrls.includes(url));
   return {
     lineageId: origin.lineageId,

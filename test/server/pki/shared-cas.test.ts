@@ -125,6 +125,8 @@ test("a manual snapshot is restored only if nothing has superseded it", async ()
   const node = await cluster.define(shared, `--backup-location=${backups}`);
   writeBackup(backups, 1n, 1000, 1_000_000);
   await assert.rejects(restore(cluster, node, snapshot), /it is older than every backup/);
+  rmSync(backups, { recursive: true });
+  await assert.rejects(restore(cluster, node, snapshot), /the snapshot was taken from is still running/);
 });
 
 test("a volume of a replaced cluster does not start beside the new one, even if a file has forced it", async () => {
