@@ -14,7 +14,7 @@ import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../core/storage/generations.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { fsyncParents, parentsToSync } from "../datadir/data-dir.ts";
-import { DataDirLockedError, lockDir } from "../datadir/dir-lock.ts";
+import { DataDirLockedError, lockDir, lockFileNames } from "../datadir/dir-lock.ts";
 import {
   type FirstMember,
   otherPeerUrls,
@@ -75,8 +75,9 @@ export class RestoreError extends Error {
 /** @throws RestoreError, StorageError, or the signal's abort reason. */
 export async function restoreMember(options: RestoreOptions): Promise<RestoreResult> {
   const { path, member } = options;
-  checkEmpty("data-dir", member.dataDir);
-  if (member.walDir !== undefined) checkEmpty("wal-dir", member.walDir);
+  // An interrupted restore leaves its output, and a start that found no data leaves its lock.
+  checkEmpty("data-dir", member.dataDir, [unfinishedName]);
+  if (member.walDir !== undefined) checkEmpty("wal-dir", member.walDir, [unfinishedName, ...lockFileNames]);
   const file = openSnapshot(path);
   try {
     return await restoreFrom(file, options);
@@ -112,15 +113,14 @@ function openSnapshot(path: string): ReturnType<typeof openForReading> {
   }
 }
 
-/** Ignores the leftovers of an interrupted restore. */
-function checkEmpty(flag: string, dir: string): void {
+function checkEmpty(flag: string, dir: string, ignored: readonly string[]): void {
   let names: string[];
   try {
     names = existsSync(dir) ? readdirSync(dir) : [];
   } catch (cause) {
     throw new RestoreError(`${flag} "${dir}" not empty or could not be read`, { cause });
   }
-  if (names.some((name) => name !== unfinishedName)) {
+  if (names.some((name) => !ignored.includes(name))) {
     throw new RestoreError(
       `${flag} "${dir}" not empty or could not be read; choose a directory that does not exist yet`,
     );

@@ -51,6 +51,11 @@ interface Heartbeat {
   readonly count: number;
 }
 
+const holderName = "holder";
+const heartbeatName = "holder.txt";
+/** What a released lock leaves in its directory. */
+export const lockFileNames: readonly string[] = [holderName, heartbeatName];
+
 const heartbeatMs = 2000;
 /** Heartbeats have a fixed size and are overwritten in place, so they are never partial and work on a full disk. */
 const heartbeatBytes = 512;
@@ -77,9 +82,9 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   const endWait = keepProcessAlive();
   try {
     const releaseGuard = await takeGuard(join(dir, "door"), clock);
-    const lock = await platform.take(join(dir, "holder")).finally(releaseGuard);
+    const lock = await platform.take(join(dir, holderName)).finally(releaseGuard);
     if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
-    const heartbeats = new HeartbeatFile(join(dir, "holder.txt"), platform.machine, clock);
+    const heartbeats = new HeartbeatFile(join(dir, heartbeatName), platform.machine, clock);
     try {
       if (platform.isShared(dir)) await heartbeats.begin(dir, onLost);
     } catch (error) {

@@ -122,7 +122,7 @@ test("a manual snapshot is restored only if nothing has superseded it", async ()
   const shared = `--shared-ca-dir=${await createCas(cluster)}`;
   const [snapshot, backups] = [join(cluster.dir, "last.db"), join(cluster.dir, "backups")];
   await asRoot(await cluster.start(await cluster.define(shared)), "snapshot", "save", snapshot);
-  const node = await cluster.define(shared, `--backup-location=${backups}`);
+  const node = await cluster.define(shared, `--backup-location=${backups}`, `--wal-dir=${cluster.dir}/wal`);
   writeBackup(backups, 1n, 1000, 1_000_000);
   await assert.rejects(restore(cluster, node, snapshot), /it is older than every backup/);
   rmSync(backups, { recursive: true });
