@@ -27,6 +27,8 @@ export interface ForceOptions {
   readonly confState: ConfState;
   readonly directories: KnownDirectories;
   readonly historyId: bigint;
+  /** Whether only the file asks for it, and not the flag. */
+  readonly isFromFile: boolean;
   readonly fetchMembers: RegistrationOptions["fetchMembers"];
   readonly logger: Logger;
 }
@@ -54,14 +56,21 @@ export async function removeForceFile(disk: Disk, dir: string): Promise<void> {
  * Turns this member's data into a new single-member cluster. Must be called before the first write to the WAL.
  *
  * If the previous start was forced too and another member is running, the flag was left on by mistake and is ignored:
- * forcing would discard writes that only the other members have.
+ * forcing would discard writes that only the other members have. The file is ignored whenever another member is running,
+ * because it may have been created long before this start.
  *
  * @returns Whether a new cluster was created.
  * @throws StartError if the data directory is new or the member was removed.
  */
 export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   const { identity, wal, machine, directories, logger } = options;
-  if (directories.isForced && (await isAnotherMemberRunning(options))) {
+  if (options.isFromFile && (await isAnotherMemberRunning(options))) {
+    logger.log("warn", `ignoring and deleting the file ${forceFileName}: another member is running`, {
+      advice: "To force a new cluster, stop all other members that have data, and create the file again.",
+    });
+    return false;
+  }
+  if (!options.isFromFile && directories.isForced && (await isAnotherMemberRunning(options))) {
     logger.log("warn", "ignoring --force-new-cluster: the previous start was forced, and another member is running", {
       advice: "Remove the flag. To force a new cluster again, stop all other members first.",
     });

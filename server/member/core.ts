@@ -249,12 +249,13 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
       confState,
       directories,
       historyId: options.randomId(),
+      isFromFile: !options.forceNewCluster,
       fetchMembers,
       logger,
     };
     if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
-    else checkNotQuarantined(disk, dir);
     await removeForceFile(disk, dir);
+    checkNotQuarantined(disk, dir);
   } else await directories.setForced(false);
   return { directories, backend, machine, wal, snapshots, unfinished, confState, reforcedHistoryId };
 }

@@ -129,6 +129,17 @@ test("a manual snapshot is restored only if nothing has superseded it", async ()
   await assert.rejects(restore(cluster, node, snapshot), /the snapshot was taken from is still running/);
 });
 
+test("a forgotten file does not force a cluster beside a running member", async () => {
+  await using cluster = new ManagedCluster();
+  const [a] = await bootstrap(cluster, await createCas(cluster));
+  const file = join(a.dataDir, "member/force-new-cluster");
+  writeFileSync(file, "");
+  await cluster.stop(a);
+  await cluster.start(a);
+  assert.equal(a.member!.replica.machine.members.list().length, 3);
+  assert(!existsSync(file));
+});
+
 test("a volume of a replaced cluster does not start beside the new one, even if a file has forced it", async () => {
   await using cluster = new ManagedCluster();
   const shared = await createCas(cluster);
