@@ -8,24 +8,25 @@ import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
 
 /**
+ * An unusable proxy variable fails only the requests that need it, because it may be meant for other programs.
+ *
  * @param timeoutMs How long a connection to a proxy may be idle.
- * @throws Error if a variable is unusable. The message does not repeat a proxy's URL, which may contain a password.
+ * @throws Error if AWS_CA_BUNDLE is unusable.
  */
 export function createAgents(
   env: NodeJS.ProcessEnv,
   timeoutMs: number,
 ): { readonly httpAgent: HttpAgent; readonly httpsAgent: HttpAgent } {
   const trust = readCaBundle(env["AWS_CA_BUNDLE"]);
-  const [httpProxy, httpsProxy] = [readProxy(env, "HTTP_PROXY"), readProxy(env, "HTTPS_PROXY")];
   const noProxy = env["no_proxy"] || env["NO_PROXY"] || "";
   const plain = new HttpAgent({ keepAlive: true });
   const secure = new HttpsAgent({ keepAlive: true, ...trust });
   const options = { timeout: timeoutMs, ...trust };
+  const httpProxy = createProxyAgent(env, "HTTP_PROXY", (url) => new HttpProxyAgent(url, options));
+  const httpsProxy = createProxyAgent(env, "HTTPS_PROXY", (url) => new HttpsProxyAgent(url, options));
   return {
-    httpAgent: httpProxy ? new RoutingAgent(plain, new HttpProxyAgent(httpProxy, options), noProxy, {}) : plain,
-    httpsAgent: httpsProxy
-      ? new RoutingAgent(secure, new HttpsProxyAgent(httpsProxy, options), noProxy, trust)
-      : secure,
+    httpAgent: httpProxy ? new RoutingAgent(plain, httpProxy, noProxy, {}) : plain,
+    httpsAgent: httpsProxy ? new RoutingAgent(secure, httpsProxy, noProxy, trust) : secure,
   };
 }
 
@@ -45,12 +46,30 @@ function readCaBundle(path: string | undefined): Trust {
   return { ca };
 }
 
-function readProxy(env: NodeJS.ProcessEnv, name: string): URL | undefined {
+function createProxyAgent(
+  env: NodeJS.ProcessEnv,
+  name: string,
+  create: (url: URL) => HttpAgent,
+): HttpAgent | undefined {
   const value = env[name.toLowerCase()] || env[name];
   if (!value) return undefined;
   const url = value.includes("://") ? value : `http://${value}`;
-  if (!/^https?:\/\//i.test(url) || !URL.canParse(url)) throw new Error(`${name} is not an http or https URL`);
-  return new URL(url);
+  if (/^https?:\/\//i.test(url) && URL.canParse(url)) return create(new URL(url));
+  // The message does not repeat the URL, which may contain a password.
+  return new FailingAgent(`${name} is not an http or https URL`);
+}
+
+class FailingAgent extends Agent {
+  readonly #message: string;
+
+  constructor(message: string) {
+    super();
+    this.#message = message;
+  }
+
+  connect(): never {
+    throw new Error(this.#message);
+  }
 }
 
 /** Chooses for each request, because the bucket and the credential endpoints have different hosts. */
