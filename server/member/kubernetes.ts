@@ -45,7 +45,7 @@ export async function writeClusterRecord({ env, config, logger, parts }: MemberC
   await attempt();
 }
 
-/** Call it last, so that a surplus member waits for its removal while everything else still runs. */
+/** Call it last, so that the member waits for a scale-down while everything else still runs. */
 export function startScaleDown(context: MemberContext, { replica, transport }: MemberCore, removed: AbortSignal): void {
   const { env, config, logger, parts, onFailed } = context;
   const { statefulSet } = config;

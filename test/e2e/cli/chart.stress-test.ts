@@ -101,13 +101,13 @@ async function loseVolume(ordinal: number): Promise<void> {
   await kubernetes.deleteClaim(`data-quorate-${ordinal}`);
 }
 
-/** Stops the surplus pods at once, as Kubernetes does. They must leave the cluster first. */
+/** Stops pods at once, as Kubernetes does. The surplus members must leave the cluster first. */
 async function scaleDown(replicas: number, running: readonly number[]): Promise<void> {
   await apply(`replicas=${replicas}`);
   await Promise.all(running.map((ordinal) => pods.get(ordinal)!.kill("SIGTERM")));
   const lines = running.flatMap((ordinal) => pods.get(ordinal)!.output.split("\n"));
   const log = lines.filter((line) => /scale-down|cli\/serve/.test(line)).join("\n");
-  assert(!/failed to leave|shutdown timed out/.test(log), log);
+  assert(!/failed to finish|shutdown timed out/.test(log), log);
 }
 
 async function resolveDb(): Promise<string> {
@@ -238,7 +238,6 @@ describe("the Helm chart", { skip }, () => {
     const upgrade = ["upgrade", "--install", "first", chartDir, `${image},fullnameOverride=first`];
     await helm(...upgrade);
     const { data } = await kubernetes.call("GET", "core/secrets/first-ca");
-    await expectFailure([...upgrade, "--set=replicas=1,console.enabled=true"], /change only replicas/);
     await helm(...upgrade, "--set=console.enabled=true");
     await helm("uninstall", "first");
     assert.deepEqual((await kubernetes.call("GET", "core/secrets/first-ca")).data, data);
@@ -304,7 +303,9 @@ describe("the Helm chart", { skip }, () => {
     await expectAllWrites();
     await asRoot("move-leader", ids[1]!);
     await pods.get(3)!.kill();
-    await scaleDown(1, [1, 2, 4]);
+    // Kubernetes also stops pod 0 if the template has changed too.
+    await scaleDown(1, [0, 1, 2, 4]);
+    await kubernetes.startPod(0);
     assert.deepEqual(await untilVoters(1), [ids[0]]);
     assert.deepEqual(JSON.parse(await asRoot("member", "resize")), { size: 1, voters: 1 });
     assert.deepEqual(await kubernetes.podSpec(), before);

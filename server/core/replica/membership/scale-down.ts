@@ -1,6 +1,7 @@
 // Shrinks the cluster with its StatefulSet. Kubernetes stops all surplus pods at once, which could take the quorum with
-// them. So a surplus member keeps running until the leader has removed it. Both read the size from the StatefulSet
-// itself, because a ConfigMap or a DNS record would arrive after the pods have been told to stop.
+// them, and also a remaining pod if the template has changed. So every member keeps running until the leader has removed
+// the surplus ones. They read the size from the StatefulSet itself, because a ConfigMap or a DNS record would arrive
+// after the pods have been told to stop.
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { raceTimeout, sleep } from "../../../lib/sleep.ts";
@@ -47,23 +48,24 @@ export class ScaleDown {
     this.#run().catch(options.onFailed);
   }
 
-  /** If this member is surplus, waits for its removal first, for at most {@link maxRemovalWaitMs}. */
+  /** First waits until this member or all surplus ones are removed, for at most {@link maxRemovalWaitMs}. */
   async close(): Promise<void> {
     const { clock, logger, removed } = this.#options;
-    const mayStop = removed.aborted || (await raceTimeout(clock, maxRemovalWaitMs, this.#waitIfSurplus()));
+    const mayStop = removed.aborted || (await raceTimeout(clock, maxRemovalWaitMs, this.#waitForRemovals()));
     this.#closed.abort();
     if (mayStop) return;
-    logger.log("error", "failed to leave the cluster before stopping; it counts this member as failed", {
+    logger.log("error", "failed to finish the scale-down before stopping; the cluster still has surplus members", {
       advice: "If the cluster has lost its quorum, restore the earlier number of replicas and keep the volumes.",
     });
   }
 
-  async #waitIfSurplus(): Promise<true> {
+  async #waitForRemovals(): Promise<true> {
     const { replica, clock, logger, removed } = this.#options;
-    const own = replica.machine.members.get(replica.memberId);
-    if (own === undefined || !this.#isSurplus(own, await this.#readReplicas())) return true;
-    logger.log("info", "the StatefulSet was scaled down; waiting to be removed from the cluster");
-    while (!removed.aborted && !this.#closed.signal.aborted) await sleep(clock, pollMs, removed);
+    const replicas = await this.#readReplicas();
+    const hasSurplus = (): boolean => replica.machine.members.list().some((each) => this.#isSurplus(each, replicas));
+    if (!hasSurplus()) return true;
+    logger.log("info", "the StatefulSet was scaled down; waiting for the removal of the surplus members");
+    while (hasSurplus() && !removed.aborted && !this.#closed.signal.aborted) await sleep(clock, pollMs, removed);
     return true;
   }
 

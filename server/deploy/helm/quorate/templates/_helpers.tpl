@@ -52,11 +52,6 @@ app.kubernetes.io/component: discovery
 {{ lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) | dig "spec" "replicas" 0 }}
 {{- end -}}
 
-{{- /* Identifies everything but the number of replicas. */ -}}
-{{- define "quorate.valuesHash" -}}
-{{ list .Chart.Version (omit .Values "replicas") | toJson | sha256sum }}
-{{- end -}}
-
 {{- /* The start of a pod template, up to the middle of its spec. Takes the root context, a selector and an affinity. */ -}}
 {{- define "quorate.pod" -}}
 {{- $values := .root.Values -}}

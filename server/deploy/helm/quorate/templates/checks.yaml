@@ -47,13 +47,6 @@
   {{- end }}
 {{- end }}
 
-{{- if gt $current $replicas }}
-  {{- $hash := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "quorate/values-hash" "" }}
-  {{- if ne $hash (include "quorate.valuesHash" .) }}
-    {{- fail "failed to scale down: other values or the chart have changed too, and a rollback cannot bring removed members back; change only replicas" }}
-  {{- end }}
-{{- end }}
-
 {{- if and (hasPrefix "/" .Values.restore.from) (not $backup.existingClaim) }}
   {{- fail "failed to restore: restore.from is a path, but no volume is mounted there; set backup.existingClaim" }}
 {{- end }}

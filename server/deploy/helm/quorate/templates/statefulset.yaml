@@ -6,8 +6,6 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
-  annotations:
-    quorate/values-hash: {{ include "quorate.valuesHash" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-members
