@@ -94,8 +94,9 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
     const joiner = new Joiner(options, record);
     // Only the first member restores. The others keep confirming that they have no data, until they have joined it.
     if (isRestoring && initialCluster[0]?.name !== name) return await joiner.join();
+    const mayRestore = mayBootstrap && isRestoring;
     mayBootstrap &&= await joiner.isNewCluster();
-    return mayBootstrap ? undefined : await joiner.join();
+    return mayBootstrap ? undefined : await joiner.join({ mayRestore });
   } finally {
     await close();
   }
@@ -117,6 +118,13 @@ const adviceFor = ({ clusterId, remedy }: FormerCluster): string =>
   `This member has no data, and waits to rejoin its former cluster ${clusterId}. ` +
   "To join a different cluster, restart it with --join and a --token from `quorate token create`. " +
   `To start as a new member instead, ${remedy}, then restart it.`;
+
+interface Confirmations {
+  /** The initial members that have not confirmed that the ID is unused. */
+  readonly missing: JoinConfig["initialCluster"];
+  /** Whether one that has confirmed it has bootstrapped already. */
+  readonly isLate: boolean;
+}
 
 class Joiner {
   readonly #options: JoinOptions;
@@ -141,30 +149,41 @@ class Joiner {
   /** Resolves to true once all other initial members confirm that this member's initial ID is unused. */
   async isNewCluster(): Promise<boolean> {
     const { config } = this.#options;
-    const memberId = memberIdOf(config.initialAdvertisePeerUrls, bootstrapTokenOf(config));
-    const others = config.initialCluster.filter(({ name }) => name !== config.name);
     for (;;) {
-      const responses = await Promise.all(
-        this.#urls.map((url) => this.#send(url, { kind: "bootstrap-check", memberId })),
-      );
-      if (responses.some(({ kind }) => kind === "id-unavailable")) return false;
-      const confirmed = this.#urls.filter((_, index) => responses[index]?.kind === "id-unused");
-      const missing = others.filter(({ peerUrls }) => !peerUrls.some((url) => confirmed.includes(url)));
+      const confirmations = await this.#requestConfirmations();
+      if (confirmations === undefined) return false;
+      const { missing, isLate } = confirmations;
       if (missing.length > 0) {
         const names = missing.map(({ name }) => name).join(", ");
         await this.#wait(`no running cluster has responded, and bootstrapping a new one requires ${names}`);
         continue;
       }
       // A member that is late completes the bootstrap of the others, which may have saved their first backup by now.
-      const isLate = responses.some((response) => response.kind === "id-unused" && response.hasBootstrapped);
-      const isEmpty = config.initialSnapshot === undefined;
-      const obstacle = isEmpty && !isLate ? await this.#options.findBootstrapObstacle?.() : undefined;
+      const mayHaveObstacle = config.initialSnapshot === undefined && !isLate;
+      const obstacle = mayHaveObstacle ? await this.#options.findBootstrapObstacle?.() : undefined;
       if (obstacle === undefined) return true;
       await this.#wait(`no member has data, but ${obstacle}`, obstacleRetryMs);
     }
   }
 
-  async join(): Promise<JoinedCluster> {
+  /** Asks the other initial members once. Resolves to undefined if a running cluster rejects the initial ID. */
+  async #requestConfirmations(): Promise<Confirmations | undefined> {
+    const { config } = this.#options;
+    const memberId = memberIdOf(config.initialAdvertisePeerUrls, bootstrapTokenOf(config));
+    const others = config.initialCluster.filter(({ name }) => name !== config.name);
+    const responses = await Promise.all(
+      this.#urls.map((url) => this.#send(url, { kind: "bootstrap-check", memberId })),
+    );
+    if (responses.some(({ kind }) => kind === "id-unavailable")) return undefined;
+    const confirmed = this.#urls.filter((_, index) => responses[index]?.kind === "id-unused");
+    return {
+      missing: others.filter(({ peerUrls }) => !peerUrls.some((url) => confirmed.includes(url))),
+      isLate: responses.some((response) => response.kind === "id-unused" && response.hasBootstrapped),
+    };
+  }
+
+  /** With `mayRestore`, resolves to undefined if the data of the last old member is discarded during the wait. */
+  async join({ mayRestore = false } = {}): Promise<JoinedCluster | undefined> {
     const { config, logger } = this.#options;
     let memberId = this.#readPendingId() ?? (await this.#createPendingId());
     for (;;) {
@@ -185,6 +204,7 @@ class Joiner {
         throw new StartError(`failed to join the cluster: ${response.reason}`);
       if (response.kind === "id-unavailable") memberId = await this.#createPendingId();
       await this.#wait("reason" in response ? response.reason : "this member was removed while it was joining");
+      if (mayRestore && (await this.#requestConfirmations())?.missing.length === 0) return undefined;
     }
   }
 

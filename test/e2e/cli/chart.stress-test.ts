@@ -347,6 +347,11 @@ describe("the Helm chart", { skip }, () => {
     await apply(restore);
     await kubernetes.startPod(1);
     await (await kubernetes.startPod(0)).waitForOutput("a majority of its voting members must be running");
+    assert.doesNotMatch(pods.get(0)!.output, /restoring the initial snapshot/);
+    // The restore begins as soon as the last data is gone. It fails, because its file is not there yet.
+    await loseVolume(2);
+    await kubernetes.startPod(2);
+    await pods.get(0)!.waitForOutput("failed to restore --initial-snapshot: failed to read the snapshot");
 
     for (const ordinal of [0, 1, 2]) await loseVolume(ordinal);
     renameSync(backups, `${backups}.away`);
