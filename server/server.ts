@@ -43,7 +43,7 @@ import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
-import { startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
+import { checkClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
 import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
@@ -236,6 +236,7 @@ async function buildMember(
     onRemoved();
   });
   const fence = await prepareData(context, storage, core);
+  await checkClusterRecord(context, credentials.identity, { isRestored: fence !== undefined });
   const opened: OpenedMember = { credentials, storage, core };
   const maxClients = storage.memory.maxConnections(servesClientTls(config));
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() }, maxClients);
@@ -246,6 +247,7 @@ async function buildMember(
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
   const { clientMux, ...urls } = await listenForClients(context, opened, api, connections, credentials.pki);
   await startAndCatchUp(context, opened, fence);
+  await writeClusterRecord(context, credentials.identity);
   await startVersionMonitor(context, opened);
   const { replica } = core;
   await adoptPeerUrls(context, replica);
@@ -274,7 +276,6 @@ async function buildMember(
   const clientUrls = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : urls.clientUrls;
   const { directoryId } = core.peerVerifier.identity;
   await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });
-  await writeClusterRecord(context);
   startScaleDown(context, core, removal.signal);
   const close = () => parts.close();
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };

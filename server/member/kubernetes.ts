@@ -1,13 +1,16 @@
-// What a member does with --kubernetes-statefulset. It records that its cluster exists in a ConfigMap, which no manifest
-// lists, so no deployment tool prunes it and it outlives the volumes. It also follows the size of the StatefulSet.
+// What a member does with --kubernetes-statefulset. It records the ID of its cluster in a ConfigMap, which no manifest
+// lists, so no deployment tool prunes it and it outlives the volumes. Only a restore replaces that ID. The member also
+// follows the size of the StatefulSet.
 import { ScaleDown } from "../core/replica/membership/scale-down.ts";
+import { type Identity, StartError } from "../datadir/identity.ts";
 import { sleep } from "../lib/sleep.ts";
-import { applyConfigMap, hasConfigMap, readReplicas } from "../lib/system/system-kubernetes.ts";
+import { readConfigMap, readReplicas, setConfigMapKey } from "../lib/system/system-kubernetes.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 
 const recordOf = (statefulSet: string): string => `${statefulSet}-bootstrapped`;
-const recordData = { purpose: "While this ConfigMap exists, pods with empty volumes do not create an empty cluster." };
+const purpose = "While this ConfigMap exists, pods with empty volumes do not create an empty cluster.";
+const idKey = "cluster-id";
 const retryMs = 10_000;
 
 /** Returns the reason why the StatefulSet must not create an empty cluster, if any. An unreadable record is one. */
@@ -15,7 +18,7 @@ export async function findClusterRecord(statefulSet: string | undefined): Promis
   if (statefulSet === undefined) return undefined;
   const name = recordOf(statefulSet);
   try {
-    if (!(await hasConfigMap(name))) return undefined;
+    if ((await readConfigMap(name)) === undefined) return undefined;
   } catch (error) {
     return `an earlier cluster may exist: failed to read the ConfigMap ${name}: ${(error as Error).message}`;
   }
@@ -25,8 +28,63 @@ export async function findClusterRecord(statefulSet: string | undefined): Promis
   );
 }
 
-/** Resolves after the first attempt. A failed one is repeated until the member closes. */
-export async function writeClusterRecord({ env, config, logger, parts }: MemberContext): Promise<void> {
+/** Creates the record without naming a cluster. */
+export function preventEmptyCluster(context: MemberContext): Promise<void> {
+  return updateRecord(context, (name) => setConfigMapKey(name, "purpose", purpose));
+}
+
+/**
+ * Keeps the volumes of a replaced cluster from starting. Call it before the member listens for peers. A restored member
+ * that has not served yet replaces the recorded cluster instead, and fails if it cannot: it would be rejected later.
+ *
+ * @throws StartError
+ */
+export async function checkClusterRecord(
+  { config }: MemberContext,
+  identity: Identity,
+  { isRestored }: { readonly isRestored: boolean },
+): Promise<void> {
+  if (config.statefulSet === undefined) return;
+  const name = recordOf(config.statefulSet);
+  if (isRestored) {
+    await setConfigMapKey(name, idKey, identity.clusterId.toString(16)).catch((cause: Error) => {
+      const message = `failed to record the restored cluster in the ConfigMap ${name}: ${cause.message}`;
+      throw new StartError(`${message}; let the pod reach the API server`, { cause });
+    });
+    return;
+  }
+  // A member with data must start without the API server. `writeClusterRecord` reports that, and repeats the check.
+  const record = await readConfigMap(name).catch(() => undefined);
+  checkSameCluster(name, record?.[idKey], identity);
+}
+
+/**
+ * Call it once the member has a quorum, so that a single leftover volume cannot claim the record.
+ *
+ * @throws StartError if the record names another cluster.
+ */
+export function writeClusterRecord(context: MemberContext, identity: Identity): Promise<void> {
+  return updateRecord(context, async (name) => {
+    const recordedId = (await readConfigMap(name))?.[idKey];
+    checkSameCluster(name, recordedId, identity);
+    if (recordedId !== undefined) return;
+    await setConfigMapKey(name, "purpose", purpose);
+    await setConfigMapKey(name, idKey, identity.clusterId.toString(16));
+  });
+}
+
+function checkSameCluster(name: string, recordedId: string | undefined, { clusterId }: Identity): void {
+  if (recordedId === undefined || recordedId === clusterId.toString(16)) return;
+  throw new StartError(
+    `failed to start the member: its volume belongs to cluster ${clusterId.toString(16)}, which cluster ${recordedId} ` +
+      "has replaced. Delete its claim and its pod; to return to the old cluster instead, delete the claims and pods " +
+      `of the new one, and run \`kubectl delete configmap ${name}\``,
+  );
+}
+
+/** Resolves after the first attempt. A failed one is repeated until the member closes, but a StartError is fatal. */
+async function updateRecord(context: MemberContext, update: (name: string) => Promise<void>): Promise<void> {
+  const { env, config, logger, parts, onFailed } = context;
   if (config.statefulSet === undefined) return;
   const name = recordOf(config.statefulSet);
   const closed = new AbortController();
@@ -36,11 +94,12 @@ export async function writeClusterRecord({ env, config, logger, parts }: MemberC
     if (!closed.signal.aborted) await attempt();
   };
   const attempt = (): Promise<void> =>
-    applyConfigMap(name, recordData).catch((error: Error) => {
-      logger.child("member/kubernetes").log("warn", `failed to write the ConfigMap ${name}; retrying`, {
+    update(name).catch((error: Error) => {
+      if (error instanceof StartError) throw error;
+      logger.child("member/kubernetes").log("warn", `failed to update the ConfigMap ${name}; retrying`, {
         error: error.message,
       });
-      void retry();
+      retry().catch(onFailed);
     });
   await attempt();
 }

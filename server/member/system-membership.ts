@@ -42,7 +42,7 @@ import type { TlsContext } from "../transport/tls/tls-context.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 import type { Env } from "./env.ts";
-import { findClusterRecord, writeClusterRecord } from "./kubernetes.ts";
+import { findClusterRecord, preventEmptyCluster } from "./kubernetes.ts";
 import { Membership } from "./membership.ts";
 
 const maxConnections = 64;
@@ -79,7 +79,7 @@ export async function joinOverNetwork(
   const { clock, disk } = env;
   await checkOwnPeerUrls(config);
   // If the restore fails and its flag is removed, no empty cluster may take its place.
-  if (config.initialSnapshot !== undefined) await writeClusterRecord(context);
+  if (config.initialSnapshot !== undefined) await preventEmptyCluster(context);
   const timeouts = peerTimeouts(config.electionTimeoutMs);
   const stopped = new AbortController();
   parts.add(() => stopped.abort());
@@ -144,7 +144,8 @@ export function bootstrapConfigOf(config: MemberConfig): MemberConfig {
 
 /**
  * Members that share their CAs serve under one name, so clients could not tell two clusters among them apart. Call it
- * after the peer listener has opened: of two members that start together, at least one then finds the other.
+ * after the peer listener has opened: of two members that start together, at least one then finds the other, provided
+ * that its name resolves. On Kubernetes it may not yet, so the record in kubernetes.ts decides there.
  *
  * @throws StartError
  */

@@ -18,14 +18,19 @@ export async function readReplicas(statefulSet: string): Promise<number> {
   return replicas as number;
 }
 
-export async function hasConfigMap(name: string): Promise<boolean> {
-  return (await call("/api/v1", `configmaps/${name}`)) !== undefined;
+/** Returns the data of a ConfigMap, or undefined if it does not exist. */
+export async function readConfigMap(name: string): Promise<{ readonly [key: string]: string } | undefined> {
+  const configMap = await call("/api/v1", `configmaps/${name}`);
+  return configMap === undefined ? undefined : (JSON.parse(configMap).data ?? {});
 }
 
-/** Creates or updates a ConfigMap. It uses a server-side apply, because RBAC can limit that to one name. */
-export async function applyConfigMap(name: string, data: { readonly [key: string]: string }): Promise<void> {
-  const manifest = { apiVersion: "v1", kind: "ConfigMap", metadata: { name }, data };
-  const result = await call("/api/v1", `configmaps/${name}?fieldManager=quorate&force=true`, manifest);
+/**
+ * Sets one key of a ConfigMap, which is created if necessary. It uses a server-side apply, because RBAC can limit that to
+ * one name. Each key has its own field manager, because an apply deletes the other keys of its manager.
+ */
+export async function setConfigMapKey(name: string, key: string, value: string): Promise<void> {
+  const manifest = { apiVersion: "v1", kind: "ConfigMap", metadata: { name }, data: { [key]: value } };
+  const result = await call("/api/v1", `configmaps/${name}?fieldManager=quorate-${key}&force=true`, manifest);
   if (result === undefined) throw new Error("the namespace does not exist");
 }
 

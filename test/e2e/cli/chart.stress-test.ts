@@ -339,6 +339,7 @@ describe("the Helm chart", { skip }, () => {
   });
 
   const backups = kubernetes.claimDir("backups");
+  const oldVolume = join(dir, "old-volume");
   const restore = "restore.from=/backups/last.db";
 
   test("restores nothing beside a volume with data, and creates no empty cluster when all are lost", async () => {
@@ -349,7 +350,8 @@ describe("the Helm chart", { skip }, () => {
     await (await kubernetes.startPod(0)).waitForOutput("a majority of its voting members must be running");
     assert.doesNotMatch(pods.get(0)!.output, /restoring the initial snapshot/);
     // The restore begins as soon as the last data is gone. It fails, because its file is not there yet.
-    await loseVolume(2);
+    await pods.get(2)!.kill();
+    renameSync(kubernetes.claimDir("data-quorate-2"), oldVolume);
     await kubernetes.startPod(2);
     await pods.get(0)!.waitForOutput("failed to restore --initial-snapshot: failed to read the snapshot");
 
@@ -371,8 +373,15 @@ describe("the Helm chart", { skip }, () => {
     for (const ordinal of [0, 1, 2]) await loseVolume(ordinal);
     for (const ordinal of [0, 1, 2]) await kubernetes.startPod(ordinal);
     await pods.get(0)!.waitForOutput("waiting for the sessions of the old cluster to expire");
+    await Promise.all([0, 1, 2].map((ordinal) => pods.get(ordinal)!.kill()));
+    await (await kubernetes.startPod(1)).waitForOutput("waiting to join");
+    // A volume of the old cluster does not start, even while the restored member is down.
+    rmSync(kubernetes.claimDir("data-quorate-2"), { recursive: true });
+    renameSync(oldVolume, kubernetes.claimDir("data-quorate-2"));
+    await (await kubernetes.startPod(2)).waitForOutput("has replaced. Delete its claim");
+    await loseVolume(2);
+    await kubernetes.startPod(2);
     await apply();
-    await pods.get(0)!.kill();
     await (await kubernetes.startPod(0)).waitForOutput("waiting for the sessions of the old cluster to expire");
     // That takes 67 seconds.
     if (!isLongRun) return;
