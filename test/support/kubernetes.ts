@@ -237,7 +237,9 @@ export class Kubernetes {
     const own: [string, string][] = container.env.map((each: Resource) => [each.name, expand(each.value ?? name)]);
     if (isNew && spec.automountServiceAccountToken) {
       await this.#writeAccount(spec.serviceAccountName, join(root, "account"));
-      own.push(["ACCOUNT_DIR", join(root, "account")], ["KUBERNETES_SERVICE_HOST", apiHost]);
+      // One pod gets an IPv6 address, which is not in the API server's certificate.
+      const host = name === "quorate-2" ? `::ffff:${this.#machines.get(clientOrdinal)!.address}` : apiHost;
+      own.push(["ACCOUNT_DIR", join(root, "account")], ["KUBERNETES_SERVICE_HOST", host]);
     }
     return {
       args: [...(container.command ?? ["quorate"]), ...(container.args ?? [])].map(expand),

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
 import { request } from "node:https";
+import { isIPv6 } from "node:net";
 import { text } from "node:stream/consumers";
 
 const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -39,8 +40,11 @@ async function call(group: string, resource: string, manifest?: object): Promise
   // Read each time, because the kubelet replaces the token.
   const read = async (name: string): Promise<string> => (await readFile(`${accountDir}/${name}`, "utf8")).trim();
   const [namespace, token, ca] = await Promise.all([read("namespace"), read("token"), read("ca.crt")]);
+  const host = process.env["KUBERNETES_SERVICE_HOST"];
   const outgoing = request({
-    host: process.env["KUBERNETES_SERVICE_HOST"],
+    host,
+    // Some releases of Node.js fail to match an IPv6 address in a certificate (nodejs/node#64144).
+    ...(isIPv6(host ?? "") && { servername: "kubernetes.default.svc" }),
     port: process.env["KUBERNETES_SERVICE_PORT"],
     method: manifest === undefined ? "GET" : "PATCH",
     path: `${group}/namespaces/${namespace}/${resource}`,
