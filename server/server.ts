@@ -542,8 +542,8 @@ async function openServices(
   memory.trackLeases(() => replica.machine.leases.size);
   const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
   parts.add(() => quotaMonitor.close());
-  const limits = memory.shareLimits(connections.clients);
-  const userShares = new UserShares({ auth: replica.machine.auth, limits, clock: callClock, logger, metrics });
+  const shares = { limits: memory.shareLimits(connections.clients), lendable: memory.lendableBytes() };
+  const userShares = new UserShares({ auth: replica.machine.auth, ...shares, clock: callClock, logger, metrics });
   parts.add(() => userShares.close());
   const listUsers = () => reportUsers(userShares, replica.machine, memory.leaseCapacity);
   describeUserShares(metrics, listUsers);

@@ -7,7 +7,7 @@
 import type { ReplicaMemory } from "../core/replica/options.ts";
 import { type WatchLimits, watchLimitsDefault } from "../core/watch/watch-stream.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
-import type { ShareLimits } from "../services/quota/user-usage.ts";
+import type { LendableAmounts, ShareLimits } from "../services/quota/user-usage.ts";
 import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
 import type { TransportPools } from "../transport/pools.ts";
 import { ServerSendQuota } from "../transport/send-quota.ts";
@@ -180,6 +180,19 @@ export class MemberMemory {
       waiters: partOf(this.total.maxBytes / 8 / waiterBytes),
       waiter_requests: partOf(this.waitingCallsBytes),
     };
+  }
+
+  /**
+   * Returns how much of the pools for requests a user may borrow beyond its share. A request cannot wait for memory, and a
+   * share holds only one or two large ones. A quarter of each pool, which is another user's share, is never lent.
+   */
+  lendableBytes(): LendableAmounts {
+    const { receive, requests } = this.transportPools;
+    const lendableOf = (pool: MemoryBudget) => (): number => {
+      const { usedBytes, availableBytes } = pool;
+      return availableBytes - (usedBytes + availableBytes) / 4;
+    };
+    return { receive_buffers: lendableOf(receive), requests: lendableOf(requests) };
   }
 
   /** The total of native memory that closed connections have left to the garbage collector so far. */

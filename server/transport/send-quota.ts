@@ -16,6 +16,9 @@ import { type SendPacer, turnBytes } from "./send-pacer.ts";
 /** Responses above this size are charged to the large budget. */
 const minLargeBytes = 1024 * 1024;
 
+/** A connection with fewer buffered responses keeps reading single keys while others of its user hold the share. */
+const minBurstBytes = 1024 * 1024;
+
 /** Stream messages up to this size are never delayed. */
 const maxSmallMessageBytes = 16 * 1024;
 
@@ -113,13 +116,13 @@ export class SendQuota implements ClientSendQuota {
   }
 
   get isCongested(): boolean {
-    return (
-      this.#small.isUnderPressure || this.#large.isUnderPressure || this.isPoolFull || this.#largeShare?.isFull === true
-    );
+    return this.isSaturated || this.#large.isUnderPressure || this.isPoolFull || this.#largeShare?.isFull === true;
   }
 
   get isSaturated(): boolean {
-    return this.#small.isUnderPressure;
+    // A user's share is smaller than a connection's limit. A burst of reads must pause before its responses exceed either.
+    const isBurst = this.#small.usedBytes > minBurstBytes;
+    return this.#small.isUnderPressure || (isBurst && this.#smallShare?.isUnderPressure === true);
   }
 
   get isPoolFull(): boolean {
@@ -157,9 +160,9 @@ export class SendQuota implements ClientSendQuota {
   }
 
   onceUncongested(callback: () => void): void {
-    const own = [this.#small, this.#large].find((budget) => budget.isUnderPressure);
     const share = [this.#smallShare, this.#largeShare].find((share) => share?.isFull);
-    if (own !== undefined) own.onPressureRelieved(callback);
+    if (this.isSaturated) this.#small.onPressureRelieved(callback);
+    else if (this.#large.isUnderPressure) this.#large.onPressureRelieved(callback);
     else if (share !== undefined) share.onPressureRelieved(callback);
     else if (this.isPoolFull) this.#serverSmall.onPressureRelieved(callback);
     else callback();
@@ -237,11 +240,12 @@ export class SendQuota implements ClientSendQuota {
 
   /** Charges a buffered response. Returns false if the quota is exhausted. A single response may exceed the limit. */
   take(budget: MemoryBudget, bytes: number): boolean {
-    // A response's size is known only after it has been built, so it may overshoot a budget that was not yet full.
-    if (!this.isLarge(budget) && budget.tryReserve(bytes)) return true;
     const isExceeded = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0 || this.#smallShare?.isFull === true;
     const pool = this.#poolOf(budget);
-    if (isExceeded || (pool.usedBytes > 0 && pool.availableBytes <= 0)) return false;
+    // `tryReserve` reports a rejection, so it must have the last word.
+    if (isExceeded || (pool.usedBytes > 0 && pool.availableBytes <= 0))
+      return !this.isLarge(budget) && budget.tryReserve(bytes);
+    // A response's size is known only after it has been built, so it may overshoot a budget that was not yet full.
     budget.reserve(bytes);
     return true;
   }

@@ -22,11 +22,13 @@ import type {
   SharedResource,
 } from "../../transport/connection-account.ts";
 import { EvictionQueue } from "../../transport/eviction-queue.ts";
-import { type ShareLimits, type UsageShare, UserUsage } from "./user-usage.ts";
+import { type LendableAmounts, type ShareLimits, type UsageShare, UserUsage } from "./user-usage.ts";
 
 export interface UserSharesOptions {
   readonly auth: Pick<AuthStore, "isEnabled" | "revision" | "permissionsOf">;
   readonly limits: ShareLimits;
+  /** What a user may borrow beyond its limits. */
+  readonly lendable: LendableAmounts;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -118,7 +120,7 @@ export class UserShares implements ConnectionAccounts {
     const { auth } = this.#options;
     const permissions = auth.isEnabled ? auth.permissionsOf(name) : undefined;
     if (permissions === undefined) return undefined;
-    const usage = this.#users.get(name) ?? this.#createUsage(name, undefined);
+    const usage = this.#users.get(name) ?? this.#createUsage(name, undefined, this.#options.lendable);
     usage.fraction = permissions.isRoot ? undefined : fractions.user;
     this.#users.set(name, usage);
     return usage;
@@ -152,16 +154,17 @@ export class UserShares implements ConnectionAccounts {
   }
 
   /** Returns the part of a share that is in use, or 1 if its limit has recently caused a rejection. */
-  saturationOf({ used, limit, rejectedAtMs }: UsageShare): number {
-    return this.#options.clock.nowMs() - rejectedAtMs < exhaustedMs ? 1 : Math.min(1, used / limit);
+  saturationOf(share: UsageShare): number {
+    return this.#options.clock.nowMs() - share.rejectedAtMs < exhaustedMs ? 1 : share.saturation;
   }
 
   close(): void {
     this.#timer.cancel();
   }
 
-  #createUsage(name: string, fraction: number | undefined): UserUsage {
-    return new UserUsage(name, fraction, this.#options.limits, (user, resource) => this.#onRejected(user, resource));
+  #createUsage(name: string, fraction: number | undefined, lendable: LendableAmounts = {}): UserUsage {
+    const { limits } = this.#options;
+    return new UserUsage(name, fraction, limits, lendable, (user, resource) => this.#onRejected(user, resource));
   }
 
   #isActive(usage: UserUsage): boolean {

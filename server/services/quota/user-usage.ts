@@ -5,6 +5,9 @@ import type { SharedResource } from "../../transport/connection-account.ts";
 /** Returns a limit for each resource. Limits of memory shrink while other kinds of load use the member's budget. */
 export type ShareLimits = { readonly [Resource in SharedResource]: (fraction: number) => number };
 
+/** Returns how much more of a resource can be lent beyond a share at present. Other resources are not lent. */
+export type LendableAmounts = { readonly [Resource in SharedResource]?: () => number };
+
 /** Small connections and streams may take a share to this multiple of its limit. */
 const smallAllowance = 1.25;
 
@@ -15,17 +18,24 @@ export class UsageShare implements WaitableShare {
   /** When the limit last caused a rejection, on the monotonic clock. */
   rejectedAtMs = Number.NEGATIVE_INFINITY;
   readonly #limit: () => number;
+  readonly #lendable: () => number;
   readonly #onRejected: () => void;
   #listeners: (() => void)[] = [];
 
-  constructor(limit: () => number, onRejected: () => void) {
+  constructor(limit: () => number, lendable: () => number, onRejected: () => void) {
     this.#limit = limit;
+    this.#lendable = lendable;
     this.#onRejected = onRejected;
   }
 
   /** Infinity for a trusted user. */
   get limit(): number {
     return this.#limit();
+  }
+
+  /** The part that is in use, of the limit or of what can be borrowed at present, whichever is more. */
+  get saturation(): number {
+    return Math.min(1, this.used / Math.max(this.limit, this.used + this.#lendable()));
   }
 
   get isFull(): boolean {
@@ -42,7 +52,8 @@ export class UsageShare implements WaitableShare {
 
   /** Like `admit`, but reports nothing. An empty share admits any amount, or no retry could ever succeed. */
   fits(amount: number, isSmall: boolean): boolean {
-    return this.used === 0 || this.used + amount <= this.limit * (isSmall ? smallAllowance : 1);
+    if (this.used === 0 || this.used + amount <= this.limit * (isSmall ? smallAllowance : 1)) return true;
+    return amount <= this.#lendable();
   }
 
   admit(amount: number, isSmall: boolean): boolean {
@@ -81,6 +92,7 @@ export class UserUsage {
     name: string,
     fraction: number | undefined,
     limits: ShareLimits,
+    lendable: LendableAmounts,
     onRejected: (user: UserUsage, resource: SharedResource) => void,
   ) {
     this.name = name;
@@ -88,7 +100,8 @@ export class UserUsage {
     const shares = (Object.keys(limits) as SharedResource[]).map((resource) => {
       const limitOf = limits[resource];
       const limit = (): number => (this.fraction === undefined ? Number.POSITIVE_INFINITY : limitOf(this.fraction));
-      return [resource, new UsageShare(limit, () => onRejected(this, resource))];
+      const lendableAmount = lendable[resource] ?? (() => Number.NEGATIVE_INFINITY);
+      return [resource, new UsageShare(limit, lendableAmount, () => onRejected(this, resource))];
     });
     this.shares = Object.fromEntries(shares);
   }

@@ -21,14 +21,14 @@ const memoryBudgetBytes = 80 * 1024 * 1024;
 const limits = { connections: 192, watchers: 1400, waiters: 32, streams: 384 } as const;
 const watchPath = "/etcdserverpb.Watch/Watch";
 
-async function startMember(t: TestContext) {
+async function startMember(t: TestContext, budgetBytes = memoryBudgetBytes) {
   const logged: string[] = [];
   const logger: Logger = {
     log: (_level, message, fields) => void logged.push(`${message} ${JSON.stringify(fields)}`),
     child: () => logger,
   };
   const clock = new TestClock();
-  const config = memberConfigOf("http://127.0.0.1:1", { memoryBudgetBytes, advertiseClientUrls: [] });
+  const config = memberConfigOf("http://127.0.0.1:1", { memoryBudgetBytes: budgetBytes, advertiseClientUrls: [] });
   const onFailed = (error: unknown): never => assert.fail(String(error));
   const member = await startMemberOn(new MemoryEnv(clock), config, { logger, onFailed });
   t.after(() => member.close().finally(() => clock.close()));
@@ -43,16 +43,16 @@ async function startMember(t: TestContext) {
   await must("role add app");
   await must("role grant-permission app readwrite app/ --prefix");
   for (const user of ["staging", "production"]) await must(`user grant-role ${user} app`);
-  return { url, run, must, logged };
-}
-
-test("user shares", async (t) => {
-  const { url, run, must, logged } = await startMember(t);
   const tokenOf = async (name: string): Promise<string> => {
     const body = JSON.stringify({ name, password: "secret" });
     const response = await fetch(`${url}/v3/auth/authenticate`, { method: "POST", body });
     return ((await response.json()) as { token: string }).token;
   };
+  return { url, run, must, tokenOf, logged };
+}
+
+test("user shares", async (t) => {
+  const { url, run, must, tokenOf, logged } = await startMember(t);
   const usageOf = async (name: string) =>
     JSON.parse(await must("top --clients")).users.find(({ user }: { user: string }) => user === name);
   const untilExhausted = (user: string, resource: string): Promise<void> =>
@@ -214,6 +214,36 @@ test("user shares", async (t) => {
     const none = { connections: 0, watchers: 0, waiters: 0, bufferedBytes: 0, exhausted: [] };
     assert.deepEqual(await usageOf("staging"), { user: "staging", ...none, leases: 1 });
   });
+});
+
+test("large requests and responses are not limited to a user's share of an idle member", async (t) => {
+  const { url, must, tokenOf, logged } = await startMember(t, 256 * 1024 * 1024);
+  await must("auth enable");
+  const token = await tokenOf("production");
+  using grpc = new RawGrpc(url);
+  const callAtOnce = async (method: string, count: number, requestOf: (index: number) => Buffer) => {
+    const call = (index: number) => grpc.call(`/etcdserverpb.KV/${method}`, frame(requestOf(index)), { token });
+    const responses = await Promise.all(Array.from({ length: count }, (_, index) => call(index)));
+    for (const { status, message } of responses) assert.equal(status, 0, message);
+    return responses;
+  };
+  const putOf = (key: string, bytes: number): Buffer => Buffer.concat([field(1, key), field(2, Buffer.alloc(bytes))]);
+
+  await t.test("concurrent puts", async () => {
+    for (let round = 0; round < 6; round++)
+      await callAtOnce("Put", 4, (index) => putOf(`app/large/${round}/${index}`, 1_500_000));
+  });
+
+  await t.test("concurrent lists", async () => {
+    const responses = await callAtOnce("Range", 2, () => Buffer.concat([field(1, "app/"), field(2, "app0")]));
+    assert(responses.every(({ sizeBytes }) => sizeBytes > 36_000_000));
+  });
+
+  await t.test("a burst of gets", async () => {
+    await callAtOnce("Put", 1, () => putOf("app/medium", 500_000));
+    await callAtOnce("Range", 100, () => field(1, "app/medium"));
+  });
+  assert(!logged.some((line) => line.includes("share exhausted")));
 });
 
 test("a user's logins do not evict the tokens of others", () => {
