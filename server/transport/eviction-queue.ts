@@ -39,6 +39,23 @@ export class EvictionQueue<Connection> {
     return oldest;
   }
 
+  /**
+   * Like {@link shift}, but returns the oldest connection that `isPreferred`. Only the older half is searched, so that a flood
+   * cannot direct the choice to a new connection.
+   */
+  shiftPreferring(isPreferred: (connection: Connection) => boolean): Connection | undefined {
+    const address = this.#busiestAddress();
+    const connections = this.of(address);
+    let searched = 0;
+    for (const connection of connections) {
+      if (searched++ >= connections.size / 2) break;
+      if (!isPreferred(connection)) continue;
+      this.delete(address, connection);
+      return connection;
+    }
+    return this.shift(address);
+  }
+
   #busiestAddress(): string {
     let busiest = { address: "", size: 0 };
     for (const [address, { size }] of this.#byAddress) if (size > busiest.size) busiest = { address, size };

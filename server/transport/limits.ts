@@ -2,9 +2,9 @@
 // that each one mitigates.
 
 export interface TransportLimits {
-  /** Maximum open connections per ConnectionMux. Further connections are closed on accept. */
+  /** Maximum open connections per ConnectionMux. Beyond it, an unauthenticated connection is closed, or else the new one. */
   readonly maxConnections: number;
-  /** Maximum concurrent TLS handshakes, in total and per remote address. Further connections are closed. */
+  /** Maximum concurrent TLS handshakes, in total and per remote address. Beyond it, an old handshake is closed. */
   readonly maxHandshakes: number;
   readonly maxHandshakesPerAddress: number;
   /** Timeout for the TLS handshake, and separately for the first bytes of HTTP/2 or HTTP/1.1. */

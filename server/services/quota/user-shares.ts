@@ -3,8 +3,8 @@
 // Every connection has an account, which charges what the connection holds to its owner:
 // - A user, once a certificate or a token has identified it. A user may hold a quarter of each resource, and is rejected
 //   beyond that. Users with the root role have no limit.
-// - Nobody, until then. These connections share a sixteenth of each resource. A new one may be root's, so it is never
-//   rejected: an old one is closed instead.
+// - Nobody, until then. These connections share a sixteenth of each resource, and may be more numerous while the member is
+//   less than half full. A new one may be root's, so it is never rejected: an old one is closed instead.
 // - Everybody, while auth is disabled. There is no limit.
 
 import type { AuthStore } from "../../core/state/auth/auth-store.ts";
@@ -37,6 +37,8 @@ export interface UserSharesOptions {
 const fractions = {
   user: 1 / 4,
   unauthenticated: 1 / 16,
+  /** Below this part of the connections, none is closed for lack of a user: its client may be idle or logging in. */
+  crowded: 1 / 2,
   /** Users without the root role are rejected when all users hold this part of the connections. The rest is for root. */
   allUsers: 15 / 16,
 } as const;
@@ -64,13 +66,15 @@ export class UserShares implements ConnectionAccounts {
   constructor(options: UserSharesOptions) {
     this.#options = { ...options, logger: options.logger.child("services/quota") };
     this.#everybody = this.#createUsage("", undefined);
-    this.#nobody = this.#createUsage("", fractions.unauthenticated);
+    this.#nobody = this.#createUsage("", fractions.unauthenticated, {
+      connections: () => options.limits.connections(fractions.crowded) - this.#accounts.size,
+    });
     const evictable = this.#evictable;
     this.unauthenticated = {
       get size() {
         return evictable.size;
       },
-      evict: () => this.#evict(evictable.shift(), "connections"),
+      evict: () => this.#evict(evictable.shiftPreferring(isIdle), "connections"),
     };
     this.#timer = repeat(options.clock, tickMs, () => this.#tick());
   }
@@ -80,8 +84,17 @@ export class UserShares implements ConnectionAccounts {
     account.shareOf("connections").take(1);
     this.#accounts.add(account);
     this.#assign(account);
-    if (account.owner === this.#nobody && !this.#nobody.shares.connections.fits(0, false)) this.unauthenticated.evict();
+    if (account.owner === this.#nobody) this.#limitUnauthenticated();
     return account;
+  }
+
+  #limitUnauthenticated(): void {
+    const { connections } = this.#nobody.shares;
+    if (connections.used <= connections.limit) return;
+    // A connection that is about to be closed anyway goes first, however much room there is.
+    const [closing] = this.#closing.keys();
+    if (closing !== undefined) this.#evict(closing, "connections");
+    else if (!connections.fits(0, false)) this.unauthenticated.evict();
   }
 
   /** Gives an account that has no user to the user of its certificate, or else to its latest caller, if they exist. */
@@ -250,6 +263,9 @@ export class UserShares implements ConnectionAccounts {
     }
   }
 }
+
+/** A connection with a call in flight may be logging in. */
+const isIdle = (account: Account): boolean => account.usedOf("streams") === 0;
 
 class Account implements ConnectionAccount {
   readonly connection: AccountedConnection;

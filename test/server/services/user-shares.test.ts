@@ -110,8 +110,19 @@ test("user shares", async (t) => {
     await must("get k");
   });
 
-  await t.test("unauthenticated connections give way to new ones", async (t) => {
+  await t.test("unauthenticated connections stay open while there is room", async (t) => {
+    const idle = await openIdle(t, limits.connections / 4, "invalid");
+    assert.equal(idle.openCount(), limits.connections / 4);
+  });
+
+  await t.test("unauthenticated connections give way to new ones, but not during a login", async (t) => {
+    const grpc = openGrpc(t);
+    const login = grpc.open("/etcdserverpb.Auth/Authenticate");
+    const response = responseOf(login);
+    await grpc.call("/etcdserverpb.Auth/AuthStatus", frame(Buffer.alloc(0)));
     await openIdle(t, limits.connections + 10, "invalid");
+    login.end(frame(Buffer.concat([field(1, "root"), field(2, "secret")])));
+    assert.equal((await response).status, 0);
     await assertProductionWorks();
     assert.match((await run("doctor")).stdout.toString(), /without a valid user .* connections/);
   });
