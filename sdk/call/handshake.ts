@@ -7,6 +7,7 @@ import { hedge } from "../connection/hedge.ts";
 import type { StoreMismatchError } from "../errors.ts";
 import type { ClientOptions } from "../options.ts";
 import { authMethods, lineageMethod, maintenanceMethods, watchMethod } from "./methods.ts";
+import { isConnectionRejected } from "./server-errors.ts";
 import { isBehind, linearizableHeader } from "./store-guard.ts";
 import type { UnaryInvoker } from "./unary-invoker.ts";
 
@@ -27,21 +28,22 @@ export async function handshake(
 ): Promise<HandshakeResult> {
   const { invoker, timeoutMs } = options;
   const { guard, clock } = invoker;
+  const { url } = connection.address;
   const revisionSeen = guard.revision;
   // An HTTP/2 proxy chooses a member for each request.
   const hedging = { clock, delayMs: options.hedgeDelayMs };
   /** Resolves to undefined if the member responds, but the method is unimplemented or needs auth. */
   const request = (path: string): Promise<Uint8Array | undefined> =>
     hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), hedging).catch((error: unknown) => {
-      if (error instanceof CallFailure && error.progress === "answered") return undefined;
-      throw error;
+      if (!(error instanceof CallFailure) || error.progress !== "answered") throw error;
+      if (isConnectionRejected(error)) throw new CallFailure(error.status, `${url}: ${error.message}`, "unsent");
+      return undefined;
     });
   const [status, lineage] = await Promise.all([
     request(maintenanceMethods.status.path),
     request(lineageMethod.path),
     hedge((signal) => connection.sendHealthCheck(timeoutMs, signal), hedging),
   ]);
-  const { url } = connection.address;
   const found = lineage && lineageMethod.response.decode(lineage);
   const hasLineage = found !== undefined;
   // A fallback must match the lineage of the configured endpoints. If they reported none, it must not define one.

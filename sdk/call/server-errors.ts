@@ -20,6 +20,8 @@ import {
 /** Whether a call can modify the store. Only reads are retried after a lost response. */
 export type CallKind = "read" | "write";
 
+const tooManyConnectionsText = "quorate: too many connections";
+
 /**
  * Error messages that take precedence over the status code. They are stable, because etcd's own client matches them
  * too. `isDefinite` means that the server returns the error only if the request will never be applied.
@@ -30,10 +32,11 @@ const texts: readonly {
   readonly isDefinite: boolean;
   readonly retryable?: true;
 }[] = [
-  // These two come first, because they quote a prefix or user name, which could contain any of the other messages.
+  // These come first, because they quote a prefix or user name, which could contain any of the other messages.
   { text: "quorate: prefix quota exceeded", code: "QUOTA_EXCEEDED", isDefinite: true },
   { text: "quorate: lease limit exceeded", code: "QUOTA_EXCEEDED", isDefinite: true },
   { text: "quorate: rate limit exceeded", code: "RATE_LIMITED", isDefinite: true, retryable: true },
+  { text: tooManyConnectionsText, code: "UNAVAILABLE", isDefinite: true, retryable: true },
   { text: "required revision has been compacted", code: "COMPACTED", isDefinite: true },
   { text: "required revision is a future revision", code: "FUTURE_REVISION", isDefinite: true },
   { text: "requested lease not found", code: "LEASE_NOT_FOUND", isDefinite: true },
@@ -90,9 +93,15 @@ export function isTokenRejected(failure: CallFailure): boolean {
   return failure.progress === "answered" && codeOf(failure).code === "UNAUTHENTICATED";
 }
 
+/** Whether the member serves no call on this connection, because its user has too many. */
+export function isConnectionRejected(failure: CallFailure): boolean {
+  return failure.progress === "answered" && failure.message.startsWith(tooManyConnectionsText);
+}
+
 /** Whether the call provably had no effect and may be sent to another member. */
 export function isUnprocessed(failure: CallFailure): boolean {
   if (failure instanceof LocalFailure) return false;
+  if (isConnectionRejected(failure)) return true;
   const rejections = ["rpc not supported for learner", "unhealthy cluster member"];
   return failure.progress === "unsent" || rejections.some((text) => failure.message.includes(text));
 }

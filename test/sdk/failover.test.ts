@@ -7,7 +7,7 @@ import { type AddressInfo, connect as connectTcp, createServer as createTcpServe
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { RangeResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { PutResponse, RangeResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
   AbortError,
   type Client,
@@ -323,6 +323,22 @@ test("the client fails over from a learner", async () => {
   assert.equal(learner.calls.filter((path) => path === range).length, 1);
   assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
 });
+
+for (const rejected of ["/etcdserverpb.Maintenance/Status", "/etcdserverpb.KV/Put"]) {
+  test(`the client leaves a member that rejects ${rejected} because its user has too many connections`, async () => {
+    await using full = await ScriptedServer.start();
+    await using other = await ScriptedServer.start();
+    const put = "/etcdserverpb.KV/Put";
+    full.on(rejected, (call) => call.end(14, 'quorate: too many connections: user "app" is limited to 1 connections'));
+    other.on(put, (call) =>
+      call.answer(PutResponse.encode(PutResponse.fromPartial({ header: other.header })).finish()),
+    );
+    const endpoints = [full.endpoint, other.endpoint];
+    await using client = await connect({ endpoints, loadBalancingPolicy: "pickFirst" });
+    await client.kv.put("a", "1");
+    assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
+  });
+}
 
 simulate("a read on a half-open connection is retried, and a write is not", async (world) => {
   const { client, proxy: first } = await startWithFallback(world);

@@ -130,7 +130,8 @@ function recordUser(context: Pick<CallContext, "connection" | "user">, caller: C
 /** @throws ServerError if the connection is one more than its user may have. */
 export function checkConnection({ connection }: Pick<CallContext, "connection">): void {
   const rejection = connection?.account?.rejection;
-  if (rejection !== undefined) throw new ServerError(Status.RESOURCE_EXHAUSTED, rejection);
+  // Another member may have room, and etcd's clients retry only this status.
+  if (rejection !== undefined) throw new ServerError(Status.UNAVAILABLE, rejection);
 }
 
 function authorize(caller: Caller, rule: AccessRule, request: unknown): Caller {

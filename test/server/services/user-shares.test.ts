@@ -106,7 +106,7 @@ test("user shares", async (t) => {
     assert(idle.responses.every((response) => response.startsWith("HTTP/1.1 200")));
     // The last connections are kept for root.
     const { responses } = await openIdle(t, 1, staging);
-    assert.match(responses[0]!, /^HTTP\/1.1 429/);
+    assert.match(responses[0]!, /^HTTP\/1.1 503/);
     await must("get k");
   });
 
@@ -209,6 +209,12 @@ test("user shares", async (t) => {
     const idle = await openIdle(t, limits.connections + 10, staging);
     assert.match(idle.responses.at(-1)!, /user \\"staging\\" is limited to 48 connections/);
     await assertProductionWorks();
+    const credentials = { username: "staging", password: "secret" };
+    const connectAndPut = async (): Promise<void> => {
+      await using client = await connect({ endpoints: url, credentials, retry: { maxAttempts: 1 } });
+      await client.kv.put("app/k", "v");
+    };
+    await assert.rejects(connectAndPut, { code: "UNAVAILABLE", retryable: true, message: /too many connections/ });
     const usage = await usageOf("staging");
     assert.equal(usage.connections, limits.connections / 4);
     assert(usage.exhausted.includes("connections"));
