@@ -5,7 +5,8 @@
 //   beyond that. Users with the root role have no limit.
 // - Nobody, until then. These connections share a sixteenth of each resource, and may be more numerous while the member is
 //   less than half full. A new one may be root's, so it is never rejected: an old one is closed instead.
-// - Everybody, while auth is disabled. There is no limit.
+// - Everybody, while auth is disabled. There is no limit. Everybody is also charged for the memory of a connection on which
+//   several users make calls, such as a proxy's, so that its owner is not rejected and blamed for what the others hold.
 
 import type { AuthStore } from "../../core/state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
@@ -51,8 +52,8 @@ const exhaustedMs = 60_000;
 
 export class UserShares implements ConnectionAccounts {
   readonly unauthenticated: EvictableConnections;
+  readonly everybody: UserUsage;
   readonly #options: UserSharesOptions;
-  readonly #everybody: UserUsage;
   readonly #nobody: UserUsage;
   readonly #users = new Map<string, UserUsage>();
   readonly #accounts = new Set<Account>();
@@ -65,7 +66,7 @@ export class UserShares implements ConnectionAccounts {
 
   constructor(options: UserSharesOptions) {
     this.#options = { ...options, logger: options.logger.child("services/quota") };
-    this.#everybody = this.#createUsage("", undefined);
+    this.everybody = this.#createUsage("", undefined);
     this.#nobody = this.#createUsage("", fractions.unauthenticated, {
       connections: () => options.limits.connections(fractions.crowded) - this.#accounts.size,
     });
@@ -80,7 +81,7 @@ export class UserShares implements ConnectionAccounts {
   }
 
   open(connection: AccountedConnection): Account {
-    const account = new Account(connection, this, this.#everybody);
+    const account = new Account(connection, this, this.everybody);
     account.shareOf("connections").take(1);
     this.#accounts.add(account);
     this.#assign(account);
@@ -100,7 +101,7 @@ export class UserShares implements ConnectionAccounts {
   /** Gives an account that has no user to the user of its certificate, or else to its latest caller, if they exist. */
   #assign(account: Account): void {
     const { isEnabled } = this.#options.auth;
-    this.#move(account, isEnabled ? this.#nobody : this.#everybody);
+    this.#move(account, isEnabled ? this.#nobody : this.everybody);
     const { commonName } = account.connection;
     if (isEnabled && commonName) this.identify(account, nameOfText(commonName));
     if (account.latestCaller !== undefined) account.identify(account.latestCaller);
@@ -141,7 +142,7 @@ export class UserShares implements ConnectionAccounts {
 
   /** Decides whether a connection may take more of a resource, and makes room for one that has no user yet. */
   admit(account: Account, resource: SharedResource, amount: number, isSmall: boolean): boolean {
-    const share = account.owner.shares[resource];
+    const share = account.chargedShareOf(resource);
     if (account.owner !== this.#nobody) return share.admit(amount, isSmall);
     if (share.fits(amount, false)) return true;
     let largest: Account | undefined;
@@ -163,7 +164,7 @@ export class UserShares implements ConnectionAccounts {
 
   /** Returns the users that hold anything or were recently rejected. Connections without a user have an empty name. */
   list(): UserUsage[] {
-    return [this.#everybody, this.#nobody, ...this.#users.values()].filter((usage) => this.#isActive(usage));
+    return [this.everybody, this.#nobody, ...this.#users.values()].filter((usage) => this.#isActive(usage));
   }
 
   /** Returns the part of a share that is in use, or 1 if its limit has recently caused a rejection. */
@@ -198,7 +199,7 @@ export class UserShares implements ConnectionAccounts {
     if (account === undefined) return false;
     this.onClosed(account);
     // The connection releases its memory later. Until then, that must not cause further evictions.
-    account.moveTo(this.#everybody);
+    account.moveTo(this.everybody);
     account.connection.destroy();
     // The rejection of its user has already been reported.
     if (account.rejection !== undefined) return true;
@@ -274,6 +275,8 @@ class Account implements ConnectionAccount {
   rejection: string | undefined = undefined;
   /** Takes over the connection of a proxy when its owner is deleted. */
   latestCaller: string | undefined = undefined;
+  /** Whether a user other than the owner has made a call. */
+  #isMultiplexed = false;
   readonly #shares: { [Resource in SharedResource]?: ConnectionShare } = {};
 
   constructor(connection: AccountedConnection, users: UserShares, owner: UserUsage) {
@@ -294,6 +297,16 @@ class Account implements ConnectionAccount {
   identify(user: string): void {
     this.latestCaller = user;
     if (this.owner.name === "") this.users.identify(this, user);
+    else if (user !== this.owner.name && !this.#isMultiplexed && this.users.usageOf(user) !== undefined) {
+      this.#isMultiplexed = true;
+      this.#moveCharges();
+    }
+  }
+
+  /** Returns the share that is charged for what the connection holds. */
+  chargedShareOf(resource: SharedResource): UsageShare {
+    const usage = this.#isMultiplexed && resource !== "connections" ? this.users.everybody : this.owner;
+    return usage.shares[resource];
   }
 
   onClosed(): void {
@@ -307,6 +320,11 @@ class Account implements ConnectionAccount {
   moveTo(owner: UserUsage): void {
     if (owner === this.owner) return;
     this.owner = owner;
+    this.#isMultiplexed = false;
+    this.#moveCharges();
+  }
+
+  #moveCharges(): void {
     for (const share of Object.values(this.#shares)) share.onOwnerChanged();
   }
 }
@@ -321,7 +339,7 @@ class ConnectionShare implements WaitableShare {
   constructor(account: Account, resource: SharedResource) {
     this.#account = account;
     this.#resource = resource;
-    this.#owners = account.owner.shares[resource];
+    this.#owners = account.chargedShareOf(resource);
   }
 
   get isFull(): boolean {
@@ -356,7 +374,7 @@ class ConnectionShare implements WaitableShare {
 
   onOwnerChanged(): void {
     const previous = this.#owners;
-    this.#owners = this.#account.owner.shares[this.#resource];
+    this.#owners = this.#account.chargedShareOf(this.#resource);
     this.#owners.take(this.used);
     previous.release(this.used);
   }

@@ -180,6 +180,16 @@ test("user shares", async (t) => {
     assert.equal((await lock("app/other", await tokenOf("production"))).status, 0);
   });
 
+  await t.test("the first user of a proxy's connection is not charged for the streams of others", async (t) => {
+    const grpc = openGrpc(t);
+    const status = (token: string) => grpc.call("/etcdserverpb.Maintenance/Status", frame(Buffer.alloc(0)), { token });
+    await status(await tokenOf("production"));
+    await status(staging);
+    for (let n = 0; n < limits.streams / 2; n++) grpc.open(watchPath);
+    assert.equal((await status(root)).status, 0);
+    assert.deepEqual((await usageOf("production")).exhausted, []);
+  });
+
   await t.test("streams", async (t) => {
     for (let i = 0; i < 30; i++) {
       const grpc = openGrpc(t);
