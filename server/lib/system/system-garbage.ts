@@ -23,6 +23,12 @@ const heapGrowthFlag = "--heap-growing-percent=300";
 const heapGrowthDelayMs = 1000;
 
 /**
+ * Anyone can create native garbage by connecting. A collection for it waits this many times as long as the previous one took,
+ * which bounds their part of the CPU time.
+ */
+const nativePauseFactor = 4;
+
+/**
  * Collects garbage when the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when the
  * memory is live, one of them must also have grown since the last full collection.
  *
@@ -54,6 +60,7 @@ export function limitGarbage(
       bufferBytes > lowest.bufferBytes * (1 + allowance) ||
       (bufferBytes > maxBytes && uncountedBytes > lowest.uncountedBytes + maxBytes * allowance));
   let collectedNativeBytes = 0;
+  let nativeDueMs = 0;
   let lastChange = { bufferBytes: 0, atMs: 0 };
   const isUrgent = ({ bufferBytes }: Usage): boolean => {
     const nowMs = systemClock.nowMs();
@@ -72,7 +79,8 @@ export function limitGarbage(
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
       uncountedBytes: Math.min(lowest.uncountedBytes, used.uncountedBytes),
     };
-    const hasNativeGarbage = nativeGarbageBytes() - collectedNativeBytes > maxBytes / 16;
+    const startMs = systemClock.nowMs();
+    const hasNativeGarbage = startMs >= nativeDueMs && nativeGarbageBytes() - collectedNativeBytes > maxBytes / 16;
     if (!hasNativeGarbage && !exceeds(used, 1 / 4)) return;
     collect ??= exposeCollector();
     // V8 frees buffers in the background, and the next minor collection waits for that. A later measurement could
@@ -84,6 +92,8 @@ export function limitGarbage(
     collect();
     collect({ type: "minor" });
     lowest = measure();
+    const endMs = systemClock.nowMs();
+    nativeDueMs = endMs + (endMs - startMs) * nativePauseFactor;
   };
   let timer = systemClock.setTimer(checkIntervalMs.normal, check);
   return () => {
