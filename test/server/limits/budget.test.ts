@@ -89,13 +89,18 @@ test("a client is served while anonymous clients fill the pools with unfinished 
 test("128 concurrent logins with 2 MB passwords stay within the budget", linuxOnly, async (t) => {
   const [member] = await startLimited(t);
   await using root = await enableAuth(member.endpoint);
+  let closedCount = 0;
   const logIn = async (_: unknown, i: number): Promise<void> => {
     using anonymous = new RawGrpc(member.endpoint);
     const login = Buffer.concat([field(1, "root"), field(2, String(i), Buffer.alloc(2_000_000, 1))]);
-    const { message } = await anonymous.call("/etcdserverpb.Auth/Authenticate", frame(login));
-    assert.match(message, /authentication failed|too many request bytes/);
+    const { status, message } = await anonymous.call("/etcdserverpb.Auth/Authenticate", frame(login));
+    if (status === -1) closedCount++;
+    else assert.match(message, /authentication failed|too many request bytes/);
   };
   await assertWithinBudget(t, [member], root, () => Promise.all(Array.from({ length: 128 }, logIn)));
+  // The unauthenticated connection that holds the most memory gives way to a new one. No other may be closed.
+  const rejections = await metric(member, 'quorate_user_share_rejections_total{user=""');
+  assert(closedCount < 128 && closedCount <= rejections, `${closedCount} connections were closed`);
 });
 
 test("2,000 unread watchers and a delete of 50,000 keys stay within the budget", linuxOnly, async (t) => {
