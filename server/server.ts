@@ -542,7 +542,8 @@ async function openServices(
   memory.trackLeases(() => replica.machine.leases.size);
   const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
   parts.add(() => quotaMonitor.close());
-  const shares = { limits: memory.shareLimits(connections.clients), lendable: memory.lendableBytes() };
+  const lendable = (keptFraction: number) => memory.lendableBytes(keptFraction);
+  const shares = { limits: memory.shareLimits(connections.clients), lendable };
   const userShares = new UserShares({ auth: replica.machine.auth, ...shares, clock: callClock, logger, metrics });
   parts.add(() => userShares.close());
   const listUsers = () => reportUsers(userShares, replica.machine, memory.leaseCapacity);

@@ -184,13 +184,13 @@ export class MemberMemory {
 
   /**
    * Returns how much of the pools for requests a user may borrow beyond its share. A request cannot wait for memory, and a
-   * share holds only one or two large ones. A quarter of each pool, which is another user's share, is never lent.
+   * share holds only one or two large ones. `keptFraction` of each pool stays free.
    */
-  lendableBytes(): LendableAmounts {
+  lendableBytes(keptFraction: number): LendableAmounts {
     const { receive, requests } = this.transportPools;
     const lendableOf = (pool: MemoryBudget) => (): number => {
       const { usedBytes, availableBytes } = pool;
-      return availableBytes - (usedBytes + availableBytes) / 4;
+      return availableBytes - (usedBytes + availableBytes) * keptFraction;
     };
     return { receive_buffers: lendableOf(receive), requests: lendableOf(requests) };
   }

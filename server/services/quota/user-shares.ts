@@ -28,8 +28,8 @@ import { type LendableAmounts, type ShareLimits, type UsageShare, UserUsage } fr
 export interface UserSharesOptions {
   readonly auth: Pick<AuthStore, "isEnabled" | "revision" | "permissionsOf">;
   readonly limits: ShareLimits;
-  /** What a user may borrow beyond its limits. */
-  readonly lendable: LendableAmounts;
+  /** Returns what can be borrowed beyond a limit, so that `keptFraction` of each resource stays free. */
+  readonly lendable: (keptFraction: number) => LendableAmounts;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -68,6 +68,8 @@ export class UserShares implements ConnectionAccounts {
     this.#options = { ...options, logger: options.logger.child("services/quota") };
     this.everybody = this.#createUsage("", undefined);
     this.#nobody = this.#createUsage("", fractions.unauthenticated, {
+      // The first requests on a connection arrive before their token is read. Their sender may also hold its own share.
+      ...options.lendable(2 * fractions.user),
       connections: () => options.limits.connections(fractions.crowded) - this.#accounts.size,
     });
     const evictable = this.#evictable;
@@ -134,7 +136,7 @@ export class UserShares implements ConnectionAccounts {
     const { auth } = this.#options;
     const permissions = auth.isEnabled ? auth.permissionsOf(name) : undefined;
     if (permissions === undefined) return undefined;
-    const usage = this.#users.get(name) ?? this.#createUsage(name, undefined, this.#options.lendable);
+    const usage = this.#users.get(name) ?? this.#createUsage(name, undefined, this.#options.lendable(fractions.user));
     usage.fraction = permissions.isRoot ? undefined : fractions.user;
     this.#users.set(name, usage);
     return usage;
