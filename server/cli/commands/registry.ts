@@ -23,9 +23,9 @@ import { connectTo, findEndpoints, readClientOptions } from "../client/connect.t
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
-import { expectedServerUrls, isServerUrl } from "../client/server-urls.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
+import { expectedServerUrls, isServerUrl } from "../server-urls.ts";
 import { bootstrapCommand } from "./registry-xds-bootstrap.ts";
 
 const dnsPort = 53;

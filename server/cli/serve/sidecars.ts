@@ -24,8 +24,8 @@ import {
 } from "../../tools/discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
-import { expectedServerUrls, isServerUrl } from "../client/server-urls.ts";
 import { withoutCredentials } from "../process/credentials.ts";
+import { expectedServerUrls, isServerUrl } from "../server-urls.ts";
 import { readHostPort } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
 import { formatAssignment, type Problem } from "./setting.ts";
