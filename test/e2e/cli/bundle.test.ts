@@ -22,6 +22,8 @@ test("the bundle requires no ES module, which older releases of Node.js 22 canno
   const required = readFileSync(join(binDir, "quorate.js"), "utf8").matchAll(/\brequire\("([^"]+)"\)/g);
   const packages = new Set([...required].map(([, name = ""]) => name).filter((name) => !isBuiltin(name)));
   assert(packages.has("lmdb"));
+  // An optional peer of the proxy agents, for a kind of authentication that we do not enable. It is not installed.
+  packages.delete("kerberos");
   const script = [...packages].map((name) => `require("${name}");`).join("");
   await mustRun(process.execPath, ["--no-experimental-require-module", "-e", script], { cwd: repositoryRoot });
 });
