@@ -104,8 +104,14 @@ async function loseVolume(ordinal: number): Promise<void> {
 /** Stops pods at once, as Kubernetes does. The surplus members must leave the cluster first. */
 async function scaleDown(replicas: number, running: readonly number[]): Promise<void> {
   await apply(`replicas=${replicas}`);
-  await Promise.all(running.map((ordinal) => pods.get(ordinal)!.kill("SIGTERM")));
-  const lines = running.flatMap((ordinal) => pods.get(ordinal)!.output.split("\n"));
+  const stop = async (ordinal: number): Promise<TestProcess> => {
+    const pod = pods.get(ordinal)!;
+    await pod.kill("SIGTERM");
+    // Kubernetes replaces a remaining pod without waiting for the surplus ones.
+    if (ordinal < replicas) await kubernetes.startPod(ordinal);
+    return pod;
+  };
+  const lines = (await Promise.all(running.map(stop))).flatMap(({ output }) => output.split("\n"));
   const log = lines.filter((line) => /scale-down|cli\/serve/.test(line)).join("\n");
   assert(!/failed to finish|shutdown timed out/.test(log), log);
 }
@@ -305,7 +311,6 @@ describe("the Helm chart", { skip }, () => {
     await pods.get(3)!.kill();
     // Kubernetes also stops pod 0 if the template has changed too.
     await scaleDown(1, [0, 1, 2, 4]);
-    await kubernetes.startPod(0);
     assert.deepEqual(await untilVoters(1), [ids[0]]);
     assert.deepEqual(JSON.parse(await asRoot("member", "resize")), { size: 1, voters: 1 });
     assert.deepEqual(await kubernetes.podSpec(), before);

@@ -66,6 +66,8 @@ export class ScaleDown {
     if (!hasSurplus()) return true;
     logger.log("info", "the StatefulSet was scaled down; waiting for the removal of the surplus members");
     while (hasSurplus() && !removed.aborted && !this.#closed.signal.aborted) await sleep(clock, pollMs, removed);
+    // A removed member may learn of its removal only when it reconnects, so a remaining one must still be listening.
+    if (!removed.aborted) await sleep(clock, pollMs, removed);
     return true;
   }
 
