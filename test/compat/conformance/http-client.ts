@@ -64,8 +64,13 @@ export function sendHttp(
     let timer = startTimer(lines === undefined ? (silentMs ?? timeoutMs) : timeoutMs);
     const onLines = (): void => {
       clearTimeout(timer);
-      if (silentMs === undefined) hangUp();
-      else timer = startTimer(silentMs);
+      if (silentMs !== undefined) {
+        timer = startTimer(silentMs);
+        return;
+      }
+      // TCP decides how much of the following lines arrives together with the last wanted one.
+      text = `${text.split("\n", lines).join("\n")}\n`;
+      hangUp();
     };
     exchange.on("error", (error) => {
       clearTimeout(timer);
