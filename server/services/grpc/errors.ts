@@ -161,7 +161,7 @@ export function toErrorAfterWrite(error: unknown): unknown {
   return isRejection ? new ReplicaError("timed-out", undefined, { cause: error }) : error;
 }
 
-/** Whether a local call was rejected by a rate limit. */
+/** Whether a local or proxied call was rejected by a rate limit. */
 export const isRateLimited = (error: unknown): boolean =>
   error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
 

@@ -13,6 +13,7 @@ import {
 import type { Clock } from "../../../lib/clock.ts";
 import { raceTimeout } from "../../../lib/sleep.ts";
 import type { RpcPath } from "../../../services/auth/rpc-path.ts";
+import { isRateLimited } from "../../../services/grpc/errors.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { Namespace } from "./namespace.ts";
 import type { OwnCall, Upstream } from "./upstream.ts";
@@ -113,9 +114,6 @@ export class NamespaceLeases {
     this.#known.add(id);
   }
 }
-
-const isRateLimited = (error: unknown): boolean =>
-  error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
 
 const outsideKeysError = (verb: string): ServerError =>
   outsideError(`${verb} the lease`, "it has keys outside the proxy's namespace");
