@@ -2,7 +2,7 @@
 //
 // Every connection has an account, which charges what the connection holds to its owner:
 // - A user, once a certificate or a token has identified it. A user may hold a quarter of each resource, and is rejected
-//   beyond that. Users with the root role have no limit.
+//   beyond that. Users with the root role have no limit. While there is only one other user, it may hold seven eighths.
 // - Nobody, until then. These connections share a sixteenth of each resource, and may be more numerous while the member is
 //   less than half full. A new one may be root's, so it is never rejected: an old one is closed instead.
 // - Everybody, while auth is disabled. There is no limit. Everybody is also charged for the memory of a connection on which
@@ -26,7 +26,7 @@ import { EvictionQueue } from "../../transport/eviction-queue.ts";
 import { type LendableAmounts, type ShareLimits, type UsageShare, UserUsage } from "./user-usage.ts";
 
 export interface UserSharesOptions {
-  readonly auth: Pick<AuthStore, "isEnabled" | "revision" | "permissionsOf">;
+  readonly auth: Pick<AuthStore, "isEnabled" | "revision" | "permissionsOf" | "hasSeveralTenants">;
   readonly limits: ShareLimits;
   /** Returns what can be borrowed beyond a limit, so that `keptFraction` of each resource stays free. */
   readonly lendable: (keptFraction: number) => LendableAmounts;
@@ -37,6 +37,8 @@ export interface UserSharesOptions {
 
 const fractions = {
   user: 1 / 4,
+  /** For the only user without the root role. The rest is for root and for connections that have not logged in yet. */
+  onlyUser: 7 / 8,
   unauthenticated: 1 / 16,
   /** Below this part of the connections, none is closed for lack of a user: its client may be idle or logging in. */
   crowded: 1 / 2,
@@ -137,7 +139,8 @@ export class UserShares implements ConnectionAccounts {
     const permissions = auth.isEnabled ? auth.permissionsOf(name) : undefined;
     if (permissions === undefined) return undefined;
     const usage = this.#users.get(name) ?? this.#createUsage(name, undefined, this.#options.lendable(fractions.user));
-    usage.fraction = permissions.isRoot ? undefined : fractions.user;
+    const fraction = auth.hasSeveralTenants ? fractions.user : fractions.onlyUser;
+    usage.fraction = permissions.isRoot ? undefined : fraction;
     this.#users.set(name, usage);
     return usage;
   }

@@ -8,8 +8,8 @@ export type ShareLimits = { readonly [Resource in SharedResource]: (fraction: nu
 /** Returns how much more of a resource can be lent beyond a share at present. Other resources are not lent. */
 export type LendableAmounts = { readonly [Resource in SharedResource]?: () => number };
 
-/** Small connections and streams may take a share to this multiple of its limit. */
-const smallAllowance = 1.25;
+/** Small connections and streams may take a share to a multiple of its limit, but not into the part that root needs. */
+const smallAllowance = { factor: 1.25, maxFraction: 0.9 } as const;
 
 export class UsageShare implements WaitableShare {
   used = 0;
@@ -17,12 +17,12 @@ export class UsageShare implements WaitableShare {
   count = 0;
   /** When the limit last caused a rejection, on the monotonic clock. */
   rejectedAtMs = Number.NEGATIVE_INFINITY;
-  readonly #limit: () => number;
+  readonly #limit: (isSmall: boolean) => number;
   readonly #lendable: () => number;
   readonly #onRejected: () => void;
   #listeners: (() => void)[] = [];
 
-  constructor(limit: () => number, lendable: () => number, onRejected: () => void) {
+  constructor(limit: (isSmall: boolean) => number, lendable: () => number, onRejected: () => void) {
     this.#limit = limit;
     this.#lendable = lendable;
     this.#onRejected = onRejected;
@@ -30,7 +30,7 @@ export class UsageShare implements WaitableShare {
 
   /** Infinity for a trusted user. */
   get limit(): number {
-    return this.#limit();
+    return this.#limit(false);
   }
 
   /** The part that is in use, of the limit or of what can be borrowed at present, whichever is more. */
@@ -52,7 +52,7 @@ export class UsageShare implements WaitableShare {
 
   /** Like `admit`, but reports nothing. An empty share admits any amount, or no retry could ever succeed. */
   fits(amount: number, isSmall: boolean): boolean {
-    if (this.used === 0 || this.used + amount <= this.limit * (isSmall ? smallAllowance : 1)) return true;
+    if (this.used === 0 || this.used + amount <= this.#limit(isSmall)) return true;
     return amount <= this.#lendable();
   }
 
@@ -99,7 +99,11 @@ export class UserUsage {
     this.fraction = fraction;
     const shares = (Object.keys(limits) as SharedResource[]).map((resource) => {
       const limitOf = limits[resource];
-      const limit = (): number => (this.fraction === undefined ? Number.POSITIVE_INFINITY : limitOf(this.fraction));
+      const limit = (isSmall: boolean): number => {
+        if (this.fraction === undefined) return Number.POSITIVE_INFINITY;
+        const factor = isSmall ? Math.min(smallAllowance.factor, smallAllowance.maxFraction / this.fraction) : 1;
+        return limitOf(this.fraction) * factor;
+      };
       const lendableAmount = lendable[resource] ?? (() => Number.NEGATIVE_INFINITY);
       return [resource, new UsageShare(limit, lendableAmount, () => onRejected(this, resource))];
     });

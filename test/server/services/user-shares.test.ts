@@ -6,13 +6,20 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { SimpleTokenTable } from "../../../server/core/replica/simple-token-table.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
+import { AuthStore } from "../../../server/core/state/auth/auth-store.ts";
+import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
+import { MemoryStore } from "../../../server/core/storage/memory-store.ts";
+import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { MemberMemory } from "../../../server/member/memory.ts";
 import { startMemberOn } from "../../../server/server.ts";
+import { UserShares } from "../../../server/services/quota/user-shares.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { MemoryEnv } from "../../../server/testing/memory-env.ts";
 import { TestClock } from "../../../server/testing/test-clock.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { field, frame, RawGrpc, repeat, responseOf } from "../limits/raw-grpc.ts";
 
@@ -271,6 +278,63 @@ test("large requests and responses are not limited to a user's share of an idle 
     await callAtOnce("Range", 100, () => field(1, "app/medium"));
   });
   assert(!logged.some((line) => line.includes("share exhausted")));
+});
+
+/** The shares of a member that has 160 of each resource, root and `users`. */
+function createShares(t: TestContext, ...users: string[]) {
+  const auth = new AuthStore(new BufferedBackend(new MemoryStore()));
+  const setUser = (name: string, passwordHash = "first"): void => {
+    auth.setUser({ name, passwordHash, hasNoPassword: false, roles: name === "root" ? ["root"] : [] });
+    auth.countChange();
+  };
+  for (const name of ["root", ...users]) setUser(name);
+  auth.setEnabled(true);
+  const clock = new VirtualClock();
+  const limitOf = (fraction: number): number => 160 * fraction;
+  const limits = { ...new MemberMemory(memoryBudgetBytes, 1024).shareLimits(160), streams: limitOf };
+  const shares = new UserShares({
+    auth,
+    limits,
+    lendable: () => ({}),
+    clock,
+    logger: silentLogger,
+    metrics: noMetrics,
+  });
+  t.after(() => shares.close());
+  /** Opens a connection with a token of `user`, or with a certificate. */
+  const open = (user: string, commonName?: string) => {
+    const account = shares.open({ address: "10.0.0.1", commonName, drain: () => undefined, destroy: () => undefined });
+    account.identify(user);
+    return account;
+  };
+  /** Opens connections until one is rejected, and returns how many were not. */
+  const takeConnections = (user: string): number => {
+    for (let count = 0; count < 160; count++) {
+      const account = open(user);
+      if (account.rejection === undefined) continue;
+      account.onClosed();
+      return count;
+    }
+    return Number.POSITIVE_INFINITY;
+  };
+  return { shares, clock, setUser, open, takeConnections };
+}
+
+test("each user gets a quarter of the connections, and the last ones are reserved for root", (t) => {
+  const { takeConnections, open } = createShares(t, "a", "b", "c", "d");
+  assert.deepEqual(["a", "b", "c", "d"].map(takeConnections), [40, 40, 40, 30]);
+  assert.equal(open("root").rejection, undefined);
+});
+
+test("the only user may take all but root's reserve, until there is another", async (t) => {
+  const { takeConnections, open, setUser, clock } = createShares(t, "a");
+  const streams = open("a").shareOf("streams");
+  while (streams.admit(1, true)) streams.take(1);
+  assert.deepEqual([streams.used, 1 + takeConnections("a")], [144, 140]);
+  setUser("b");
+  await clock.advance(1000);
+  streams.release(90);
+  assert.deepEqual([streams.admit(1, true), takeConnections("a"), takeConnections("b")], [false, 0, 10]);
 });
 
 test("a user's logins do not evict the tokens of others", () => {

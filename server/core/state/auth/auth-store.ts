@@ -28,6 +28,8 @@ export class AuthStore {
   #roles = new OrderedMap<Role>();
   /** Cache of effective permissions by user name. Cleared on every change. */
   readonly #granted = new Map<ByteString, UserPermissions>();
+  /** Cache of the number of users without the root role. Cleared on every change. */
+  #nonRootCount: number | undefined;
   /** The auth revision at which the tables were loaded, and that of each password that was set since. */
   #loadedRevision = 0;
   readonly #passwordRevisions = new Map<ByteString, number>();
@@ -43,6 +45,7 @@ export class AuthStore {
     this.#loadedRevision = this.#position.revision;
     this.#passwordRevisions.clear();
     this.#granted.clear();
+    this.#nonRootCount = undefined;
     this.#users = new OrderedMap();
     this.#roles = new OrderedMap();
     for (const { key, value } of this.#backend.scan("authUsers", "", undefined)) {
@@ -100,6 +103,12 @@ export class AuthStore {
     });
   }
 
+  /** Whether several users lack the root role. If only one does, its limits need not leave room for another. */
+  get hasSeveralTenants(): boolean {
+    this.#nonRootCount ??= this.userNames().length - this.usersWith(rootName).length;
+    return this.#nonRootCount > 1;
+  }
+
   /**
    * Returns an auth revision since which the user has had its current password. It is not stored, so it differs between
    * members and must not affect how a command is applied.
@@ -138,6 +147,7 @@ export class AuthStore {
    */
   countChange(): void {
     this.#granted.clear();
+    this.#nonRootCount = undefined;
     this.#setPosition({ ...this.#position, revision: this.#position.revision + 1 });
   }
 

@@ -9,7 +9,7 @@ import type { Command } from "../command.ts";
 import { LeaseLimitError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 
-/** A user's share of the capacity is fixed, so that other users cannot lower it. This many users can reach theirs within the capacity. */
+/** A user's share of the capacity is fixed, so that other users' leases cannot lower it. This many users can reach theirs within the capacity. */
 const sharesPerCapacity = 8;
 
 /**
@@ -20,9 +20,10 @@ export const maxLeasesPerDeletion = 50_000;
 
 const hasRootRole = (auth: AuthStore, user: ByteString): boolean => auth.user(user)?.roles.includes(rootName) === true;
 
-/** Returns how many leases a user may own. Users with the root role have no limit. */
+/** Returns how many leases a user may own. Users with the root role have no limit, and the only other user has the whole capacity. */
 export function leaseLimitOf({ auth }: AuthState, user: ByteString, capacity: number): number {
-  return hasRootRole(auth, user) ? Number.POSITIVE_INFINITY : Math.floor(capacity / sharesPerCapacity);
+  if (hasRootRole(auth, user)) return Number.POSITIVE_INFINITY;
+  return auth.hasSeveralTenants ? Math.floor(capacity / sharesPerCapacity) : capacity;
 }
 
 /**

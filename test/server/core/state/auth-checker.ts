@@ -423,7 +423,13 @@ export function exhaustLeases(): void {
     const name = `user${number}`;
     apply({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
     assert.equal(take(name), 10, name);
+    apply({ kind: "user-grant-role", name, role: "root" });
   }
+  // The only user without the root role may own the whole capacity, until there is another.
+  apply({ kind: "user-delete", name: "b" });
+  assert.equal(take("a"), 80);
+  apply({ kind: "user-add", name: "b", passwordHash: "", hasNoPassword: true });
+  assert.deepEqual([take("a"), take("b")], [0, 10]);
 }
 
 function isCommand(request: AccessRequest): request is Command {
