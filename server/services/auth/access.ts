@@ -123,8 +123,18 @@ export class Access {
 
 function recordUser(context: Pick<CallContext, "connection" | "user">, caller: Caller): Caller {
   context.user = caller.principal;
-  if (caller.principal !== undefined) context.connection?.account?.identify(caller.principal);
+  if (caller.principal !== undefined && isCurrent(caller)) context.connection?.account?.identify(caller.principal);
   return caller;
+}
+
+/** A JWT still names its user after a password change, but must no longer take that user's share. */
+function isCurrent(caller: Caller): boolean {
+  try {
+    caller.check("user");
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** @throws ServerError if the connection is one more than its user may have. */

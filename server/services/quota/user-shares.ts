@@ -3,8 +3,9 @@
 // Every connection has an account, which charges what the connection holds to its owner:
 // - A user, once a certificate or a token has identified it. A user may hold a quarter of each resource, and is rejected
 //   beyond that. Users with the root role have no limit. While there is only one other user, it may hold seven eighths.
-// - Nobody, until then. These connections share a sixteenth of each resource, and may be more numerous while the member is
-//   less than half full. A new one may be root's, so it is never rejected: an old one is closed instead.
+// - Nobody, until then, and again once its user's password has changed. These connections share a sixteenth of each
+//   resource, and may be more numerous while the member is less than half full. A new one may be root's, so it is never
+//   rejected: an old one is closed instead.
 // - Everybody, while auth is disabled. There is no limit. Everybody is also charged for the memory of a connection on which
 //   several users make calls, such as a proxy's, so that its owner is not rejected and blamed for what the others hold.
 
@@ -108,7 +109,9 @@ export class UserShares implements ConnectionAccounts {
     this.#move(account, isEnabled ? this.#nobody : this.everybody);
     const { commonName } = account.connection;
     if (isEnabled && commonName) this.identify(account, nameOfText(commonName));
-    if (account.latestCaller !== undefined) account.identify(account.latestCaller);
+    const { latestCaller } = account;
+    if (latestCaller !== undefined && account.latestPasswordHash === this.passwordHashOf(latestCaller))
+      account.identify(latestCaller);
   }
 
   /** See {@link ConnectionAccount.identify}. A name that is not a user's, such as a deleted user's, identifies nobody. */
@@ -143,6 +146,10 @@ export class UserShares implements ConnectionAccounts {
     usage.fraction = permissions.isRoot ? undefined : fraction;
     this.#users.set(name, usage);
     return usage;
+  }
+
+  passwordHashOf(name: string): string | undefined {
+    return this.#options.auth.permissionsOf(name)?.user.passwordHash;
   }
 
   /** Decides whether a connection may take more of a resource, and makes room for one that has no user yet. */
@@ -262,8 +269,9 @@ export class UserShares implements ConnectionAccounts {
     }
     for (const account of this.#accounts) {
       const { name } = account.owner;
-      if (name !== "" && this.usageOf(name) !== undefined) continue;
-      if (name !== "" && auth.isEnabled) this.#closeSoon(account);
+      const exists = name !== "" && this.usageOf(name) !== undefined;
+      if (exists && account.provesOwner) continue;
+      if (!exists && name !== "" && auth.isEnabled) this.#closeSoon(account);
       if (!auth.isEnabled) account.rejection = undefined;
       this.#assign(account);
     }
@@ -280,6 +288,9 @@ class Account implements ConnectionAccount {
   rejection: string | undefined = undefined;
   /** Takes over the connection of a proxy when its owner is deleted. */
   latestCaller: string | undefined = undefined;
+  /** The password hashes that the latest caller and the owner had at their latest calls. */
+  latestPasswordHash: string | undefined = undefined;
+  #ownerPasswordHash: string | undefined = undefined;
   /** Whether a user other than the owner has made a call. */
   #isMultiplexed = false;
   readonly #shares: { [Resource in SharedResource]?: ConnectionShare } = {};
@@ -301,11 +312,21 @@ class Account implements ConnectionAccount {
 
   identify(user: string): void {
     this.latestCaller = user;
+    this.latestPasswordHash = this.users.passwordHashOf(user);
     if (this.owner.name === "") this.users.identify(this, user);
     else if (user !== this.owner.name && !this.#isMultiplexed && this.users.usageOf(user) !== undefined) {
       this.#isMultiplexed = true;
       this.#moveCharges();
     }
+    if (user === this.owner.name) this.#ownerPasswordHash = this.latestPasswordHash;
+  }
+
+  /** Whether the credentials that identified the owner are still valid. A leaked password must not keep its user's share. */
+  get provesOwner(): boolean {
+    const { name } = this.owner;
+    const { commonName } = this.connection;
+    if (commonName !== undefined && nameOfText(commonName) === name) return true;
+    return this.#ownerPasswordHash === this.users.passwordHashOf(name);
   }
 
   /** Returns the share that is charged for what the connection holds. */

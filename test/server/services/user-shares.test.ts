@@ -337,6 +337,18 @@ test("the only user may take all but root's reserve, until there is another", as
   assert.deepEqual([streams.admit(1, true), takeConnections("a"), takeConnections("b")], [false, 0, 10]);
 });
 
+test("a password change frees the share that the old password holds", async (t) => {
+  const { takeConnections, open, setUser, clock, shares } = createShares(t, "a", "b");
+  open("a", "a");
+  const loggedInAgain = open("a");
+  assert.equal(takeConnections("a"), 38);
+  setUser("a", "second");
+  loggedInAgain.identify("a");
+  await clock.advance(1000);
+  assert.equal(shares.unauthenticated.size, 38);
+  assert.equal(takeConnections("a"), 38);
+});
+
 test("a user's logins do not evict the tokens of others", () => {
   const table = new SimpleTokenTable(systemClock, 300_000);
   const login = (name: string, index: number): void =>
