@@ -100,6 +100,8 @@ interface KnownToken {
 class SimpleTokens implements TokenProvider {
   readonly #replica: Replica;
   readonly #known = new TokenCache<KnownToken>();
+  /** The logins that are being replicated, by user and password hash. */
+  readonly #pending = new Map<string, Promise<string | undefined>>();
 
   constructor(replica: Replica) {
     this.#replica = replica;
@@ -136,7 +138,18 @@ class SimpleTokens implements TokenProvider {
     return find();
   }
 
-  async issue({ name, passwordHash }: User): Promise<string | undefined> {
+  /**
+   * Concurrent logins of a user get the same token. No rate limit applies to logins, so this is what bounds their log
+   * entries and tokens: there is at most one per bcrypt job.
+   */
+  issue(user: User): Promise<string | undefined> {
+    const key = JSON.stringify([user.name, user.passwordHash]);
+    const pending = this.#pending.get(key) ?? this.#propose(user).finally(() => this.#pending.delete(key));
+    this.#pending.set(key, pending);
+    return pending;
+  }
+
+  async #propose({ name, passwordHash }: User): Promise<string | undefined> {
     const secret = Array.from({ length: 16 }, () => letters[randomInt(letters.length)]).join("");
     const login = { kind: "login", name, passwordHash, tokenDigest: digestOf(secret) } as const;
     const { result } = await this.#replica.proposeInternal(login, systemUser);

@@ -7,7 +7,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Deferred } from "../../lib/deferred.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import { startThread } from "../../lib/system/system-thread.ts";
-import { addressOf } from "../../transport/call-context.ts";
+import { addressOf, type ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
@@ -23,6 +23,7 @@ export interface PasswordsOptions {
 export interface PasswordCaller {
   /** The remote `address:port`. */
   readonly peer: string;
+  readonly connection?: Pick<ConnectionInfo, "clientCertificate">;
   readonly signal: AbortSignal;
 }
 
@@ -74,32 +75,28 @@ export class Passwords {
     return (await this.#submit(request, user, caller)) === true && Boolean(passwordHash);
   }
 
-  #submit(request: PasswordRequest, user: string, { peer, signal }: PasswordCaller): Promise<PasswordResult> {
+  #submit(request: PasswordRequest, user: string, caller: PasswordCaller): Promise<PasswordResult> {
     if (this.#isClosed) throw new ReplicaError("stopped");
     const deadlineMs = this.#options.clock.nowMs() + this.#options.timeoutMs;
     const result = createDeferred<PasswordResult>();
-    this.#queue.add({ request, address: addressOf(peer), user, waiters: [{ result, signal, deadlineMs }] });
+    const { peer, connection, signal } = caller;
+    const commonName = connection?.clientCertificate?.commonName ?? "";
+    this.#queue.add({ request, peer, commonName, user, waiters: [{ result, signal, deadlineMs }] });
     this.#next();
     this.#options.clock.reportThreadWork?.(result.promise);
     return result.promise;
   }
 
   #next(): void {
-    while (this.#current === undefined) {
-      const job = this.#queue.shift();
-      if (job === undefined) {
-        this.#stopWhenIdle();
-        return;
-      }
-      const nowMs = this.#options.clock.nowMs();
-      if (job.waiters.every(({ signal, deadlineMs }) => signal.aborted || deadlineMs <= nowMs)) {
-        reject(job, "timed-out");
-        continue;
-      }
-      this.#current = job;
-      this.#idleTimer?.cancel();
-      this.#startedWorker().postMessage(job.request);
+    if (this.#current !== undefined) return;
+    this.#queue.expire(this.#options.clock.nowMs());
+    this.#current = this.#queue.shift();
+    if (this.#current === undefined) {
+      this.#stopWhenIdle();
+      return;
     }
+    this.#idleTimer?.cancel();
+    this.#startedWorker().postMessage(this.#current.request);
   }
 
   #stopWhenIdle(): void {
@@ -126,7 +123,7 @@ export class Passwords {
     const onExit = (): void => {
       if (this.#worker !== worker) return;
       this.#worker = undefined;
-      if (this.#current !== undefined) reject(this.#current, "stopped");
+      if (this.#current !== undefined) reject(this.#current.waiters, "stopped");
       this.#current = undefined;
       this.#next();
     };
@@ -140,20 +137,22 @@ export class Passwords {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#idleTimer?.cancel();
-    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) reject(next, "stopped");
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift())
+      reject(next.waiters, "stopped");
     await this.#worker?.terminate();
   }
 }
 
-function reject({ waiters }: PasswordJob, reason: "timed-out" | "stopped" | "too-many-requests"): void {
+function reject(waiters: readonly PasswordWaiter[], reason: "timed-out" | "stopped" | "too-many-requests"): void {
   for (const { result } of waiters) result.reject(new ReplicaError(reason));
 }
 
 /** The thread takes about 10 MiB, and most members see logins only when clients start. */
 const maxIdleMs = 5000;
 
-// A fair queue of bcrypt jobs, each of which takes about 100 ms. Jobs are scheduled round-robin by client address and
-// then by user, so a brute-force attack cannot starve other logins. Identical jobs are coalesced: many clients that
+// A fair queue of bcrypt jobs, each of which takes about 100 ms. Client addresses take turns. Clients behind a load
+// balancer share an address, so its next job is the one whose connection, certificate and user have the fewest queued:
+// a flood that has any of them in common cannot starve other logins. Identical jobs are coalesced: many clients that
 // reconnect with the same credentials wait for a single result.
 
 /** A call that is waiting for a job's result. */
@@ -166,26 +165,25 @@ interface PasswordWaiter {
 
 interface PasswordJob {
   readonly request: PasswordRequest;
-  /** The remote address of the first waiter, without the port. */
-  readonly address: string;
+  /** The remote `address:port` of the first waiter. */
+  readonly peer: string;
+  /** The common name of its client certificate, or empty. */
+  readonly commonName: string;
   /** The user whom the password belongs to. */
   readonly user: string;
-  readonly waiters: PasswordWaiter[];
-}
-
-interface Address {
-  waiting: number;
-  /** Jobs by user, in round-robin order. */
-  readonly users: Map<string, PasswordJob[]>;
+  waiters: PasswordWaiter[];
 }
 
 class PasswordQueue {
   readonly #maxJobs: number;
   readonly #jobs = new Map<string, PasswordJob>();
-  /** In round-robin order. */
-  readonly #addresses = new Map<string, Address>();
+  /** Each address's jobs, oldest first. The addresses are in round-robin order. */
+  readonly #addresses = new Map<string, Set<PasswordJob>>();
+  readonly #byPeer = new JobCounts();
+  readonly #byCommonName = new JobCounts();
+  readonly #byUser = new JobCounts();
 
-  /** @param maxJobs Queue capacity. On overflow, the newest job of the busiest address and user is rejected. */
+  /** @param maxJobs Queue capacity. On overflow, the job of the busiest address that would run last is rejected. */
   constructor(maxJobs: number) {
     this.#maxJobs = maxJobs;
   }
@@ -199,49 +197,81 @@ class PasswordQueue {
       return;
     }
     this.#jobs.set(key, job);
-    const address: Address = this.#addresses.get(job.address) ?? { waiting: 0, users: new Map() };
-    this.#addresses.set(job.address, address);
-    address.waiting += 1;
-    const ofUser = address.users.get(job.user);
-    if (ofUser === undefined) address.users.set(job.user, [job]);
-    else ofUser.push(job);
-    if (this.#jobs.size > this.#maxJobs) this.#rejectOne();
+    const address = addressOf(job.peer);
+    this.#addresses.set(address, (this.#addresses.get(address) ?? new Set()).add(job));
+    this.#count(job, 1);
+    if (this.#jobs.size <= this.#maxJobs) return;
+    const busiest = largest(this.#addresses.values(), ({ size }) => size);
+    const rejected = largest([...busiest].reverse(), (queued) => this.#loadOf(queued));
+    this.#delete(rejected);
+    reject(rejected.waiters, "too-many-requests");
   }
 
-  /** Removes and returns the next job, and moves its address and user to the back of the rotation. */
+  /** Removes and returns the next job, and moves its address to the back of the rotation. */
   shift(): PasswordJob | undefined {
-    for (const [name, address] of this.#addresses) {
-      this.#addresses.delete(name);
-      for (const [user, jobs] of address.users) {
-        const job = jobs.shift() as PasswordJob;
-        address.users.delete(user);
-        if (jobs.length > 0) address.users.set(user, jobs);
-        address.waiting -= 1;
-        if (address.waiting > 0) this.#addresses.set(name, address);
-        this.#jobs.delete(keyOf(job));
-        return job;
-      }
+    for (const [address, jobs] of this.#addresses) {
+      this.#addresses.delete(address);
+      this.#addresses.set(address, jobs);
+      const job = largest(jobs, (queued) => -this.#loadOf(queued));
+      this.#delete(job);
+      return job;
     }
     return undefined;
   }
 
-  #rejectOne(): void {
-    const [name, address] = largest(this.#addresses, ({ waiting }) => waiting);
-    const [user, jobs] = largest(address.users, ({ length }) => length);
-    const rejected = jobs.pop() as PasswordJob;
-    if (jobs.length === 0) address.users.delete(user);
-    address.waiting -= 1;
-    if (address.waiting === 0) this.#addresses.delete(name);
-    this.#jobs.delete(keyOf(rejected));
-    reject(rejected, "too-many-requests");
+  /** Rejects the waiters that have given up, and removes the jobs that have no other. */
+  expire(nowMs: number): void {
+    const hasLeft = ({ signal, deadlineMs }: PasswordWaiter): boolean => signal.aborted || deadlineMs <= nowMs;
+    for (const job of this.#jobs.values()) {
+      reject(job.waiters.filter(hasLeft), "timed-out");
+      job.waiters = job.waiters.filter((waiter) => !hasLeft(waiter));
+      if (job.waiters.length === 0) this.#delete(job);
+    }
+  }
+
+  #count({ peer, commonName, user }: PasswordJob, change: number): void {
+    this.#byPeer.add(peer, change);
+    this.#byCommonName.add(commonName, change);
+    this.#byUser.add(user, change);
+  }
+
+  #loadOf({ peer, commonName, user }: PasswordJob): number {
+    return this.#byPeer.of(peer) + this.#byCommonName.of(commonName) + this.#byUser.of(user);
+  }
+
+  #delete(job: PasswordJob): void {
+    const address = addressOf(job.peer);
+    const jobs = this.#addresses.get(address)!;
+    jobs.delete(job);
+    if (jobs.size === 0) this.#addresses.delete(address);
+    this.#jobs.delete(keyOf(job));
+    this.#count(job, -1);
   }
 }
 
-/** Returns the first entry of maximum size. `entries` must not be empty. */
-function largest<Value>(entries: ReadonlyMap<string, Value>, sizeOf: (value: Value) => number): [string, Value] {
-  let found: [string, Value] | undefined;
-  for (const entry of entries) if (found === undefined || sizeOf(entry[1]) > sizeOf(found[1])) found = entry;
-  return found as [string, Value];
+/** The number of queued jobs by name. */
+class JobCounts {
+  readonly #counts = new Map<string, number>();
+
+  of(name: string): number {
+    return this.#counts.get(name) ?? 0;
+  }
+
+  add(name: string, change: number): void {
+    const count = this.of(name) + change;
+    if (count === 0) this.#counts.delete(name);
+    else this.#counts.set(name, count);
+  }
+}
+
+/** Returns the first value of maximum size. `values` must not be empty. */
+function largest<Value>(values: Iterable<Value>, sizeOf: (value: Value) => number): Value {
+  let found: { value: Value; size: number } | undefined;
+  for (const value of values) {
+    const size = sizeOf(value);
+    if (found === undefined || size > found.size) found = { value, size };
+  }
+  return found!.value;
 }
 
 /**

@@ -14,6 +14,7 @@ import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { MemberMemory } from "../../../server/member/memory.ts";
 import { startMemberOn } from "../../../server/server.ts";
+import { createAuthComponents } from "../../../server/services/auth/auth-components.ts";
 import { UserShares } from "../../../server/services/quota/user-shares.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { MemoryEnv } from "../../../server/testing/memory-env.ts";
@@ -347,6 +348,25 @@ test("a password change frees the share that the old password holds", async (t) 
   await clock.advance(1000);
   assert.equal(shares.unauthenticated.size, 38);
   assert.equal(takeConnections("a"), 38);
+});
+
+test("concurrent logins of a user take one log entry", async (t) => {
+  let index = 0;
+  const replica = {
+    machine: { auth: {} },
+    proposeInternal: async () => ({ result: { kind: "login", index: ++index } }),
+  } as never;
+  const options = { authToken: { kind: "simple" }, bcryptCost: 4, electionTimeoutMs: 1000 } as const;
+  const { tokens, passwords } = await createAuthComponents({ replica, clock: new VirtualClock(), ...options });
+  t.after(() => passwords.close());
+  const login = (name: string, passwordHash = "first") =>
+    tokens.issue({ name, passwordHash, hasNoPassword: false, roles: [] });
+  const issued = await Promise.all([login("a"), login("a"), login("b"), login("a", "second")]);
+  issued.push(await login("a"));
+  assert.deepEqual(
+    issued.map((token) => Number(token!.split(".")[1])),
+    [1, 1, 2, 3, 4],
+  );
 });
 
 test("a user's logins do not evict the tokens of others", () => {

@@ -47,6 +47,24 @@ test("a brute-force attack delays neither other addresses nor other users", asyn
   assert.ok((await Promise.all(guesses)).every((isRight) => !isRight));
 });
 
+const connection = { clientCertificate: { commonName: "staging" } } as never;
+const flooders = {
+  "a few connections": (index: number) => ({ peer: `10.0.0.1:${index % 10}`, signal }),
+  "one certificate": (index: number) => ({ peer: `10.0.0.1:${index}`, connection, signal }),
+};
+for (const [source, callerOf] of Object.entries(flooders)) {
+  test(`guesses under many names from ${source} do not delay others of the same address`, async () => {
+    await using here = open();
+    let answeredCount = 0;
+    const guesses = Array.from({ length: 30 }, (_, index) =>
+      here.passwords.verify(`user${index}`, "guess", undefined, callerOf(index)).then(() => answeredCount++),
+    );
+    await here.ask("neighbour", "10.0.0.1", "alice", "wrong");
+    assert.equal(answeredCount, 1);
+    await Promise.all(guesses);
+  });
+}
+
 test("a full queue rejects a job of the busiest address", async () => {
   await using here = open();
   const passwordHash = await here.passwords.hash("alice", "right", { peer: "10.0.0.1:1", signal });
@@ -83,8 +101,8 @@ test("a job is dropped when all its callers have cancelled", async () => {
   const left = here.passwords.verify("carol", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
   const stays = here.ask("stays", "10.0.0.1", "carol", "wrong");
   leaving.abort();
-  await assert.rejects(gone, { code: "timed-out" });
-  assert.deepEqual(await Promise.all([busy, left, stays]), [false, false, false]);
+  await Promise.all([gone, left].map((cancelled) => assert.rejects(cancelled, { code: "timed-out" })));
+  assert.deepEqual(await Promise.all([busy, stays]), [false, false]);
 });
 
 test("the thread stops when it is idle, and starts again for the next password", async (t) => {
