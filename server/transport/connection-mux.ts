@@ -130,8 +130,11 @@ export class ConnectionMux {
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/connection-mux");
     const { limits } = options.grpc;
-    this.#handshakes = new HandshakeLimiter(limits.maxHandshakes, limits.maxHandshakesPerAddress, (socket) =>
-      this.#reject(socket, "limit", "too many pending TLS handshakes"),
+    this.#handshakes = new HandshakeLimiter(
+      limits.maxHandshakes,
+      limits.maxHandshakesPerAddress,
+      this.#clock,
+      (socket) => this.#reject(socket, "limit", "too many pending TLS handshakes"),
     );
     if (options.http === undefined) return;
     this.#http = new Http1Adapter({

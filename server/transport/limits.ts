@@ -4,8 +4,9 @@
 export interface TransportLimits {
   /** Maximum open connections per ConnectionMux. Beyond it, an unauthenticated connection is closed, or else the new one. */
   readonly maxConnections: number;
-  /** Maximum concurrent TLS handshakes, in total and per remote address. Beyond it, an old handshake is closed. */
+  /** Maximum concurrent TLS handshakes. Beyond it, an old handshake is closed. */
   readonly maxHandshakes: number;
+  /** Beyond this many from one remote address, its stalled handshakes are closed. */
   readonly maxHandshakesPerAddress: number;
   /** Timeout for the TLS handshake, and separately for the first bytes of HTTP/2 or HTTP/1.1. */
   readonly handshakeTimeoutMs: number;

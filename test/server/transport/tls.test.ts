@@ -10,8 +10,10 @@ import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "n
 import { ChannelCredentials, createChannel, createClient } from "nice-grpc";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { HandshakeLimiter } from "../../../server/transport/tls/handshake-limiter.ts";
 import { loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext, type TlsOptions } from "../../../server/transport/tls/tls-context.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
@@ -369,10 +371,9 @@ test("tls: pending handshakes are limited and time out, while normal clients sti
     }),
   );
   await open.logger.until(({ fields }) => fields["reason"] === "too many pending TLS handshakes");
-  assert(open.mux.handshakeCount <= limits.maxHandshakesPerAddress);
+  assert(open.mux.handshakeCount <= limits.maxHandshakes);
   // The oldest handshake gives way, even to a client with the attacker's address.
   (await handshake({ port: port!, host: "127.0.0.1", ca: authority.certPem })).destroy();
-  // Another address is still below its limit.
   const elsewhere = connect({ port: port!, host: "127.0.0.1", localAddress: "127.0.0.2" });
   const other = await handshake({ socket: elsewhere, ca: authority.certPem });
   other.destroy();
@@ -380,6 +381,19 @@ test("tls: pending handshakes are limited and time out, while normal clients sti
   assert.equal((await http2(`${url}/page`, {}, { ca: authority.certPem })).status, 200);
   while (open.mux.handshakeCount > 0) await new Promise(setImmediate);
   while (open.mux.connectionCount > 0) await new Promise(setImmediate);
+});
+
+test("tls: a burst of handshakes from one address is not cut short, but stalled ones give way", async () => {
+  const clock = new VirtualClock();
+  const evictedPorts: unknown[] = [];
+  const limiter = new HandshakeLimiter(10, 3, clock, ({ remotePort }) => evictedPorts.push(remotePort));
+  const enter = (remotePort: number) =>
+    limiter.enter({ remoteAddress: "10.0.0.1", remotePort, once: () => undefined } as never);
+  for (const port of [1, 2, 3, 4, 5]) enter(port);
+  assert.deepEqual(evictedPorts, []);
+  await clock.advance(2000);
+  enter(6);
+  assert.deepEqual(evictedPorts, [1, 2, 3]);
 });
 
 test("tls: an auto-generated certificate can serve connections", async () => {
