@@ -6,6 +6,7 @@ import { assert } from "../../lib/assert.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Share, WaitableShare } from "../../lib/share.ts";
 import type { KeyRange } from "../state/key-range.ts";
+import { EventsCharge } from "./events-charge.ts";
 import { type EncodedEvents, encodeFields, memoryOf, type WatchedBatch } from "./watched-batch.ts";
 
 export interface WatchLimits {
@@ -167,8 +168,8 @@ class QueuedEvents implements EventsMessage {
   }
 
   /** Releases the events' memory when the response leaves the queue. */
-  release(memory: QueueMemory): void {
-    for (const part of this.parts) memory.release(part);
+  release(memory: QueueMemory, share: Share | undefined): void {
+    for (const part of this.parts) memory.release(part, share);
   }
 }
 
@@ -191,20 +192,17 @@ export class QueueMemory {
 
   hold(encoded: EncodedEvents, share: Share | undefined): void {
     const isFirst = encoded.holders++ === 0;
-    if (isFirst) {
-      this.#bytes += encoded.bytes;
-      encoded.share = share;
-      share?.take(memoryOf(encoded));
-    }
+    if (isFirst) this.#bytes += encoded.bytes;
+    if (share !== undefined) (encoded.charge ??= new EventsCharge(share, memoryOf(encoded), this.pool)).hold(share);
     this.pool.reserve(holderBytes + (isFirst ? memoryOf(encoded) : 0));
   }
 
-  release(encoded: EncodedEvents): void {
+  release(encoded: EncodedEvents, share: Share | undefined): void {
     const isLast = --encoded.holders === 0;
     if (isLast) this.#bytes -= encoded.bytes;
     const freedBytes = isLast ? memoryOf(encoded) + (encoded.fields?.copiedBytes ?? 0) : 0;
     if (isLast) encoded.fields = undefined;
-    if (isLast) encoded.share?.release(memoryOf(encoded));
+    if (share !== undefined && !encoded.charge!.release(share)) encoded.charge = undefined;
     this.pool.release(holderBytes + freedBytes);
   }
 
@@ -328,7 +326,7 @@ export class WatchStream {
   releaseRetained(): void {
     const retained = this.#retained;
     this.#retained = undefined;
-    retained?.release(this.#memory);
+    retained?.release(this.#memory, this.#share);
   }
 
   /** Returns an unused watch ID. Automatically assigned IDs are never repeated on a stream. */
@@ -462,7 +460,7 @@ export class WatchStream {
     if (watcher.open === message) watcher.open = undefined;
     this.#queuedBytes -= message.bytes;
     this.#lastQueued = undefined;
-    message.release(this.#memory);
+    message.release(this.#memory, this.#share);
     assert(this.#queuedBytes >= 0, "watch stream has a negative queue size");
     // Wait until the queue is half empty, so that a slow client causes a few large history reads instead of many small
     // ones.
@@ -492,7 +490,7 @@ export class WatchStream {
     this.#lastQueued = undefined;
     for (let i = this.#head; i < this.#tail; i++) {
       const message = this.#queue[i];
-      if (message?.kind === "events") message.release(this.#memory);
+      if (message?.kind === "events") message.release(this.#memory, this.#share);
     }
     this.#queue = [];
     this.#head = 0;

@@ -1,9 +1,9 @@
 // Encodes the events of one revision for watchers. Each event is encoded at most twice, with and without `prev_kv`,
 // regardless of the number of watchers.
-import type { Share } from "../../lib/share.ts";
 import { WireWriter } from "../../lib/wire/wire-writer.ts";
 import type { Event } from "../state/mvcc/events.ts";
 import type { MvccStore } from "../state/mvcc/mvcc-store.ts";
+import type { EventsCharge } from "./events-charge.ts";
 
 /** The part of the MVCC store that watchers use. */
 export type WatchSource = Pick<
@@ -18,8 +18,8 @@ export interface EncodedEvents {
   readonly bytes: number;
   /** Reference count: the number of queued responses that share these events. */
   holders: number;
-  /** The share that is charged while the events are queued: that of their first holder. */
-  share?: Share | undefined;
+  /** Set while a stream that has a share holds the events. */
+  charge?: EventsCharge | undefined;
   /** The events as fields of a WatchResponse, once a response that is sent by reference has needed them. */
   fields?: EventFields | undefined;
 }
@@ -102,7 +102,7 @@ export class WatchedBatch {
       if (bytes > maxBytes) return undefined;
       if (mustMeasure && this.#exceeds(indexes.slice(i + 1), wantsPrevious, maxBytes - bytes)) return undefined;
     }
-    const encoded = { events, bytes, holders: 0, share: undefined, fields: undefined };
+    const encoded = { events, bytes, holders: 0, charge: undefined, fields: undefined };
     this.#last[Number(wantsPrevious)] = { indexes, encoded };
     return encoded;
   }

@@ -5,6 +5,7 @@ import { WatchHub } from "../../../../server/core/watch/watch-hub.ts";
 import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../../../server/core/watch/watch-stream.ts";
 import { MemoryBudget } from "../../../../server/lib/memory-budget.ts";
 import { WireWriter } from "../../../../server/lib/wire/wire-writer.ts";
+import { UsageShare } from "../../../../server/services/quota/user-usage.ts";
 import { StoreBench } from "../state/store-bench.ts";
 
 class Scene {
@@ -55,6 +56,29 @@ test("watchers on long keys are rejected at the memory limit, and accepted again
   assert.equal(stream.take()?.kind, "canceled");
   scene.watch(longKey, stream);
   assert.equal(stream.take()?.kind, "created");
+});
+
+test("shared events are charged to a client that has not read them yet", () => {
+  const pool = new MemoryBudget(1_000_000);
+  const scene = new Scene({}, pool);
+  const ignore = (): void => undefined;
+  const shares = [0, 1, 2, 3].map(
+    () =>
+      new UsageShare(
+        () => 1_000_000,
+        () => 0,
+        ignore,
+      ),
+  );
+  const streams = shares.map((share) => scene.watch("k", scene.hub.openStream(ignore, share)));
+  scene.watch("k", streams[3]);
+  scene.put("k", "v".repeat(10_000));
+  const chargedAfterRead = (index: number): number[] => {
+    while (streams[index]!.take() !== undefined);
+    return shares.flatMap(({ used }, charged) => (used === 0 ? [] : [charged]));
+  };
+  assert.deepEqual([1, 0, 2, 3].map(chargedAfterRead), [[0], [2], [3], []]);
+  assert.equal(pool.usedBytes, 0);
 });
 
 test("many stalled clients use bounded memory and miss no events", () => {
