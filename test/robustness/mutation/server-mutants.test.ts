@@ -36,6 +36,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["discovery/xds-serves-without-access", "server/tools/discovery/xds", "without access to the registry"],
   ["pki/renewal-escapes-revocation", "server/pki/revocation", "a renewal is the same credential"],
   ["discovery/xds-stale-server-rolls-back", "server/tools/discovery/xds", "a stale server sheds its clients"],
+  ["services/no-reserve-for-root", "server/services/user-shares", "each user gets a quarter of the connections"],
+  ["services/user-without-limit", "server/services/user-shares", "each user gets a quarter of the connections"],
   ["restore/backups-ignored", "server/pki/shared-cas", "backups of an earlier cluster prevent an empty one"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.

@@ -9,4 +9,18 @@ export const servicesMutants: readonly Mutant[] = [
     line: "if (isShort ? client.sendQuota?.isSaturated : client.sendQuota?.isCongested) {",
     broken: "if (client === undefined) {",
   },
+  {
+    name: "services/no-reserve-for-root",
+    description: "Users without the root role can together take the last connections of a member.",
+    file: "server/services/quota/user-shares.ts",
+    line: "!isReserved && ",
+    broken: "",
+  },
+  {
+    name: "services/user-without-limit",
+    description: "A user can take more than its share of a resource.",
+    file: "server/services/quota/user-usage.ts",
+    line: "return limitOf(this.fraction) * factor;",
+    broken: "return limitOf(1) * factor;",
+  },
 ];
