@@ -2,11 +2,12 @@
 // Staging takes all that it can of a secure cluster. Production must see no error, the members must stay within their
 // memory budget, and root must be able to find and stop staging with the commands of docs/operations/quotas.md.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import yargs from "yargs";
 import { Mutex, Registry } from "../../../recipes/index.ts";
-import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
+import { type ClientOptions, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { anonymousRssBytes, mebibyte, peakAnonymousRssBytes } from "../../server/limits/process-usage.ts";
 import { launch } from "../../support/process.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
@@ -23,20 +24,21 @@ const credentialsOf = (app: string): string => join(cluster.dir, `${app}.json`);
 const inMebibytes = (bytes: number): number => Math.round(bytes / mebibyte);
 const report = (step: string): void =>
   console.log(
-    `${step}; anonymous RSS: ${cluster.pids.map((pid) => inMebibytes(anonymousRssBytes(pid))).join(", ")} MiB`,
+    `${Math.round(performance.now() / 1000)} s: ${step}; anonymous RSS: ${cluster.pids.map((pid) => inMebibytes(anonymousRssBytes(pid))).join(", ")} MiB`,
   );
 
-/** Does what a new instance of a service does, on one member and without retries that could hide a rejection. */
+/** Production's instances alternate between its certificate and a user with a password. */
+function optionsOf(number: number): Omit<ClientOptions, "endpoints"> {
+  if (number % 2 === 0) return clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: credentialsOf("production") });
+  const read = (name: string): Buffer => readFileSync(join(cluster.dir, "no-user", `${name}.pem`));
+  const tls = { ca: read("ca"), cert: read("cert"), key: read("key") };
+  return { tls, credentials: { username: "production-password", password: "secret" } };
+}
+
+/** Does what a new instance of a service does, with default settings. It knows one member, so failover hides nothing. */
 async function runInstance(number: number): Promise<void> {
-  const options = clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: credentialsOf("production") });
-  const endpoints = cluster.endpoints[number % members]!;
-  await using client = await connect({
-    ...options,
-    endpoints,
-    requestTimeout: "60s",
-    liveness: { probeAfter: "30s", deadAfter: "60s" },
-    retry: { maxAttempts: 1 },
-  });
+  const endpoints = cluster.endpoints[Math.floor(number / 2) % members]!;
+  await using client = await connect({ ...optionsOf(number), endpoints });
   await using _registration = await new Registry(client).register({
     service: "production",
     address: `127.0.0.1:${1024 + number}`,
@@ -75,6 +77,11 @@ await cluster.must(
   `app create production --keys production --locks production-lock --output ${credentialsOf("production")}`,
 );
 await cluster.must(`app create staging --keys staging --output ${credentialsOf("staging")}`);
+// Members require a certificate. This one names no user, so its connections have none until they log in.
+await cluster.must(`cert issue no-user --output ${join(cluster.dir, "no-user")}`);
+await cluster.must("user add production-password:secret");
+const [role] = JSON.parse(await cluster.must("user get production -w json")).roles;
+await cluster.must(`user grant-role production-password ${role}`);
 await cluster.must("quota set staging/ --max-bytes 50MiB --max-keys 10000");
 await cluster.must("rate-limit set staging --requests-per-second 1000 --write-bytes-per-second 1MiB");
 report("the cluster is idle");
@@ -83,7 +90,10 @@ const production = { isRunning: true, instances: 0, slowestMs: 0, errors: [] as 
 const deploying = (async () => {
   while (production.isRunning) {
     const startMs = performance.now();
-    await runInstance(production.instances++).catch((error: unknown) => production.errors.push(String(error)));
+    await runInstance(production.instances++).catch((error: unknown) => {
+      production.errors.push(String(error));
+      report(`instance ${production.instances - 1} failed: ${error}`);
+    });
     production.slowestMs = Math.max(production.slowestMs, Math.round(performance.now() - startMs));
     await sleep(1000);
   }

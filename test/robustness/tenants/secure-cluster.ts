@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { cleanEnvironment, longTimeouts, type ProcessResult, runQuorate } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment, type ProcessResult, runQuorate } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
@@ -42,8 +42,6 @@ export class SecureCluster implements AsyncDisposable {
       ...[`--name=${name}`, `--data-dir=${join(home, "data")}`, `--pki-dir=${join(home, "pki")}`],
       ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
       ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
-      // The drill saturates a small machine, which must not cause elections.
-      "--election-timeout=10000",
       `--memory-budget-bytes=${budgetBytes}`,
     ];
     const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home, TEST_CODE_CACHE: "off" };
@@ -53,10 +51,10 @@ export class SecureCluster implements AsyncDisposable {
     return member;
   }
 
-  /** Runs a command as root on the first member's machine. Each run opens new connections. */
+  /** Runs a command as root on the first member's machine, with the default timeouts. Each run opens new connections. */
   run(command: string): Promise<ProcessResult> {
-    const flags = [`--pki-dir=${join(this.dir, "m1", "pki")}`, "--keepalive-time=30s", "--keepalive-timeout=30s"];
-    return runQuorate([...command.split(" "), ...flags], { env: longTimeouts, timeoutMs: 120_000 });
+    const env = { QUORATECTL_DIAL_TIMEOUT: undefined, QUORATECTL_COMMAND_TIMEOUT: undefined };
+    return runQuorate([...command.split(" "), `--pki-dir=${join(this.dir, "m1", "pki")}`], { env });
   }
 
   /** Like {@link run}, but asserts success and returns the output. */

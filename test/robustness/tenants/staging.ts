@@ -6,6 +6,7 @@ import { connect as connectHttp2 } from "node:http2";
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls, createSecureContext } from "node:tls";
 import {
+  AuthenticateRequest,
   LeaseGrantRequest,
   LeaseGrantResponse,
   PutRequest,
@@ -110,7 +111,17 @@ async function takeStreams(): Promise<void> {
   }
 }
 
+/** Keeps many logins pending, each under a new name. */
+function takeLogins(): void {
+  void inParallel(200, Number.POSITIVE_INFINITY, async (index) => {
+    const request = AuthenticateRequest.encode({ name: `user${index}`, password: "guess" }).finish();
+    await responseOf(openLogin("/etcdserverpb.Auth/Authenticate").end(frame(request)));
+    await sleep(100);
+  }).catch(ignore);
+}
+
 const open = await openSession();
+const openLogin = await openSession();
 const spares = await Promise.all(Array.from({ length: 40 }, openSession));
 const watchStreams = Array.from({ length: wanted.watchStreams }, () => open("/etcdserverpb.Watch/Watch"));
 const take = (what: string, work: () => Promise<void>) =>
@@ -119,6 +130,7 @@ await Promise.all([
   take("connections", () => inParallel(8, wanted.connections, openIdleConnection)),
   take("waiters", takeWaiters).then(() => take("leases", takeLeases)),
 ]);
+takeLogins();
 await take("streams", takeStreams);
 takeWatchers();
 console.log(`holding ${sockets.size} idle connections`);
