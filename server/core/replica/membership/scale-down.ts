@@ -29,6 +29,8 @@ export interface ScaleDownOptions {
 /** With the rest of the shutdown, this fits in a pod's default grace period of 30 s. */
 export const maxRemovalWaitMs = 22_000;
 const pollMs = 2000;
+/** A busy API server may fail a request. Without any API server, the member stops after this many. */
+const maxReadsAtStop = 3;
 /** Minimum interval between identical warnings. */
 const reminderMs = 60_000;
 
@@ -41,6 +43,7 @@ export function ordinalOf(statefulSet: string, peerUrls: readonly string[]): num
 export class ScaleDown {
   readonly #options: ScaleDownOptions;
   readonly #closed = new AbortController();
+  #replicasAtStop: number | undefined;
   #warned = { text: "", atMs: 0 };
 
   constructor(options: ScaleDownOptions) {
@@ -50,25 +53,34 @@ export class ScaleDown {
 
   /** First waits until this member or all surplus ones are removed, for at most {@link maxRemovalWaitMs}. */
   async close(): Promise<void> {
-    const { clock, logger, removed } = this.#options;
-    const mayStop = removed.aborted || (await raceTimeout(clock, maxRemovalWaitMs, this.#waitForRemovals()));
+    const { clock, logger } = this.#options;
+    await raceTimeout(clock, maxRemovalWaitMs, this.#waitForRemovals());
     this.#closed.abort();
-    if (mayStop) return;
+    if (!this.#isRemovalPending()) return;
     logger.log("error", "failed to finish the scale-down before stopping; the cluster still has surplus members", {
       advice: "If the cluster has lost its quorum, restore the earlier number of replicas and keep the volumes.",
     });
   }
 
-  async #waitForRemovals(): Promise<true> {
-    const { replica, clock, logger, removed } = this.#options;
-    const replicas = await this.#readReplicas();
-    const hasSurplus = (): boolean => replica.machine.members.list().some((each) => this.#isSurplus(each, replicas));
-    if (!hasSurplus()) return true;
+  async #waitForRemovals(): Promise<void> {
+    const { clock, logger, removed } = this.#options;
+    for (let attempt = 1; !removed.aborted; attempt++) {
+      this.#replicasAtStop = await this.#readReplicas();
+      if (this.#replicasAtStop !== undefined || attempt === maxReadsAtStop) break;
+      await sleep(clock, pollMs, removed);
+    }
+    if (!this.#isRemovalPending()) return;
     logger.log("info", "the StatefulSet was scaled down; waiting for the removal of the surplus members");
-    while (hasSurplus() && !removed.aborted && !this.#closed.signal.aborted) await sleep(clock, pollMs, removed);
+    while (this.#isRemovalPending() && !this.#closed.signal.aborted) await sleep(clock, pollMs, removed);
     // A removed member may learn of its removal only when it reconnects, so a remaining one must still be listening.
-    if (!removed.aborted) await sleep(clock, pollMs, removed);
-    return true;
+    await sleep(clock, pollMs, removed);
+  }
+
+  #isRemovalPending(): boolean {
+    const { replica, removed } = this.#options;
+    return (
+      !removed.aborted && replica.machine.members.list().some((each) => this.#isSurplus(each, this.#replicasAtStop))
+    );
   }
 
   async #run(): Promise<void> {
@@ -93,7 +105,9 @@ export class ScaleDown {
     const surplus = members.filter((member) => this.#isSurplus(member, replicas));
     if (surplus.length === 0 || this.#closed.signal.aborted) return;
     const size = members.filter((member) => !member.isLearner && !surplus.includes(member)).length;
-    if (size > 0 && size < (configuredSize(replica.machine.settings) ?? 0))
+    // Otherwise the cluster would end up on a single volume, whose pod is being deleted.
+    if (size === 0) return this.#warn("failed to remove a surplus member: no remaining pod is a voter; retrying");
+    if (size < (configuredSize(replica.machine.settings) ?? 0))
       await putSetting(replica, { name: sizeSetting, value: String(size) });
     const others = surplus.filter(({ id }) => id !== replica.memberId);
     // Members that are down go first. The others may be needed for the quorum until then.
