@@ -43,7 +43,7 @@ import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
-import { checkClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
+import { checkClusterRecord, replaceClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
 import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
@@ -236,12 +236,13 @@ async function buildMember(
     onRemoved();
   });
   const fence = await prepareData(context, storage, core);
-  await checkClusterRecord(context, credentials.identity, { isRestored: fence !== undefined });
+  if (fence === undefined) await checkClusterRecord(context, credentials.identity);
   const opened: OpenedMember = { credentials, storage, core };
   const maxClients = storage.memory.maxConnections(servesClientTls(config));
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() }, maxClients);
   const membership = await listenForPeers(context, opened, connections);
   await checkNoOtherCluster(context, credentials.identity, credentials.dialTls);
+  if (fence !== undefined) await replaceClusterRecord(context, credentials.identity);
   const services = await openServices(context, opened, connections);
   const api = createClientApi(context, opened, { services, audit, logLevel });
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.

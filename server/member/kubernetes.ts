@@ -34,25 +34,28 @@ export function preventEmptyCluster(context: MemberContext): Promise<void> {
 }
 
 /**
- * Keeps the volumes of a replaced cluster from starting. Call it before the member listens for peers. A restored member
- * that has not served yet replaces the recorded cluster instead, and fails if it cannot: it would be rejected later.
+ * Records the cluster of a restored member that has not served yet. Call it only if no other cluster is running, because
+ * the members of that one could not restart afterwards.
+ *
+ * @throws StartError if it fails: the member would be rejected later.
+ */
+export async function replaceClusterRecord({ config }: MemberContext, identity: Identity): Promise<void> {
+  if (config.statefulSet === undefined) return;
+  const name = recordOf(config.statefulSet);
+  await setConfigMapKey(name, idKey, identity.clusterId.toString(16)).catch((cause: Error) => {
+    const message = `failed to record the restored cluster in the ConfigMap ${name}: ${cause.message}`;
+    throw new StartError(`${message}; let the pod reach the API server`, { cause });
+  });
+}
+
+/**
+ * Keeps the volumes of a replaced cluster from starting. Call it before the member listens for peers.
  *
  * @throws StartError
  */
-export async function checkClusterRecord(
-  { config }: MemberContext,
-  identity: Identity,
-  { isRestored }: { readonly isRestored: boolean },
-): Promise<void> {
+export async function checkClusterRecord({ config }: MemberContext, identity: Identity): Promise<void> {
   if (config.statefulSet === undefined) return;
   const name = recordOf(config.statefulSet);
-  if (isRestored) {
-    await setConfigMapKey(name, idKey, identity.clusterId.toString(16)).catch((cause: Error) => {
-      const message = `failed to record the restored cluster in the ConfigMap ${name}: ${cause.message}`;
-      throw new StartError(`${message}; let the pod reach the API server`, { cause });
-    });
-    return;
-  }
   // A member with data must start without the API server. `writeClusterRecord` reports that, and repeats the check.
   const record = await readConfigMap(name).catch(() => undefined);
   checkSameCluster(name, record?.[idKey], identity);

@@ -158,6 +158,23 @@ test("a volume of a replaced cluster does not start beside the new one, even if 
   assert(!existsSync(file));
 });
 
+test("a restored member looks for another cluster before it replaces the record on Kubernetes", async () => {
+  await using cluster = new ManagedCluster();
+  const shared = `--shared-ca-dir=${await createCas(cluster)}`;
+  const [old, node] = [await cluster.start(await cluster.define(shared)), await cluster.define(shared)];
+  const snapshot = join(cluster.dir, "last.db");
+  await asRoot(old, "snapshot", "save", snapshot);
+  const member = [`--data-dir=${node.dataDir}`, "--name=new", `--initial-advertise-peer-urls=${node.peerUrl}`];
+  await mustRunCli("snapshot", "restore", snapshot, ...member, "--skip-old-cluster-check");
+  const flags = [...node.flags, "--name=new", `--initial-cluster=new=${node.peerUrl},old=${old.peerUrl}`];
+  const resolved = await resolveConfig(flags, {});
+  assert(resolved.kind === "config");
+  // There is no API server, so an attempt to replace the record would fail with another error.
+  const config = { ...resolved.config.member, statefulSet: "set" };
+  const starting = startMember(config, { logger: cluster.logger, onFailed: assert.ifError });
+  await assert.rejects(starting, /belongs to another cluster/);
+});
+
 test("a member keeps CAs of its own, and rejects unsafe shared ones", async () => {
   await using cluster = new ManagedCluster();
   const shared = await createCas(cluster);
