@@ -126,7 +126,7 @@ export function awsSdkInstallCommand(): string | undefined {
 /**
  * Opens a directory or an `s3://` URL without accessing it.
  *
- * @throws BackupLocationError if the URL or the environment is invalid, or if it needs the AWS SDK and that is not installed.
+ * @throws BackupLocationError if the URL is invalid, or if it needs the AWS SDK and that is not installed.
  */
 export async function openBackupLocation(url: string): Promise<BackupLocation> {
   const address = parseLocation(url);
@@ -136,11 +136,7 @@ export async function openBackupLocation(url: string): Promise<BackupLocation> {
     throw new BackupLocationError(`failed to open ${url}: the AWS SDK is not installed. Run ${install}`);
   // Imported lazily, because the AWS SDK is optional and large.
   const { S3Store } = await import("./s3-store.ts");
-  try {
-    return new BackupLocation(url, new S3Store(address));
-  } catch (cause) {
-    throw new BackupLocationError(`failed to open ${url}: ${(cause as Error).message}`, { cause });
-  }
+  return new BackupLocation(url, new S3Store(address));
 }
 
 /** Opens a location for the duration of `work`. */

@@ -8,16 +8,18 @@ import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
 
 /**
- * An unusable proxy variable fails only the requests that need it, because it may be meant for other programs.
+ * An unusable variable fails only the requests that need it: it may be meant for other programs, and a member must start
+ * even if its backups fail.
  *
  * @param timeoutMs How long a connection to a proxy may be idle.
- * @throws Error if AWS_CA_BUNDLE is unusable.
  */
 export function createAgents(
   env: NodeJS.ProcessEnv,
   timeoutMs: number,
 ): { readonly httpAgent: HttpAgent; readonly httpsAgent: HttpAgent } {
   const trust = readCaBundle(env["AWS_CA_BUNDLE"]);
+  if (trust instanceof FailingAgent)
+    return { ...createAgents({ ...env, AWS_CA_BUNDLE: "" }, timeoutMs), httpsAgent: trust };
   const noProxy = env["no_proxy"] || env["NO_PROXY"] || "";
   const plain = new HttpAgent({ keepAlive: true });
   const secure = new HttpsAgent({ keepAlive: true, ...trust });
@@ -34,15 +36,16 @@ interface Trust {
   readonly ca?: string;
 }
 
-function readCaBundle(path: string | undefined): Trust {
+function readCaBundle(path: string | undefined): Trust | FailingAgent {
   if (!path) return {};
   let ca: string;
   try {
     ca = readFileSync(path, "utf8");
   } catch (cause) {
-    throw new Error(`AWS_CA_BUNDLE is unreadable: ${(cause as Error).message}`, { cause });
+    return new FailingAgent(`AWS_CA_BUNDLE is unreadable: ${(cause as Error).message}`);
   }
-  if (!ca.includes("-----BEGIN CERTIFICATE-----")) throw new Error(`AWS_CA_BUNDLE has no PEM certificate: ${path}`);
+  if (!ca.includes("-----BEGIN CERTIFICATE-----"))
+    return new FailingAgent(`AWS_CA_BUNDLE has no PEM certificate: ${path}`);
   return { ca };
 }
 

@@ -41,7 +41,6 @@ export class S3Store implements ObjectStore {
   readonly #address: S3Address;
   readonly #client: S3Client;
 
-  /** @throws Error if a proxy variable or AWS_CA_BUNDLE is unusable. */
   constructor(address: S3Address) {
     this.#address = address;
     const { env } = process;
