@@ -41,7 +41,13 @@ const rules: readonly Rule[] = [
   },
   {
     prefix: "server/backup/s3-agents.ts",
-    may: ["node:", "package:agent-base", "package:http-proxy-agent", "package:https-proxy-agent"],
+    may: [
+      "sdk/internal/loopback.ts",
+      "node:",
+      "package:agent-base",
+      "package:http-proxy-agent",
+      "package:https-proxy-agent",
+    ],
   },
   { prefix: "server/core/wal/", may: ["server/core/raft/", "server/lib/", "node:"] },
   { prefix: "server/core/state/command-codec.ts", may: ["server/core/storage/", "server/lib/", "proto/gen/"] },

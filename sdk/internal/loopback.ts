@@ -8,6 +8,9 @@ import { BlockList, isIP, isIPv6 } from "node:net";
  */
 export const isLoopbackHost = (host: string): boolean => /^(localhost|(::ffff:)?127(\.\d+){3}|::1)$/.test(host);
 
+/** Returns the family of an IP address, as `BlockList` names it. */
+export const familyOf = (address: string): "ipv4" | "ipv6" => (isIPv6(address) ? "ipv6" : "ipv4");
+
 const ownAddresses = new BlockList();
 ownAddresses.addSubnet("127.0.0.0", 8);
 ownAddresses.addAddress("0.0.0.0");
@@ -21,4 +24,4 @@ ownAddresses.addSubnet("::", 127, "ipv6");
 export const dialsOwnMachine = (host: string): boolean =>
   isIP(host) === 0
     ? /(^|\.)(localhost(\.localdomain)?|ip6-localhost|ip6-loopback)\.?$/i.test(host)
-    : ownAddresses.check(host, isIPv6(host) ? "ipv6" : "ipv4");
+    : ownAddresses.check(host, familyOf(host));

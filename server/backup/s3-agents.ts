@@ -6,6 +6,7 @@ import { BlockList, isIP, isIPv6 } from "node:net";
 import { Agent, type AgentConnectOpts } from "agent-base";
 import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
+import { familyOf } from "../../sdk/internal/loopback.ts";
 
 /**
  * An unusable variable fails only the requests that need it: it may be meant for other programs, and a member must start
@@ -115,8 +116,6 @@ export function isExcluded(noProxy: string, host: string, port: number): boolean
     return domain !== "" && `.${host.toLowerCase()}`.endsWith(`.${domain}`);
   });
 }
-
-const familyOf = (address: string) => (isIPv6(address) ? "ipv6" : "ipv4");
 
 function isInNetwork(address: string, network: string): boolean {
   const [, base = "", bits] = /^([^/]+)(?:\/(\d+))?$/.exec(network) ?? [];

@@ -6,7 +6,7 @@ import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
 import { listInterfaces } from "../../../recipes/registry/records/address.ts";
 import { defaultRouteProbe, sourceAddress } from "../../../recipes/service/detect-address.ts";
-import { dialsOwnMachine, isLoopbackHost } from "../../../sdk/internal/loopback.ts";
+import { dialsOwnMachine, familyOf, isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import type { Clock } from "../../lib/clock.ts";
 
 export interface LocalHost {
@@ -88,8 +88,6 @@ export function createLocalHost(options: LocalHostOptions): LocalHost {
     },
   };
 }
-
-const familyOf = (address: string) => (isIPv6(address) ? "ipv6" : "ipv4");
 
 /**
  * Whether no other host can read the registry, as on a laptop with default settings. All callers are then on this host,
