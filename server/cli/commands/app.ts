@@ -191,6 +191,27 @@ const reissue: Command = {
   },
 };
 
+/** No call returns this property of a user, but a failed login does. While auth is disabled, the result is always true. */
+async function mayHavePassword(client: Client, name: string): Promise<boolean> {
+  try {
+    await client.raw.call(rpcMethods.auth.authenticate, { name, password: generatePassword() });
+    return true;
+  } catch (error) {
+    return !(error as Error).message.includes("no password user");
+  }
+}
+
+/** An application from before `quorate init` has a password, which works with any client certificate and through a proxy. */
+async function revokeEarlierPassword(context: CommandContext, client: Client, user: string): Promise<void> {
+  if (!(await mayHavePassword(client, user))) return;
+  if (context.flags.durationMs("after") > 0) {
+    context.warn(`Any password of ${user} stays valid. After the overlap, run this command again without --after.`);
+    return;
+  }
+  const changed = await client.auth.users.changePassword(user, generatePassword()).catch(ignoreCodes("NOT_FOUND"));
+  if (changed !== undefined) context.warn(`Revoked the password of ${user} too.`);
+}
+
 const revokeFiles: Command = {
   name: "app revoke",
   usage: "<name>",
@@ -205,7 +226,10 @@ const revokeFiles: Command = {
     checkOutputFormat(context);
     const client = await context.client();
     await requireRole(client, user, "revoke the files of");
-    if (await hasManagedCertificates(client)) return revoke(context, { user });
+    if (await hasManagedCertificates(client)) {
+      await revoke(context, { user });
+      return revokeEarlierPassword(context, client, user);
+    }
     if (context.flags.isSet("keep") || context.flags.isSet("after"))
       throw badArguments("--keep and --after require managed certificates, because a user has only one password");
     await client.auth.users.changePassword(user, generatePassword());

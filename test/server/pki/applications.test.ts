@@ -168,6 +168,21 @@ test("reissuing and listing change no access, and narrowing or sharing keys need
   assert.match((await app("reissue staging/worker --output=-")).stderr, /set the --namespace/);
 });
 
+test("app revoke replaces the password of an application that predates the managed certificates", async () => {
+  await using cluster = new ManagedCluster();
+  const founder = await cluster.start(await cluster.define("init", "--bcrypt-cost=4"));
+  await createApp(cluster, founder, "shop");
+  await asRoot(founder, "role", "add", "app:old");
+  await asRoot(founder, "user", "add", "old:leaked", "--role=app:old");
+  const run = (...args: string[]) => runInProcess([`--pki-dir=${founder.pki.path}`, ...args]);
+  const login = async () => (await run("--user=old:leaked", "user", "get", "old")).stderr;
+  assert.match((await run("app", "revoke", "old", "--after=1h")).stderr, /password of old stays valid/);
+  assert.equal(await login(), "");
+  assert.match((await run("app", "revoke", "old")).stderr, /Revoked the password of old/);
+  assert.match(await login(), /authentication failed/);
+  assert.equal((await run("app", "revoke", "shop")).stderr, "");
+});
+
 test("changing permissions issues a certificate only if the application needs a new file", async (t) => {
   await using cluster = new ManagedCluster();
   const { founder } = await cluster.init();
