@@ -15,7 +15,7 @@ import {
   fileFlags,
   generatePassword,
   hasManagedCertificates,
-  hasValidCertificate,
+  lacksCertificate,
   outputPathOf,
   writeAppFile,
 } from "../credentials/app-file.ts";
@@ -73,7 +73,7 @@ function needsNewFile(context: CommandContext, name: string, before: readonly Ro
 function usageOf(user: string, path: string, { contents }: AppFile): string {
   const heading =
     contents === undefined
-      ? `Kept the credentials of ${user}. The application uses them with:`
+      ? `Kept the credentials of ${user}. After a revocation, run \`quorate app reissue\`. Otherwise, set:`
       : `Give the file to the application ${user}, and set:`;
   return lines([heading, "", `  QUORATECTL_CONTEXT=${shellQuote(path)}`]);
 }
@@ -122,9 +122,9 @@ const create: Command = {
     }
     const remedy = before === undefined ? "add --yes" : "add --yes, or run `quorate app reissue` for a new file only";
     await confirmChanges(context, riskyChanges(context, { user, permissions }, applications), remedy);
-    // A certificate that nobody uses would be reported before it expires.
+    // A certificate that nobody uses would be reported before it expires, and a new password would lock the application out.
     const keepsFiles =
-      held?.includes(role) && !needsNewFile(context, name, before ?? []) && (await hasValidCertificate(client, user));
+      held?.includes(role) && !needsNewFile(context, name, before ?? []) && !(await lacksCertificate(client, user));
     // The file comes first, so that an interrupted run cannot leave a user whose password is lost.
     const file = keepsFiles
       ? undefined
@@ -147,7 +147,9 @@ const create: Command = {
     const isFileKept = file?.contents === undefined;
     const usage =
       file === undefined
-        ? lines([`The files of ${user} stay valid. For a new one, run \`quorate app reissue\`.`])
+        ? lines([
+            `Kept the credentials of ${user}. For a new file, or after a revocation, run \`quorate app reissue\`.`,
+          ])
         : usageOf(user, path, file);
     await print(context, { user, role, permissions: grants, context: file ? path : null, isFileKept }, () =>
       [table(["Permission", "Keys"], rows), usage].join("\n"),

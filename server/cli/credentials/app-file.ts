@@ -60,12 +60,12 @@ export async function hasManagedCertificates(client: Client): Promise<boolean> {
   return response?.hasManagedCertificates === true;
 }
 
-/** Whether `user` has a renewable certificate that is neither expired nor revoked. */
-export async function hasValidCertificate(client: Client, user: string): Promise<boolean> {
+/** Whether the cluster manages certificates, and `user` has no renewable one that is neither expired nor revoked. */
+export async function lacksCertificate(client: Client, user: string): Promise<boolean> {
   const response = await client.raw.call(certificateList, { user }).catch(ignoreCodes("UNIMPLEMENTED"));
   const isValid = (record: CertificateInfo): boolean =>
     record.user === user && record.isRenewable && !record.isRevoked && record.expiresMs > Date.now();
-  return response?.hasManagedCertificates === true && response.certificates.some(isValid);
+  return response?.hasManagedCertificates === true && !response.certificates.some(isValid);
 }
 
 /** Issues the credentials and writes them. @throws CommandError if a file exists that is not this user's in this cluster. */

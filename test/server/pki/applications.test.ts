@@ -213,6 +213,8 @@ for (const target of targets()) {
     await mustRunCli(...create, `--output=${out}`, "--calls=billing");
     const elsewhere = await runInProcess([...create, `--output=${out}.json`, "--calls=billing"]);
     assert.match(elsewhere.stderr, /password cannot be read/);
+    // Changing the permissions does not need the file.
+    assert.equal(JSON.parse(await mustRunCli(...create, "--calls=billing,search")).isFileKept, true);
     await using client = await connect(optionsOf(out));
     await client.kv.get("services/billing/x");
     await assert.rejects(client.kv.put("services/billing/x", "1"), { code: "PERMISSION_DENIED" });
