@@ -94,12 +94,13 @@ export function describeCertificatesInUse(
   const sightings = new Sightings();
   metrics.beforeScrape(() => {
     const { settings, auth } = replica.machine;
-    // An operator who has revoked a certificate, even with an overlap, needs no reminder of it.
+    // An operator who has revoked a certificate needs no reminder of it, unless it may expire during a long overlap.
+    const tomorrowMs = clock.wallMs() + dayMs;
     const records = listCertificates(settings).filter(
       (record) =>
-        auth.user(nameOfText(record.user)) !== undefined && recordRevokedFromMs(settings, record) === Infinity,
+        auth.user(nameOfText(record.user)) !== undefined && recordRevokedFromMs(settings, record) > tomorrowMs,
     );
-    const seen = sightings.list().filter(({ credential }) => revokedFromMs(settings, credential) === Infinity);
+    const seen = sightings.list().filter(({ credential }) => revokedFromMs(settings, credential) > tomorrowMs);
     const needed = new NeededCertificates(records, seen, clock.wallMs());
     const all = needed.list().sort((a, b) => a.expiresMs - b.expiresMs);
     const expiring = firstOfEach(

@@ -398,8 +398,12 @@ test("doctor and the metric name each certificate that a restart would need, unt
   await cluster.advance(1000);
   await asRoot(founder, "cert", "issue", "secret", `--output=${cluster.dir}/next`);
   await asRoot(founder, "cert", "revoke", copied);
+  await asRoot(founder, "cert", "revoke", image, "--after=1000h");
   for (const user of ["secret", "copied"])
     await waitFor(`${user} is cleared`, async () => Number.isNaN(await metricOf(founder.metricsUrl, inUse(user))));
+
+  // It expires before its revocation takes effect.
+  assert.equal(await metricOf(founder.metricsUrl, inUse("image")), storedExpiryMs(image) / 1000);
 
   // A deploy of the original fails only after its expiry on day 90.
   await cluster.advance(22 * dayMs);
