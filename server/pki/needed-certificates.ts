@@ -82,17 +82,17 @@ export class NeededCertificates {
   }
 
   /**
-   * Returns the certificates that expire soon or have just expired, but whose clients have stored renewals. The cluster
-   * cannot know whether a copy of the original file will be deployed again.
+   * Returns the certificates that expire soon or have just expired, but whose clients have stored renewals or seem to have
+   * newer files. The cluster cannot know whether a copy of the original file will be used again.
    */
   expiringOriginals(): CertificateRecord[] {
     return this.#all().flatMap((family) => {
-      const { issued, renewals } = family;
-      if (issued === undefined || renewals.length === 0 || lastUnkeptRenewal(family) !== undefined) return [];
+      const { issued } = family;
+      if (issued === undefined) return [];
       const leftMs = issued.expiresMs - this.#nowMs;
       const noticeMs = noticeMsOf(ttlMsOf(issued));
       const isDue = leftMs <= noticeMs && -leftMs <= Math.min(noticeMs, maxOverdueMs);
-      return isDue && !this.#isReplaced(family, issued.issuedMs, issued.expiresMs) ? [issued] : [];
+      return isDue && !this.#neededOf(family).some(({ isExpiring }) => isExpiring) ? [issued] : [];
     });
   }
 

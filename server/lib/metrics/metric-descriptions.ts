@@ -312,7 +312,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   quorate_client_original_certificate_expiry_timestamp_seconds: {
     kind: "gauge",
-    help: "Unix time at which a certificate expires whose clients have stored renewals, and with it every copy of the original file. Exported for the same period.",
+    help: "Unix time at which a certificate expires whose user has stored renewals or a newer file, and with it every copy of the original file. Exported for the same period.",
     labels: ["user"],
   },
   quorate_ca_rotation_step: {

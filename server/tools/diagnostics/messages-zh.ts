@@ -240,7 +240,7 @@ export const messagesZh = {
   "certificate.issued":
     "签发给 {user} 的证书有效期只到 {date}，且没有客户端为它续期。请替换它；若已不再使用，请吊销它。",
   "certificate.original":
-    "签发给 {user} 的文件有效期只到 {date}。其客户端已保存续期后的证书，因此只有在部署原始文件的副本时才需要替换原始文件。",
+    "签发给 {user} 的一个文件有效期只到 {date}。该用户已保存续期后的证书或已有更新的文件，因此只有在仍使用或部署原始文件时才需要替换它。",
   "certificate.own": "客户端证书将于 {date} 过期，还剩 {leftSeconds}。请签发新证书。",
   "certificate.ownExpired": "客户端证书已于 {date} 过期。请签发新证书。",
   "certificate.good": "证书正常。最早过期的是 {url} 的证书，日期为 {date}。",

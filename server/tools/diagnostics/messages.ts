@@ -269,7 +269,7 @@ export const texts = {
   "certificate.issued":
     "The certificate that was issued to {user} is valid only until {date}, and no client has renewed it. Replace it, or revoke it if it is no longer used.",
   "certificate.original":
-    "The file that was issued to {user} is valid only until {date}. Its clients have stored renewals, so this matters only if you deploy copies of the original file; then replace that.",
+    "A file that was issued to {user} is valid only until {date}. That user has stored renewals or a newer file, so this matters only if you still use or deploy the original file; then replace that.",
   "certificate.own": "The client certificate expires on {date}, in {leftSeconds}. Issue a new one.",
   "certificate.ownExpired": "The client certificate expired on {date}. Issue a new one.",
   "certificate.good": "All certificates are valid. The first to expire is at {url}, on {date}.",

@@ -402,6 +402,9 @@ test("doctor and the metric name each certificate that a restart would need, unt
   for (const user of ["secret", "copied"])
     await waitFor(`${user} is cleared`, async () => Number.isNaN(await metricOf(founder.metricsUrl, inUse(user))));
 
+  // Another client of that user may still have the earlier file.
+  const replaced = original.replace("healthy", "secret");
+  assert.equal(await metricOf(founder.metricsUrl, replaced), storedExpiryMs(secret) / 1000);
   // It expires before its revocation takes effect.
   assert.equal(await metricOf(founder.metricsUrl, inUse("image")), storedExpiryMs(image) / 1000);
 

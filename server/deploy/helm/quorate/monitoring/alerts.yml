@@ -231,7 +231,7 @@ groups:
         for: 10m
         labels: { severity: info }
         annotations:
-          summary: "The original file of the client {{ $labels.user }} expires within 14 days, or has expired. This matters only if each deploy copies that file."
+          summary: "The original file of the client {{ $labels.user }} expires within 14 days, or has expired. This matters only if that file is still used or deployed."
           runbook_url: docs/operations/runbooks.md#quorateoriginalcertificateexpiring
 
       - alert: QuorateAuditLogFailing
