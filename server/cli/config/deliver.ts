@@ -138,7 +138,8 @@ const render = configCommand({
   summary: "Renders a template to a file, and runs a reload command if the file changed",
   details:
     "The template is Mustache without HTML escaping, and a missing value is an error. The file is replaced " +
-    "atomically, and restored if the reload command fails. With --watch, the command reports each release as applied " +
+    "atomically, or in place if it is mounted alone or its directory is read-only. In a read-only directory, every run " +
+    "reloads. The file is restored if the reload command fails. With --watch, the command reports each release as applied " +
     "or rejected, and can be a canary.\n\nExample: quorate config render releases/proxy --template haproxy.cfg.mustache " +
     "--output /etc/haproxy/haproxy.cfg --reload-command 'systemctl reload haproxy' --watch",
   flags: [

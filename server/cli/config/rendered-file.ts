@@ -31,7 +31,10 @@ export async function updateFile(text: string, options: RenderedFileOptions): Pr
     return await replaceAndReload(text, options);
   } catch (error) {
     if (error instanceof CommandError) throw error;
-    throw new CommandError(`failed to write ${options.path}: ${(error as Error).message}`, exitStatus.io);
+    const { message, code, syscall } = error as NodeJS.ErrnoException;
+    const isForeign = code === "EPERM" && syscall?.endsWith("chmod");
+    const remedy = isForeign ? "; the file belongs to another user, so set --mode to its current mode" : "";
+    throw new CommandError(`failed to write ${options.path}: ${message}${remedy}`, exitStatus.io);
   }
 }
 
@@ -46,12 +49,12 @@ async function replaceAndReload(text: string, options: RenderedFileOptions): Pro
   const marker = join(dirname(path), `.${basename(path)}.reload-pending`);
   // A file that is mounted alone may be in a read-only directory. Without a marker, a reload may always be pending.
   const canMark = previous === undefined || (await isWritable(dirname(path)));
-  if (text === previous && (reloadCommand === "" || (canMark && !existsSync(marker)))) {
+  if (text === previous) {
     if ((owner!.mode & 0o777) !== mode) await chmod(path, mode);
-    return false;
+    if (reloadCommand === "" || (canMark && !existsSync(marker))) return false;
   }
   if (reloadCommand !== "" && canMark) await replaceFile(marker, "");
-  await replaceFile(path, text, { mode, owner });
+  if (text !== previous) await replaceFile(path, text, { mode, owner });
   if (reloadCommand === "") return true;
   const failure = await reload(options);
   if (failure === undefined) {

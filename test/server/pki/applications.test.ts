@@ -329,6 +329,7 @@ test("files that are mounted alone are renewed and rendered, and survive a full 
     mount -t tmpfs -o size=16k none disk; printf kept > disk/full
     mount --bind etc etc; mount -o remount,bind,ro etc
     mount --bind shop.json app/context.json; mount --bind rendered etc/rendered; mount --bind disk/full app/full
+    mount -t tmpfs -o mode=755 none /run; install -m 666 rendered /run/foreign
     "$@" app/context.json etc/rendered app/full ${46 * dayMs}; cat disk/full`;
   const client = fileURLToPath(import.meta.resolve("./mounted-client.js"));
   const args = ["--mount", "sh", "-c", script, "sh", process.execPath, client];
