@@ -19,7 +19,7 @@ import { raceAbort } from "../internal/abort.ts";
 import { replaceFile } from "../internal/atomic-file.ts";
 import type { Clock, Timer } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
-import { firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
+import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
 import type { Logger } from "../logger.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 import { method } from "./methods.ts";
@@ -181,8 +181,6 @@ const causeOf = (error: unknown): string => (error as Error).message.replace("fa
 
 const certificateOf = (tls: TlsOptions | undefined): X509Certificate | undefined =>
   tls?.cert === undefined ? undefined : new X509Certificate(Buffer.from(tls.cert));
-
-const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
 
 const isRenewalOf = (next: X509Certificate, old: X509Certificate | undefined): boolean =>
   old !== undefined && next.publicKey.equals(old.publicKey) && expiryMsOf(next) > expiryMsOf(old);

@@ -1,5 +1,7 @@
-// The mark of a client certificate that its cluster renews. The issuer and the SDK share it.
+// The lifetime of a certificate, and the mark of one that its cluster renews. The issuer and the SDK share them.
 import type { X509Certificate } from "node:crypto";
+
+export const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
 
 /** The organizational unit of a renewable certificate. It states the lifetime, because validity starts with the CA's. */
 export const renewableUnit = (ttlMs: number): string => `renewable for ${Math.ceil(ttlMs / 1000)} s`;

@@ -2,7 +2,7 @@
 // restarts, so nothing else shows that it is about to be locked out.
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { expiryMsOf, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { nameOfText } from "../core/state/auth/user-role-codec.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -11,7 +11,7 @@ import { missingForNewCa, type RotationState } from "../pki/ca-rotation.ts";
 import { caIdOf, listCertificates, recordRevokedFromMs } from "../pki/client-certificates.ts";
 import type { ManagedPki } from "../pki/managed-pki.ts";
 import { type NeededCertificate, NeededCertificates, noticeMsOf, type Sighting } from "../pki/needed-certificates.ts";
-import { expiryMsOf, leafTtlMs, localUnit } from "../pki/pki-dir.ts";
+import { leafTtlMs, localUnit } from "../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../pki/revocation.ts";
 import { dayMs } from "../transport/tls/x509-library.ts";
 

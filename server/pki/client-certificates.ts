@@ -1,11 +1,16 @@
 // Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
 import { X509Certificate } from "node:crypto";
-import { firstIssuedMsOf, renewableUnit, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import {
+  expiryMsOf,
+  firstIssuedMsOf,
+  renewableUnit,
+  renewalTtlMsOf,
+} from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
-import { caHashOf, expiryMsOf } from "./pki-dir.ts";
+import { caHashOf } from "./pki-dir.ts";
 import { parseSetting, revokedFromMs } from "./revocation.ts";
 import { propose } from "./token-store.ts";
 import { type Authority, signLeaf } from "./x509.ts";

@@ -2,6 +2,7 @@
 // members, and deletes them when the member is removed. See DESIGN.md.
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { putSetting } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
@@ -29,7 +30,6 @@ import {
 } from "./join-token.ts";
 import {
   caHashOf,
-  expiryMsOf,
   hostsOfUrls,
   type Issued,
   isNotYetValid,

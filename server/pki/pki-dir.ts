@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs
 import { dirname, join, resolve } from "node:path";
 import { replaceFile } from "../../sdk/internal/atomic-file.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
+import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { systemDisk } from "../lib/system/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
@@ -43,8 +44,6 @@ const issuers: { readonly [leaf in LeafName]: CaName } = {
 
 export const parseCertificates = (pem: string | Buffer): X509Certificate[] =>
   pemBlocks(Buffer.from(pem), "CERTIFICATE").map((der) => new X509Certificate(der));
-
-export const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
 
 /** True for a certificate that was issued while the clock was ahead, once the clock has been corrected. */
 export const isNotYetValid = (certificate: X509Certificate, nowMs: number): boolean =>

@@ -1,11 +1,11 @@
 // Finds what a revocation request names. Each function throws RevocationError if revoking it would have no effect.
 import { X509Certificate } from "node:crypto";
-import { renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { expiryMsOf, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { nameOfText } from "../core/state/auth/user-role-codec.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { listCertificates, maxCertificateBytes, recordedKeyIdOf } from "./client-certificates.ts";
-import { expiryMsOf, type PkiDir } from "./pki-dir.ts";
+import type { PkiDir } from "./pki-dir.ts";
 import { credentialOf, keyIdOf, userPrefix } from "./revocation.ts";
 import { RevocationError } from "./revocation-store.ts";
 

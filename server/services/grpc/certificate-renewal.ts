@@ -1,6 +1,7 @@
 // The requests with which a client renews its certificate: CertificateRenew and CertificateStored.
 import { ServerError, Status } from "nice-grpc-common";
 import type { CertificateRenewRequest, CertificateStoredRequest } from "../../../proto/gen/quoratepb/certificate.ts";
+import { expiryMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
@@ -17,7 +18,7 @@ import {
   renewCertificate,
 } from "../../pki/client-certificates.ts";
 import type { TokenAuthority } from "../../pki/join-token.ts";
-import { expiryMsOf, type PkiDir } from "../../pki/pki-dir.ts";
+import type { PkiDir } from "../../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../../pki/revocation.ts";
 
 export interface RenewalOptions {

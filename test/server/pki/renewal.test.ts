@@ -5,7 +5,7 @@ import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { expiryMsOf } from "../../../server/pki/pki-dir.ts";
+import { expiryMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import { caFileOf, caKeyFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
