@@ -3,7 +3,7 @@ import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
 import { peersMutants } from "./peers.ts";
-import { pkiMutants, renewalMutants, revocationMutants } from "./pki.ts";
+import { pkiMutants, renewalMutants, renewalStorageMutants, revocationMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { replicaMutants } from "./replica.ts";
@@ -24,6 +24,7 @@ export const allMutants: readonly Mutant[] = [
   ...raftMutants,
   ...recipeMutants,
   ...renewalMutants,
+  ...renewalStorageMutants,
   ...replicaMutants,
   ...restoreMutants,
   ...revocationMutants,

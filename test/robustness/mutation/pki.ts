@@ -49,6 +49,16 @@ export const renewalMutants: readonly Mutant[] = [
   },
 ];
 
+export const renewalStorageMutants: readonly Mutant[] = [
+  {
+    name: "pki/unconfirmed-renewal-stored",
+    description: "A renewal counts as stored before the client has confirmed that, so nothing warns of the lockout.",
+    file: "server/services/grpc/certificate-renewal.ts",
+    line: "sourceExpiresMs, isStored: false }",
+    broken: "sourceExpiresMs, isStored: true }",
+  },
+];
+
 export const revocationMutants: readonly Mutant[] = [
   {
     name: "pki/renewal-escapes-revocation",

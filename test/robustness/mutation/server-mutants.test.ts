@@ -35,6 +35,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
   ["discovery/xds-serves-without-access", "server/tools/discovery/xds", "without access to the registry"],
   ["pki/renewal-escapes-revocation", "server/pki/revocation", "a renewal is the same credential"],
+  ["pki/unconfirmed-renewal-stored", "server/pki/applications", "a client reports a renewal that its predecessor"],
   ["discovery/xds-stale-server-rolls-back", "server/tools/discovery/xds", "a stale server sheds its clients"],
   ["services/no-reserve-for-root", "server/services/user-shares", "each user gets a quarter of the connections"],
   ["services/user-without-limit", "server/services/user-shares", "each user gets a quarter of the connections"],
