@@ -399,3 +399,6 @@ export class LeaseLostError extends QuorateError {
     this.reason = reason;
   }
 }
+
+export const isDenied = (error: unknown): boolean =>
+  error instanceof QuorateError && error.code === "PERMISSION_DENIED";

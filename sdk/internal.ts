@@ -9,7 +9,7 @@ export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";
 export { readTls } from "./connection/tls-source.ts";
 export type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "./diagnostics.ts";
 export { toMs } from "./duration.ts";
-export { LeaseLostError } from "./errors.ts";
+export { isDenied, LeaseLostError } from "./errors.ts";
 export { checkOptions } from "./internal/options.ts";
 export { ttlToMs } from "./internal/ttl.ts";
 export { decodeValue, encodeValue, isPromiseLike, validate } from "./keys/codec.ts";

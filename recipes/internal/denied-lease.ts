@@ -1,10 +1,9 @@
 // Once a role has lost its permission on one key of a lease, the server denies every put with that lease, and its
 // keepalives. The error does not say which key caused it.
-import { type Client, type Op, op, QuorateError } from "../../sdk/index.ts";
-import { retryRead, type WaitDeadline } from "./waiting.ts";
 
-export const isDenied = (error: unknown): boolean =>
-  error instanceof QuorateError && error.code === "PERMISSION_DENIED";
+import { type Client, type Op, op } from "../../sdk/index.ts";
+import { isDenied } from "../../sdk/internal.ts";
+import { retryRead, type WaitDeadline } from "./waiting.ts";
 
 /** Returns whether the client may put `key`, but not with the lease. */
 export async function isLeaseDenied(

@@ -3,9 +3,10 @@
 
 import type { CallOptions } from "../../sdk/index.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import { isDenied } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import type { OwnershipKind } from "../errors.ts";
-import { isDenied, isLeaseDenied } from "../internal/denied-lease.ts";
+import { isLeaseDenied } from "../internal/denied-lease.ts";
 import { anySignal, connectionError, noResponseError, WaitDeadline, withDefaultTimeout } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";

@@ -1,8 +1,9 @@
 // Selects the key layout of a queue. A process writes to one layout and reads every layout that its role permits, so
 // processes that disagree, as in a rolling deploy, still deliver each other's items and nothing has to be migrated.
+
 import { type Client, op } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { isDenied } from "../internal/denied-lease.ts";
+import { isDenied } from "../../sdk/internal.ts";
 import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 

@@ -6,7 +6,8 @@ import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import { isDenied, isLeaseDenied } from "../internal/denied-lease.ts";
+import { isDenied } from "../../sdk/internal.ts";
+import { isLeaseDenied } from "../internal/denied-lease.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {

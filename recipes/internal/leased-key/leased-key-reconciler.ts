@@ -14,13 +14,13 @@ import {
   type Watch,
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { isDenied } from "../../../sdk/internal.ts";
 import { SessionLostError } from "../../errors.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../../ownership/local-queue.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { Condition } from "../condition.ts";
-import { isDenied } from "../denied-lease.ts";
 import { anySignal, backoff, isFull, isRepairable, isRetryable } from "../waiting.ts";
 import { DesiredValue, isRejection } from "./desired-value.ts";
 

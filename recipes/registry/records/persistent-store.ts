@@ -3,8 +3,8 @@
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
 
 import { bytesCodec, type Client, compare, type KeyValue, type Op, op, QuorateError } from "../../../sdk/index.ts";
+import { isDenied } from "../../../sdk/internal.ts";
 import type { Leadership } from "../../election/election.ts";
-import { isDenied } from "../../internal/denied-lease.ts";
 import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";
 import { encodeEndpoint, type Instance, instancePrefix, readEndpoint } from "./endpoint-record.ts";

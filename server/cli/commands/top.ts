@@ -2,11 +2,11 @@
 
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { bytesCodec } from "../../../sdk/index.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { isDenied, rpcMethods } from "../../../sdk/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import { rangeOf, spanOf } from "../../tools/console/keys/key-span.ts";
-import { hasCode, isDenied } from "../../tools/diagnostics/client-errors.ts";
+import { hasCode } from "../../tools/diagnostics/client-errors.ts";
 import { size } from "../../tools/diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -2,9 +2,8 @@
 // that the copy already includes are skipped, so a key never reverts to an older value.
 
 import { bytesCodec, type Client, type KeyValue, QuorateError, type WatchEvent } from "../../../sdk/index.ts";
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
+import { isDenied, rpcMethods, type wire } from "../../../sdk/internal.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import { isDenied } from "../../tools/diagnostics/client-errors.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
 

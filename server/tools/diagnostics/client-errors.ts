@@ -4,8 +4,6 @@ import { type ErrorCode, QuorateError } from "../../../sdk/index.ts";
 export const hasCode = (error: unknown, ...codes: readonly ErrorCode[]): error is QuorateError =>
   error instanceof QuorateError && codes.includes(error.code);
 
-export const isDenied = (error: unknown): boolean => hasCode(error, "PERMISSION_DENIED");
-
 /** Returns a rejection handler that resolves to `undefined` for an error with one of `codes`, and rethrows any other. */
 export function ignoreCodes(...codes: readonly ErrorCode[]): (error: unknown) => undefined {
   return (error) => {

@@ -1,9 +1,9 @@
 // Implements `quorate explain`: the current and recent state of a lock, election, queue, service or lease.
 
 import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../../sdk/internal.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { attributed, readAttributions } from "./attribution.ts";
-import { isDenied } from "./client-errors.ts";
 import { explainElection } from "./explain/election.ts";
 import type { ExplainContext, Explanation, Kind } from "./explain/explanation.ts";
 import { explainLease } from "./explain/lease.ts";

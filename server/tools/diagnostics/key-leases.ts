@@ -4,7 +4,7 @@
 import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
 import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, QuorateError } from "../../../sdk/index.ts";
 import type { LeaseInfo } from "../../../sdk/internal.ts";
-import { isDenied } from "./client-errors.ts";
+import { isDenied } from "../../../sdk/internal.ts";
 
 const maxKeysPerRead = 64;
 

@@ -10,7 +10,7 @@ import {
 } from "../../../../recipes/index.ts";
 import { parseConfigDocument } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
-import { isDenied } from "../../diagnostics/client-errors.ts";
+import { isDenied } from "../../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";

@@ -2,8 +2,8 @@
 
 import { z } from "zod";
 import { type Client, QuorateError } from "../../../../sdk/index.ts";
-import { formatLeaseId } from "../../../../sdk/internal.ts";
-import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
+import { formatLeaseId, isDenied } from "../../../../sdk/internal.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { checkLeaseNamespace, listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";

@@ -3,8 +3,8 @@
 
 import { decodeLimit, decodeSharedLimit, parseHolder, sharedLimitKey } from "../../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
+import { isDenied } from "../../../../sdk/internal.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
-import { isDenied } from "../../diagnostics/client-errors.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";

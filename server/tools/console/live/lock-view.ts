@@ -1,8 +1,8 @@
 // Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
 
 import type { Client } from "../../../../sdk/index.ts";
+import { isDenied } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { isDenied } from "../../diagnostics/client-errors.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "./lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";

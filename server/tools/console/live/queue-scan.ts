@@ -2,7 +2,8 @@
 
 import { Queue } from "../../../../recipes/index.ts";
 import type { Client } from "../../../../sdk/index.ts";
-import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
+import { isDenied } from "../../../../sdk/internal.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { maxNames, NameScan, parseQueueKey } from "../../diagnostics/name-scan.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow } from "../shared/coordination.ts";

@@ -11,8 +11,8 @@ import {
 } from "../../../../recipes/index.ts";
 import { inspectLeasedInstances, type LeasedInstance } from "../../../../recipes/internal.ts";
 import type { Client } from "../../../../sdk/index.ts";
+import { isDenied } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { isDenied } from "../../diagnostics/client-errors.ts";
 import { toApiError } from "../http/api-error.ts";
 import type { ChangeSet } from "./change-set.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";

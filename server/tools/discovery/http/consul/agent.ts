@@ -6,6 +6,7 @@ import { type CheckStatus, type PersistentInstances, Registry } from "../../../.
 import { needsRunOn, warningWeightAnnotation } from "../../../../../recipes/registry/records/check-options.ts";
 import { InvalidArgumentError, QuorateError } from "../../../../../sdk/index.ts";
 import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
+import { isDenied } from "../../../../../sdk/internal.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import { annotationsOf, type Instance } from "../../instance.ts";
@@ -17,7 +18,7 @@ import { HttpError, type HttpResponse, text, unavailable } from "../response.ts"
 import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { agentReadRoutes } from "./agent-reads.ts";
-import { type Callers, isDenied } from "./callers.ts";
+import type { Callers } from "./callers.ts";
 import { hostCheckId, type IdScope, joinAddress, type Origin, originOf } from "./origin.ts";
 import { checkTenancy } from "./parameters.ts";
 import { RegistrationIndex } from "./registration-index.ts";

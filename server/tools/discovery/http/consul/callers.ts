@@ -2,6 +2,7 @@
 // these clients, so the cluster enforces RBAC and no caller acts with the registry server's own permissions.
 import { createHash } from "node:crypto";
 import { type Client, type ClientOptions, QuorateError } from "../../../../../sdk/index.ts";
+import { isDenied } from "../../../../../sdk/internal.ts";
 import type { Clock, Timer } from "../../../../lib/clock.ts";
 import { sleep } from "../../../../lib/sleep.ts";
 import type { HttpRequest } from "../request.ts";
@@ -175,9 +176,6 @@ function identityOf(token: string): Pick<ClientOptions, "credentials" | "token">
   if (!/^[\w.+/=-]+$/.test(token)) throw new HttpError(403, "Permission denied: malformed token; use USER:PASSWORD");
   return { token };
 }
-
-export const isDenied = (error: unknown): boolean =>
-  error instanceof QuorateError && error.code === "PERMISSION_DENIED";
 
 const isRejectedToken = (error: unknown): boolean =>
   error instanceof QuorateError && (error.code === "AUTH_FAILED" || error.code === "UNAUTHENTICATED");

@@ -1,5 +1,7 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
+
 import { bytesCodec, QuorateError } from "../../../../../sdk/index.ts";
+import { isDenied } from "../../../../../sdk/internal.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
 import type { Random } from "../../../../lib/random.ts";
@@ -7,7 +9,7 @@ import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
 import { ConnectionAbortError, formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";
 import { parseIndex, parseWaitMs } from "./blocking.ts";
-import { type Callers, isDenied } from "./callers.ts";
+import type { Callers } from "./callers.ts";
 import { fieldOfRevision, indexFactor, indexOfRevision, lowestIndex, maxLead, unwrap } from "./indexes.ts";
 import {
   isNewestModifyIndex,
