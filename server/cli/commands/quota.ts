@@ -100,8 +100,9 @@ function rateLimitTable(limits: readonly UserLimits[]): string {
   return rows.length === 0 ? "No rate limits.\n" : table(["User", "Requests/s", "Written/s"], rows);
 }
 
-/** Reads a size flag such as `1048576`, `500kB` or `1.5GiB`. */
-function sizeFlag({ flags }: CommandContext, name: string): number {
+/** Reads a size flag such as `1048576`, `500kB` or `1.5GiB`. Returns undefined if it is omitted. */
+function sizeFlag({ flags }: CommandContext, name: string): number | undefined {
+  if (!flags.isSet(name)) return undefined;
   const value = flags.string(name);
   const [, amount, unit = "", binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i)?)?b?$/i.exec(value) ?? [];
   const power = unit === "" ? 0 : "kmgt".indexOf(unit.toLowerCase()) + 1;
@@ -110,7 +111,8 @@ function sizeFlag({ flags }: CommandContext, name: string): number {
   throw badArguments(`invalid --${name} ${JSON.stringify(value)}: expected a size such as 1048576, 500kB or 100MiB`);
 }
 
-function countFlag({ flags }: CommandContext, name: string): number {
+function countFlag({ flags }: CommandContext, name: string): number | undefined {
+  if (!flags.isSet(name)) return undefined;
   const count = Number(flags.integer(name));
   if (isLimit(count)) return count;
   throw badArguments(`invalid --${name} ${flags.string(name)}: expected a positive integer, or 0 for no limit`);
@@ -158,17 +160,24 @@ export const commands: readonly Command[] = [
     usage: "<prefix>",
     summary: "Limits the number and size of the keys under a prefix",
     details:
-      "Replaces both limits of an existing quota. Waits until the existing keys are counted, from when on the quota " +
+      "A limit that you omit stays as it is. Waits until the existing keys are counted, from when on the quota " +
       "is enforced. Writes that do not increase the usage always pass.",
     flags: [
-      flag.string("max-bytes", "Maximum total size of keys and current values, such as 100MiB; 0 for no limit", "0"),
+      flag.string("max-bytes", "Maximum total size of keys and current values, such as 100MiB; 0 for no limit"),
       flag.integer("max-keys", "Maximum number of keys; 0 for no limit"),
     ],
     async run(context) {
       const prefix = context.onlyArgument("quota set takes one prefix");
-      const limits = { prefix, maxKeys: countFlag(context, "max-keys"), maxBytes: sizeFlag(context, "max-bytes") };
+      const [maxKeys, maxBytes] = [countFlag(context, "max-keys"), sizeFlag(context, "max-bytes")];
+      if (maxKeys === undefined && maxBytes === undefined) throw badArguments("set --max-bytes or --max-keys");
+      const current = quotasOf(await list(context)).find((quota) => quota.prefix === prefix);
+      const limits = {
+        prefix,
+        maxKeys: maxKeys ?? current?.maxKeys ?? 0,
+        maxBytes: maxBytes ?? current?.maxBytes ?? 0,
+      };
       if (limits.maxKeys === 0 && limits.maxBytes === 0)
-        throw badArguments("set --max-bytes or --max-keys; to delete a quota, use `quota delete`");
+        throw badArguments("a quota needs --max-bytes or --max-keys above 0; to delete it, use `quota delete`");
       await setQuota(context, limits);
       const quotas = await waitForCount(context, [prefix]);
       await print(context, { quotas }, () => quotaTable(quotas));
@@ -235,20 +244,29 @@ export const commands: readonly Command[] = [
     summary: "Limits the request rate and write rate of a user",
     details:
       "Each member enforces the limit separately. Keepalives, logins, watches and users with the root role are " +
-      "never limited. Requires auth to be enabled.",
+      "never limited. A limit that you omit stays as it is. Requires auth to be enabled.",
     flags: [
       flag.integer("requests-per-second", "Maximum requests per second and member; 0 for no limit"),
-      flag.string("write-bytes-per-second", "Maximum bytes written per second and member, such as 1MiB", "0"),
+      flag.string(
+        "write-bytes-per-second",
+        "Maximum bytes written per second and member, such as 1MiB; 0 for no limit",
+      ),
       defaultFlag,
     ],
     async run(context) {
+      const user = userOf(context);
+      const requestsPerSecond = countFlag(context, "requests-per-second");
+      const writeBytesPerSecond = sizeFlag(context, "write-bytes-per-second");
+      if (requestsPerSecond === undefined && writeBytesPerSecond === undefined)
+        throw badArguments("set --requests-per-second or --write-bytes-per-second");
+      const current = rateLimitsOf(await list(context)).find((limit) => limit.user === user);
       const limits = {
-        user: userOf(context),
-        requestsPerSecond: countFlag(context, "requests-per-second"),
-        writeBytesPerSecond: sizeFlag(context, "write-bytes-per-second"),
+        user,
+        requestsPerSecond: requestsPerSecond ?? current?.requestsPerSecond ?? 0,
+        writeBytesPerSecond: writeBytesPerSecond ?? current?.writeBytesPerSecond ?? 0,
       };
       if (limits.requestsPerSecond === 0 && limits.writeBytesPerSecond === 0)
-        throw badArguments("set --requests-per-second or --write-bytes-per-second, or use `rate-limit delete`");
+        throw badArguments("a rate limit needs a rate above 0; to delete it, use `rate-limit delete`");
       await setRateLimit(context, limits);
       await print(context, { rateLimits: [limits] }, () => rateLimitTable([limits]));
     },

@@ -186,6 +186,18 @@ test("quotas and rate limits", async (t) => {
     assert.equal((await root.lease.list()).length, before);
   });
 
+  await t.test("setting one limit keeps the other, unless that is set to 0", async () => {
+    for (const [command, other, field] of [
+      ["quota set kept/ --max-keys=5", "--max-bytes", "maxBytes"],
+      ["rate-limit set kept --requests-per-second=5", "--write-bytes-per-second", "writeBytesPerSecond"],
+    ] as const) {
+      await must("root", `${command} ${other}=7`);
+      assert.match(await must("root", command), new RegExp(`"${field}": ?7\\b`));
+      assert.match(await must("root", `${command} ${other}=0`), new RegExp(`"${field}": ?0\\b`));
+    }
+    for (const args of ["quota delete kept/", "rate-limit delete kept"]) await must("root", args);
+  });
+
   await t.test("only root changes or exports limits, and an export can be imported", async () => {
     for (const prefix of ["app/", "big/"]) await must("root", `quota set ${prefix} --max-keys=9000`);
     for (const user of ["other", "--default"]) await must("root", `rate-limit set ${user} --requests-per-second=5000`);
