@@ -83,6 +83,8 @@ function readAffinity(value: unknown): Affinity | undefined {
 function readTimeout(fields: ReadonlyMap<string, unknown>, name: string): number | undefined {
   const value = fields.get(name);
   if (value === undefined) return undefined;
+  // A bare number would be milliseconds, where users of Envoy and Consul expect seconds.
+  if (typeof value !== "string") throw invalid(name, `expected a duration such as "30s", got ${JSON.stringify(value)}`);
   const ms = Math.round(toMs(value as Duration, `metadata.${name}`));
   if (ms >= 1 && ms <= maxTimeoutMs) return ms;
   throw invalid(name, `expected 1 ms to 24 h, got ${JSON.stringify(value)}`);

@@ -239,7 +239,7 @@ test("Envoy gets the most common settings of a service's instances, and gRPC cli
   for (const type of ["cluster", "endpoints", "route"] as const) xds.request(type);
   await xds.expectSilence();
 
-  const metadata = { "envoy-affinity": "header:X-User", "envoy-timeout": "10m", "envoy-attempt-timeout": 1500 };
+  const metadata = { "envoy-affinity": "header:X-User", "envoy-timeout": "10m", "envoy-attempt-timeout": "1500ms" };
   await world.add("web", "10.0.0.1:80", { metadata });
   assert.equal((await xds.next("cluster"))[0].lbPolicy, "MAGLEV");
   assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
@@ -274,6 +274,7 @@ test("an Envoy setting that cannot take effect is rejected", async () => {
     { "envoy-afinity": "cookie" },
     { "envoy-affinity": "header:" },
     { "envoy-timeout": "0s" },
+    { "envoy-timeout": 30 },
     { "envoy-idle-timeout": "30" },
     { "envoy-attempt-timeout": "1s" },
     { "envoy-attempt-timeout": "1s", "envoy-timeout": "1s" },
