@@ -242,7 +242,10 @@ async function restoreCas(
       // The machine may be that of a removed member.
       if (await settleRetirement(pkiDir)) await endRetirement(pkiDir);
     } else if (caNames.some((ca) => dir.readCaFiles()[ca].key !== files[ca].key)) {
-      throw new Error("that directory has other CAs; move it away, or set --pki-dir");
+      throw new Error(
+        "that directory has other CAs. If they have replaced those of the snapshot, restore without the recovery key " +
+          "to keep them. If they belong to another cluster, move the directory away, or set --pki-dir",
+      );
     }
   } catch (cause) {
     throw new RestoreError(`failed to restore the CAs into ${pkiDir}: ${(cause as Error).message}`, { cause });

@@ -5,6 +5,7 @@ import { resolve } from "node:path";
 import { BboltReader, CorruptFileError } from "../../backup/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
+import { defaultPeerUrls } from "../../core/replica/membership/peer-urls.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { openForReading } from "../../lib/system/system-read-file.ts";
@@ -26,7 +27,7 @@ const identityFlags = [
   flag.string("data-dir", "Data directory to create (default <name>.quorate)"),
   flag.list("initial-cluster", "Members of the new cluster, as name=url,name=url,... (default: only this member)"),
   flag.string("initial-cluster-token", "Token that distinguishes the new cluster", "etcd-cluster"),
-  flag.list("initial-advertise-peer-urls", "Peer URLs of the member", "http://localhost:2380"),
+  flag.list("initial-advertise-peer-urls", "Peer URLs of the member", defaultPeerUrls),
   flag.string("wal-dir", "Dedicated WAL directory, which must be empty (default: inside --data-dir)"),
 ];
 
@@ -211,30 +212,37 @@ function startInstructions(
   restoredPkiDir: string | undefined,
 ): string[] {
   const { name, dataDir, walDir, initialAdvertisePeerUrls: peerUrls } = member;
+  const pkiDir = restoredPkiDir ?? pkiDirBeside(dataDir);
+  const isManaged = new PkiDir(pkiDir).canSign;
   const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
     Object.entries({
       // `init` names a member after its address, and `install` has its own default directory.
-      ...(!(restoredPkiDir && name === "default") && { name }),
+      ...(!(isManaged && name === "default") && { name }),
       ...(!words.includes("install") && { "data-dir": dataDir }),
       ...(walDir && { "wal-dir": walDir }),
       ...urlFlags,
     }).reduce((text, [flagName, value]) => `${text} --${flagName} ${shellQuote(value)}`, `  ${programName()}${words}`);
   const isHttps = (url: string): boolean => url.startsWith("https:");
   const advertised = { "initial-advertise-peer-urls": peerUrls.join() };
-  if (restoredPkiDir !== undefined) {
+  if (isManaged) {
     const flags = {
-      ...(restoredPkiDir !== pkiDirBeside(dataDir) && { "pki-dir": restoredPkiDir }),
+      ...(pkiDir !== pkiDirBeside(dataDir) && { "pki-dir": pkiDir }),
       ...(peerUrls.every(isHttps) && advertised),
     };
     return [
-      `Restored the CAs into ${restoredPkiDir}, so existing client certificates remain valid. Start the member, with its other flags:`,
+      restoredPkiDir === undefined
+        ? `The member keeps the CAs in ${pkiDir}.`
+        : `Restored the CAs of the snapshot into ${pkiDir}, so the certificates that they issued are valid. ` +
+          "If you have replaced the CAs since the snapshot, this trusts the old keys again: replace " +
+          `${caDirOf(pkiDir)} with a copy of the current CAs before the first start.`,
+      "Start the member, with its other flags:",
       command(isInstalledDir(dataDir) ? " install init" : " init", flags),
     ];
   }
   if ([...peerUrls, ...oldPeerUrls].some(isHttps)) {
     return [
       `Start the member with \`init\` if the cluster was created with it. First copy the backup of its CAs to ` +
-        `${caDirOf(pkiDirBeside(dataDir))}; otherwise every client needs a new certificate:`,
+        `${caDirOf(pkiDir)}; otherwise every client needs a new certificate:`,
       command(" init", peerUrls.every(isHttps) ? advertised : {}),
       "With --shared-ca-dir or your own certificates, leave out `init` and add the member's usual TLS, listen and advertise flags.",
     ];
@@ -248,7 +256,7 @@ function startInstructions(
     "listen-client-urls": `http://${listenHost}:2379`,
     "advertise-client-urls": `http://${host}:2379`,
   };
-  const isDefault = host === undefined || peerUrls.join() === "http://localhost:2380";
+  const isDefault = host === undefined || peerUrls.join() === defaultPeerUrls;
   return ["Start the member with its usual flags, for example:", command("", isDefault ? {} : urlFlags)];
 }
 
@@ -260,7 +268,15 @@ async function memberOf({ flags }: CommandContext) {
     given.map(({ name, type }) => `--${name}=${type === "list" ? flags.list(name).join() : flags.string(name)}`),
     {},
   );
-  if (resolved.kind === "config") return resolved.config.member;
+  if (resolved.kind === "config") {
+    const { member } = resolved.config;
+    if (flags.isSet("initial-advertise-peer-urls") || flags.isSet("initial-cluster")) return member;
+    // Beside a PKI directory, the server's default is this machine's address, which the member may never have used.
+    // It would keep that URL, whereas it replaces the plain default with the one that its first start advertises.
+    const name = flags.string("name");
+    const peerUrls = [defaultPeerUrls];
+    return { ...member, name, initialAdvertisePeerUrls: peerUrls, initialCluster: [{ name, peerUrls }] };
+  }
   const problems = resolved.kind === "problems" ? resolved.problems : [];
   throw new CommandError(
     problems

@@ -94,7 +94,7 @@ export const messagesZh = {
   "endpoint.dead": "{endpoint} 没有响应：{reason}。",
   "endpoint.default": "如果集群位于其他地址，请用 --endpoints 指定其客户端 URL。",
   "endpoint.leaderless":
-    "{endpoint} 上的成员正在运行，但没有领导者：它已被网络分区隔离，或集群已失去法定人数。请启动已停止的成员，并检查成员之间的网络。",
+    "{endpoint} 上的成员正在运行，但没有领导者：它已被网络分区隔离，或集群已失去法定人数。请启动已停止的成员，并检查成员之间的网络。如果刚从快照恢复，请让旧成员保持停止：恢复的成员会等待约一分钟后才提供服务。",
   "endpoint.peers": "{endpoint} 上的成员无法连接其 {peers} 个对等成员中的 {count} 个。",
   "endpoint.learner": "{endpoint} 是学习者，无法列出成员。请在 --endpoints 中加入一个投票成员。",
   "endpoint.foreign": "{endpoint} 与其他端点不属于同一个集群。请将它从所有客户端的端点列表中移除。",

@@ -101,7 +101,7 @@ export const texts = {
   "endpoint.dead": "{endpoint} is unreachable: {reason}.",
   "endpoint.default": "If the cluster is at another address, pass its client URLs with --endpoints.",
   "endpoint.leaderless":
-    "The member at {endpoint} is running, but has no leader: it is partitioned, or the cluster has lost its quorum. Start the members that are down, and check the network between the members.",
+    "The member at {endpoint} is running, but has no leader: it is partitioned, or the cluster has lost its quorum. Start the members that are down, and check the network between the members. After a restore, leave the old members stopped: the restored one waits about a minute before it serves.",
   "endpoint.peers": "The member at {endpoint} cannot connect to {count} of its {peers} peers.",
   "endpoint.learner": "{endpoint} is a learner, which cannot list the members. Add a voting member to --endpoints.",
   "endpoint.foreign":

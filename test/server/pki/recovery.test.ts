@@ -1,12 +1,20 @@
 // Snapshots contain the CAs, encrypted to the recovery key.
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { recoverySetting } from "../../../server/core/state/cluster/settings-table.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
-import { asRoot, issueFlags, ManagedCluster, metricOf, mustRunCli, type Node } from "./managed-cluster.ts";
+import {
+  asRoot,
+  issueFlags,
+  ManagedCluster,
+  metricOf,
+  mustRunCli,
+  type Node,
+  untilCertificateError,
+} from "./managed-cluster.ts";
 
 const hasCas = (node: Node): Promise<number> => metricOf(node.metricsUrl, 'quorate_snapshot_has_cas{pki="managed"}');
 const createKey = async (node: Node): Promise<string> =>
@@ -69,14 +77,17 @@ test("a wrong key restores nothing, and other CAs are not overwritten", async ()
   assert.match((await restore(file, target)).stderr, /restore with --recovery-key/);
 });
 
-test("doctor asks for a recovery key until there is one for the current CAs", async () => {
+test("doctor asks for a recovery key until there is one for the current CAs", async (t) => {
   await using cluster = new ManagedCluster();
   const { founder } = await cluster.init();
   const isAsked = async (): Promise<boolean> =>
     /backup\.noCas/.test((await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor"])).stdout.toString());
   assert(await isAsked());
-  await createKey(founder);
+  const key = await createKey(founder);
   assert(!(await isAsked()));
+  const file = join(cluster.dir, "before-rotation.db");
+  await asRoot(founder, "snapshot", "save", file);
+  const oldRoot = await issueFlags(founder, "root", join(cluster.dir, "old"));
   const next = join(cluster.dir, "next");
   await mustRunCli("cert", "create-ca", next);
   for (const step of ["trust", "sign"]) await asRoot(founder, "cert", "rotate-ca", step, next);
@@ -88,4 +99,17 @@ test("doctor asks for a recovery key until there is one for the current CAs", as
   await cluster.advance(0);
   const { settings } = founder.member!.replica.machine;
   await waitFor("snapshots no longer contain the old CAs", () => settings.get(recoverySetting) === undefined);
+
+  await t.test("an earlier snapshot is restored with the current CAs, at the member's own peer URL", async () => {
+    const newRoot = await issueFlags(founder, "root", join(cluster.dir, "new"));
+    await cluster.stop(founder);
+    rmSync(founder.dataDir, { recursive: true });
+    assert.match((await restore(file, founder, `--recovery-key=${key}`)).stderr, /restore without the recovery key/);
+    assert.match((await restore(file, founder)).stderr, /The member keeps the CAs/);
+    await cluster.start(founder);
+    const endpoints = `--endpoints=${founder.clientUrl}`;
+    const { members } = JSON.parse(await mustRunCli(endpoints, ...newRoot, "member", "list", "-w", "json"));
+    assert.deepEqual(members[0].peerURLs, [founder.peerUrl]);
+    await untilCertificateError(endpoints, ...oldRoot);
+  });
 });
