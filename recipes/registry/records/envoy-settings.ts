@@ -59,17 +59,9 @@ export function readEnvoySettings(metadata: unknown): EnvoySettings | undefined 
   const attemptTimeoutMs = readTimeout(fields, "envoy-attempt-timeout");
   // The default would end a slow request before a longer timeout does.
   const idleTimeoutMs = readTimeout(fields, "envoy-idle-timeout") ?? Math.max(defaultIdleTimeoutMs, timeoutMs ?? 0);
-  if (attemptTimeoutMs !== undefined) {
-    // Envoy has one retry limit for all causes, so only the timeout keeps a slow request from visiting every instance.
-    if (timeoutMs === undefined || timeoutMs <= attemptTimeoutMs) {
-      throw invalid("envoy-attempt-timeout", "requires a longer envoy-timeout, which limits the retries");
-    }
-    if (idleTimeoutMs <= attemptTimeoutMs) {
-      throw invalid(
-        "envoy-attempt-timeout",
-        "expected less than envoy-idle-timeout, which would end the request first",
-      );
-    }
+  if (attemptTimeoutMs !== undefined && attemptTimeoutMs >= Math.min(timeoutMs ?? Infinity, idleTimeoutMs)) {
+    const cause = "expected less than envoy-timeout and envoy-idle-timeout, which would end the request first";
+    throw invalid("envoy-attempt-timeout", cause);
   }
   return { affinity, timeoutMs, attemptTimeoutMs, idleTimeoutMs };
 }

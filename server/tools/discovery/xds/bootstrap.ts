@@ -2,6 +2,7 @@
 import { isIP } from "node:net";
 import type { JsonObject } from "@bufbuild/protobuf";
 import { formatDestination } from "../../../../recipes/registry/calls/destination.ts";
+import { progressHeader, retryScript } from "./retry-script.ts";
 
 interface Address {
   readonly host: string;
@@ -38,10 +39,10 @@ export const typed = (extension: string, fields: JsonObject = {}): JsonObject =>
 });
 
 /** Without the router filter, gRPC rejects a listener, and Envoy answers no request. */
-export const connectionManager = (fields: JsonObject): JsonObject =>
+export const connectionManager = (fields: JsonObject, router: JsonObject = {}): JsonObject =>
   typed("filters.network.http_connection_manager.v3.HttpConnectionManager", {
     ...fields,
-    http_filters: [{ name: "envoy.filters.http.router", typed_config: typed("filters.http.router.v3.Router") }],
+    http_filters: [{ name: "envoy.filters.http.router", typed_config: typed("filters.http.router.v3.Router", router) }],
   });
 
 const nodeOf = (id: string, { zones, hasOutlierDetection }: BootstrapOptions): JsonObject => ({
@@ -75,15 +76,36 @@ const connectionLimit = {
   }),
 };
 
+const setProgress = {
+  header: { key: progressHeader, value: "%UPSTREAM_CLUSTER% %UPSTREAM_HEADER_BYTES_SENT%" },
+  append_action: "OVERWRITE_IF_EXISTS_OR_ADD",
+};
+
+/** The upstream filters of Envoy's router. In the clusters, they would need a Lua VM for each service and thread. */
+const retryFilters = [
+  {
+    name: "envoy.filters.http.header_mutation",
+    typed_config: typed("filters.http.header_mutation.v3.HeaderMutation", {
+      mutations: { request_mutations: [{ append: setProgress }] },
+    }),
+  },
+  {
+    name: "envoy.filters.http.lua",
+    typed_config: typed("filters.http.lua.v3.Lua", { default_source_code: { inline_string: retryScript } }),
+  },
+  { name: "envoy.filters.http.upstream_codec", typed_config: typed("filters.http.upstream_codec.v3.UpstreamCodec") },
+];
+
 /** The listener is static, so that users can add TLS and filters to it. The name of its routes is the domain. */
 export function envoyBootstrap(options: EnvoyOptions): JsonObject {
-  const manager = connectionManager({
+  const fields = {
     stat_prefix: "services",
     rds: { route_config_name: options.domain, config_source: adsSource },
     strip_any_host_port: true,
     use_remote_address: true,
     upgrade_configs: [{ upgrade_type: "websocket" }],
-  });
+  };
+  const manager = connectionManager(fields, { upstream_http_filters: retryFilters });
   const filters = [{ name: "envoy.filters.network.http_connection_manager", typed_config: manager }];
   return {
     node: nodeOf("envoy", options),

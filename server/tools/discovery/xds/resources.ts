@@ -5,6 +5,7 @@ import type { Affinity, EnvoySettings } from "../../../../recipes/registry/recor
 import { groupByZone, weighByShare, type ZoneGroup } from "../../../../recipes/registry/resolver/locality.ts";
 import { integerWeights } from "../integer-weights.ts";
 import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
+import { retryHeader } from "./retry-script.ts";
 import { type Backend, clusterNameOf } from "./selection.ts";
 
 /** Returns the listener of the gRPC target `xds:///NAME`. Its route is inline, which saves a round trip. */
@@ -16,10 +17,12 @@ export function grpcListener(name: string): JsonObject {
 
 /**
  * Envoy does not avoid an instance that refuses connections, so a request needs a retry for each crashed instance. Their
- * number cannot follow the number of instances, because every change would send all routes again.
+ * number cannot follow the number of instances, because every change would send all routes again. `retryScript`
+ * limits the attempts that reach an instance.
  */
 const retryPolicy = {
   num_retries: 30,
+  retriable_headers: [{ name: retryHeader }],
   // With the default of 25 to 250 ms, a request that meets ten dead instances would wait for a second.
   retry_back_off: { base_interval: "0.001s", max_interval: "0.010s" },
   retry_host_predicate: [
@@ -40,7 +43,7 @@ const retryPolicy = {
 const maxRetryBodyBytes = 16 * 1024 * 1024;
 
 /** Matches the requests that may be repeated after an instance has received them. */
-const safeMethods = { name: ":method", string_match: { safe_regex: { regex: "GET|HEAD|OPTIONS" } } };
+const idempotentMethods = { name: ":method", string_match: { safe_regex: { regex: "GET|HEAD|OPTIONS|PUT|DELETE" } } };
 
 const duration = (ms: number): string => `${(ms / 1000).toFixed(3)}s`;
 
@@ -80,10 +83,10 @@ export function virtualHost(
   const domains = host.endsWith(`.${domain}`) ? [`${host}.${domain}`] : [`${host}.${domain}`, host];
   // One route with `retriable_request_headers` would not retry the other methods at all.
   const routes = [
-    routeOf(service, settings, { headers: [safeMethods] }, "connect-failure,reset"),
+    routeOf(service, settings, { headers: [idempotentMethods] }, "connect-failure,reset,retriable-headers"),
     routeOf(service, settings, {}, "connect-failure,reset-before-request"),
   ];
-  return { name: service, domains, routes };
+  return { name: service, domains, routes, response_headers_to_remove: [retryHeader] };
 }
 
 /** Ejects an instance if half of its calls in a second fail. Envoy also ejects it after five errors in a row. */

@@ -11,7 +11,7 @@ export interface BackendOptions {
   readonly port: number;
   /** Delays each response, so that calls are in flight during a shutdown. */
   readonly delayMs?: number;
-  /** Responds with UNAVAILABLE or 503. */
+  /** Responds with UNAVAILABLE or 500. */
   readonly isFailing?: boolean;
 }
 
@@ -23,7 +23,7 @@ export async function serve(protocol: Protocol, { name, port, delayMs, isFailing
   const later = (respond: () => void): unknown => (delayMs === undefined ? respond() : setTimeout(respond, delayMs));
   if (protocol === "http") {
     const server = createServer((_request, response) =>
-      later(() => response.writeHead(isFailing ? 503 : 200).end(name)),
+      later(() => response.writeHead(isFailing ? 500 : 200).end(name)),
     );
     await once(server.listen(port, "127.0.0.1"), "listening");
     return { server, [Symbol.dispose]: () => server.close().closeAllConnections() };

@@ -228,7 +228,7 @@ const outliers: Case = async (fixture) => {
   await fixture.register("outliers", (await fixture.serve("failing", { isFailing: true })).port);
   const byDefault = new Traffic(fixture.client, "outliers");
   const optedIn = new Traffic(await fixture.startClient(["--outlier-detection"]), "outliers");
-  await byDefault.reaches(...healthy, unavailable(fixture));
+  await byDefault.reaches(...healthy, fixture.protocol === "grpc" ? "UNAVAILABLE" : "500");
   // The default client has seen failures for longer than the other one, when that ejects the instance.
   let isEjected = false;
   const ejection = optedIn.reaches(...healthy).finally(() => {

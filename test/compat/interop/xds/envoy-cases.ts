@@ -18,6 +18,7 @@ const send = ({ client }: Fixture, host: string, options: RequestOptions = {}, b
   new Promise((resolve) => {
     const target = { host: "127.0.0.1", port: client.port, agent: false, signal: AbortSignal.timeout(15_000) };
     request({ ...target, ...options, headers: { host, ...options.headers } }, (response) => {
+      assert.doesNotMatch(response.rawHeaders.join(), /x-quorate/);
       resolve(text(response).then((body) => ({ status: response.statusCode, body })));
     })
       .on("error", ({ message }) => resolve({ status: undefined, body: message }))
@@ -50,24 +51,30 @@ function assertAllSucceed(replies: readonly Reply[], what: string): string {
 }
 
 /** Like Node.js after 5 s, the server closes an idle connection, but always at the moment when a request arrives. */
-const idleClose =
-  (method: string, keepAliveMs: number): Case =>
-  async (fixture) => {
-    const service = `idle-${method.toLowerCase()}`;
-    const usedAtMs = new WeakMap<object, number>();
-    const { server } = await addServer(fixture, service, "a", ({ socket }, response) => {
-      if (performance.now() - (usedAtMs.get(socket) ?? Infinity) >= keepAliveMs) return socket.destroy();
-      usedAtMs.set(socket, performance.now());
-      // The delay makes Envoy open a connection for each request.
-      return setTimeout(() => response.end(), 100);
-    });
-    server.keepAliveTimeout = 0;
-    await new Traffic(fixture.client, service).reaches("a");
-    const round = () => Promise.all(Array.from({ length: 20 }, () => send(fixture, service, { method, path: "/x" })));
-    await round();
-    await sleep(keepAliveMs);
-    return assertAllSucceed(await round(), `${method}s`);
-  };
+async function meetIdleClose(fixture: Fixture, service: string, method: string, keepAliveMs: number, count: number) {
+  const usedAtMs = new WeakMap<object, number>();
+  const { server } = await addServer(fixture, service, "a", ({ socket }, response) => {
+    if (performance.now() - (usedAtMs.get(socket) ?? Infinity) >= keepAliveMs) return socket.destroy();
+    usedAtMs.set(socket, performance.now());
+    // The delay makes Envoy open a connection for each request.
+    return setTimeout(() => response.end(), 100);
+  });
+  server.keepAliveTimeout = 0;
+  await new Traffic(fixture.client, service).reaches("a");
+  const round = () => Promise.all(Array.from({ length: count }, () => send(fixture, service, { method, path: "/x" })));
+  await round();
+  await sleep(keepAliveMs);
+  return round();
+}
+
+const idlePosts: Case = async (fixture) =>
+  assertAllSucceed(await meetIdleClose(fixture, "idle", "POST", 5000, 20), "POSTs");
+
+/** Each service has two such connections. A third would use up the attempts of a request, in the SDK too. */
+const idleGets: Case = async (fixture) => {
+  const rounds = Array.from({ length: 10 }, (_, index) => meetIdleClose(fixture, `idle-${index}`, "GET", 1000, 2));
+  return assertAllSucceed((await Promise.all(rounds)).flat(), "GETs");
+};
 
 const mostCrashed: Case = async (fixture) => {
   const names = [..."abcdefghij"];
@@ -117,9 +124,69 @@ const noRepetition: Case = async (fixture) => {
   }
 };
 
+const idempotentMethods = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
+
+const oneFaultyInstance: Case = async (fixture) => {
+  const fail: RequestListener = ({ url, socket }, response) =>
+    url === "/reset" ? socket.destroy() : response.writeHead(Number(url!.slice(1))).end();
+  await addServer(fixture, "faulty", "a", fail);
+  await addServer(fixture, "faulty", "b", measure);
+  await new Traffic(fixture.client, "faulty").reaches("a", "b");
+  const replies: Reply[] = [];
+  for (const method of idempotentMethods) {
+    const body = method === "PUT" ? Buffer.alloc(5_000_000) : undefined;
+    for (const path of ["/reset", "/502", "/503", "/504"]) {
+      for (let count = 0; count < 10; count++) replies.push(await send(fixture, "faulty", { method, path }, body));
+    }
+  }
+  return assertAllSucceed(replies, "requests");
+};
+
+const poisonedRequest: Case = async (fixture) => {
+  const names = [..."abcdefghijklmnop"];
+  let crashCount = 0;
+  const crashServer = (index: number) => (): void => {
+    crashCount++;
+    servers[index]!.crash();
+  };
+  const servers = await Promise.all(names.map((name, index) => addServer(fixture, "poison", name, crashServer(index))));
+  await new Traffic(fixture.client, "poison").reaches(...names);
+  // The later requests also meet the instances that have crashed, which must not use up their attempts.
+  for (const method of ["GET", "PUT", "DELETE", "GET"]) {
+    crashCount = 0;
+    const { status } = await send(fixture, "poison", { method, path: "/x" });
+    assert.deepEqual([status, crashCount], [503, 3], method);
+  }
+};
+
+const overloaded: Case = async (fixture) => {
+  let received = 0;
+  const reject: RequestListener = ({ url }, response) => {
+    received++;
+    response.writeHead(Number(url!.slice(1))).end("busy");
+  };
+  for (const name of "abcd") await addServer(fixture, "busy", name, reject);
+  await new Traffic(fixture.client, "busy").reaches(..."abcd");
+  // Each of Envoy's threads has its own allowance, and one connection stays on one thread.
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  fixture.defer(() => agent.destroy());
+  const attemptsOf = async (method: string, status: number, count = 1): Promise<number> => {
+    received = 0;
+    for (let index = 0; index < count; index++) {
+      assert.deepEqual(await send(fixture, "busy", { agent, method, path: `/${status}` }), { status, body: "busy" });
+    }
+    return received;
+  };
+  assert.deepEqual([await attemptsOf("POST", 503), await attemptsOf("GET", 500)], [1, 1]);
+  assert.equal(await attemptsOf("GET", 503), 3);
+  assert.equal(await attemptsOf("GET", 503, 100), 118);
+  await attemptsOf("GET", 200, 15);
+  assert.equal(await attemptsOf("GET", 503, 10), 11);
+};
+
 const timeouts: Case = async (fixture) => {
   const hang: RequestListener = () => undefined;
-  const retried = { "envoy-attempt-timeout": "500ms", "envoy-timeout": "10s" };
+  const retried = { "envoy-attempt-timeout": "500ms" };
   await addServer(fixture, "frozen", "a", hang, retried);
   await addServer(fixture, "frozen", "b", measure, retried);
   await addServer(fixture, "slow", "a", hang, { "envoy-timeout": "500ms" });
@@ -193,11 +260,14 @@ const socketIo =
 
 /** @param require Loads `socket.io` and `socket.io-client`. */
 export const envoyCases = (require: NodeJS.Require): Readonly<Record<string, Case>> => ({
-  "POSTs meet the idle timeout of Node.js": idleClose("POST", 5000),
-  "GETs meet a shorter idle timeout": idleClose("GET", 1000),
+  "POSTs meet the idle timeout of Node.js": idlePosts,
+  "GETs meet a shorter idle timeout": idleGets,
   "8 of 10 instances have crashed": mostCrashed,
   "5 MB uploads while 1 of 2 instances has crashed": uploads,
   "a received POST or PATCH is never repeated": noRepetition,
+  "retries: 1 of 2 instances resets or responds with 502 to 504": oneFaultyInstance,
+  "retries: a request that crashes its instance reaches only three": poisonedRequest,
+  "retries: an overloaded service gets only 20": overloaded,
   "timeouts of a service": timeouts,
   "affinity by header, enabled under load": headerAffinity,
   "Socket.IO with affinity by cookie": socketIo(require, "cookie"),

@@ -62,6 +62,7 @@ test("`registry xds-bootstrap` prints a file for each client, and rejects flags 
   assert.deepEqual([grpc.xds_servers[0].server_uri, grpc.node.locality.zone], ["[::1]:1", "a,b"]);
   const envoy = (await bootstrap("--for", "envoy", "--domain", "Example.com.")).stdout.toString();
   assert.match(envoy, /"route_config_name": "example.com"/);
+  assert.match(envoy, /"upstream_http_filters"/);
   for (const [flags, words] of [
     [[], /invalid --for: expected grpc or envoy/],
     [["--for=grpc", "--xds-addr=0.0.0.0:8502"], /expected an address to connect to/],

@@ -207,7 +207,7 @@ test("Envoy gets a cluster and a route for each service, and no host twice", asy
   assert.equal((await xds.next("route"))[0].virtualHosts.length, 3);
 });
 
-test("Envoy repeats only safe methods after a reset, retries uploads, and closes idle connections first", async () => {
+test("Envoy repeats only idempotent methods, retries uploads, and closes idle connections first", async () => {
   await using world = await start();
   await world.add("web", "10.0.0.1:80");
   const xds = world.connect();
@@ -219,7 +219,7 @@ test("Envoy repeats only safe methods after a reset, retries uploads, and closes
       Number(requestBodyBufferLimit),
     ]),
     [
-      ["GET|HEAD|OPTIONS", "connect-failure,reset", 2 ** 24],
+      ["GET|HEAD|OPTIONS|PUT|DELETE", "connect-failure,reset,retriable-headers", 2 ** 24],
       [undefined, "connect-failure,reset-before-request", 2 ** 24],
     ],
   );
@@ -276,7 +276,6 @@ test("an Envoy setting that cannot take effect is rejected", async () => {
     { "envoy-timeout": "0s" },
     { "envoy-timeout": 30 },
     { "envoy-idle-timeout": "30" },
-    { "envoy-attempt-timeout": "1s" },
     { "envoy-attempt-timeout": "1s", "envoy-timeout": "1s" },
     { "envoy-attempt-timeout": "2s", "envoy-timeout": "5s", "envoy-idle-timeout": "1s" },
   ]) {
