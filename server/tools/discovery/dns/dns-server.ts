@@ -99,7 +99,8 @@ export class DnsServer {
     socket.on("error", () => socket.destroy());
     socket.on("close", () => this.#connections.delete(socket));
     const send = (answer: Buffer | undefined): void => {
-      if (answer === undefined || socket.destroyed || socket.write(prefixed(answer))) return;
+      if (answer === undefined) return void socket.destroy();
+      if (socket.destroyed || socket.write(prefixed(answer))) return;
       // Backpressure. Pausing the socket is not enough, because its buffer can hold a thousand queries with responses
       // of 64 kB each.
       reader.hold();

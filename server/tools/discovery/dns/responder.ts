@@ -24,7 +24,7 @@ export interface ResponderOptions {
   readonly ttlSeconds: number;
   /** Maximum size of a UDP response to a client that accepts as much. Default: 1,232. */
   readonly maxUdpPayloadBytes?: number | undefined;
-  /** While this returns true, the names in the zones get SERVFAIL, so that resolvers ask another server. */
+  /** While this returns true, queries for the names in the zones fail, so that resolvers ask another server. */
   readonly isSuperseded?: () => boolean;
   readonly logger?: Logger;
 }
@@ -88,7 +88,10 @@ export class Responder {
     this.#options = options;
   }
 
-  /** Returns the response, a promise if an upstream query is needed, or `undefined` if no response should be sent. */
+  /**
+   * Returns the response, or a promise if an upstream query is needed. `undefined` means that no response should be sent,
+   * and that a TCP connection should be closed.
+   */
   respond(packet: Buffer, isTcp: boolean): Buffer | Promise<Buffer | undefined> | undefined {
     // The key omits the query ID and includes the transport, because TCP responses can be longer.
     const key = `${isTcp ? "t" : "u"}${packet.toString("latin1", 2)}`;
@@ -110,7 +113,8 @@ export class Responder {
       const { upstream } = this.#options;
       return upstream === undefined ? this.#reject(query, "refused") : forward(query, isTcp, upstream);
     }
-    if (isSuperseded) return this.#reject(query, "failed");
+    // c-ares, and so Node.js, gives up after SERVFAIL. It moves on if it is sent to TCP and that connection closes.
+    if (isSuperseded) return isTcp ? undefined : this.#reject(query, "failed", true);
     const { aliases = [] } = answer;
     if (aliases.length > 0) return this.#resolve(query, read.question, answer, aliases);
     const targeted = answer.records.map((record, index) =>
@@ -190,9 +194,9 @@ export class Responder {
     };
   }
 
-  #reject(query: Query, why: "malformed" | "unsupported" | "refused" | "failed"): Buffer {
-    const isRecursive = this.#options.upstream !== undefined;
-    return writePacket(query, { code: responseCodes[why], records: [], isAuthoritative: false, isRecursive });
+  #reject(query: Query, why: "malformed" | "unsupported" | "refused" | "failed", isTruncated = false): Buffer {
+    const flags = { isAuthoritative: false, isRecursive: this.#options.upstream !== undefined, isTruncated };
+    return writePacket(query, { code: responseCodes[why], records: [], ...flags });
   }
 
   /** Resolves names in this server's own zones, which an upstream resolver does not know, through further aliases. */

@@ -1,5 +1,6 @@
 // Self-preservation needs evidence of an outage, and yields to everything that the registry learns afterwards.
 import assert from "node:assert/strict";
+import { Resolver } from "node:dns/promises";
 import { Registry } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
@@ -166,7 +167,9 @@ testEachStore("a stale server fails DNS queries and /routable only while another
   await pollUntil(serving);
   await cut.proxy.refuse();
   await pollUntil(failing);
-  assert.equal((await ask(own.port, "web.service.quorate", "A", { isTcp: true })).rcode, "SERVFAIL");
+  const resolver = new Resolver();
+  resolver.setServers([own, other].map(({ port }) => `127.0.0.1:${port}`));
+  assert.deepEqual(await resolver.resolve4("web.service.quorate"), ["10.0.0.1"], "Node.js asks its next server");
   assert.equal((await ask(own.port, "other.lan", "A")).rcode, "NXDOMAIN", "other names are still forwarded");
   await otherCut.proxy.refuse();
   await pollUntil(serving);
