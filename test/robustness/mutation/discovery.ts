@@ -1,4 +1,4 @@
-// Mutants of the xDS server.
+// Mutants of the xDS server and the Consul API.
 import type { Mutant } from "./mutant.ts";
 
 export const discoveryMutants: readonly Mutant[] = [
@@ -15,5 +15,19 @@ export const discoveryMutants: readonly Mutant[] = [
     file: "server/tools/discovery/xds/ads-stream.ts",
     line: "this.#checkVersion(request);",
     broken: "",
+  },
+  {
+    name: "discovery/consul-field-overflows",
+    description: "ModifyIndex exceeds a signed 32-bit integer on an old store, so Micronaut cannot start.",
+    file: "server/tools/discovery/http/consul/indexes.ts",
+    line: "const period = fieldLimit - indexFactor;",
+    broken: "const period = fieldLimit;",
+  },
+  {
+    name: "discovery/consul-index-misses-deletion",
+    description: "Only the checksum of an index detects deletions, so a blocking query misses some.",
+    file: "server/tools/discovery/http/consul/kv-range.ts",
+    line: "return ((await this.#countAt(revision)) ?? snapshot.count) === snapshot.count;",
+    broken: "return true;",
   },
 ];

@@ -39,9 +39,13 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["discovery/xds-stale-server-rolls-back", "server/tools/discovery/xds", "a stale server sheds its clients"],
   ["services/no-reserve-for-root", "server/services/user-shares", "each user gets a quarter of the connections"],
   ["services/user-without-limit", "server/services/user-shares", "each user gets a quarter of the connections"],
+  ["discovery/consul-field-overflows", "server/tools/discovery/consul-kv", "a ModifyIndex fits in 31 bits"],
   ["restore/backups-ignored", "server/pki/shared-cas", "backups of an earlier cluster prevent an empty one"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
+  ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(
+    (name) => [name, "server/tools/discovery/consul-kv", "deleting any number of keys"] as const,
+  ),
   ...(isLongRun ? pkiMutants : []).map(
     ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,
   ),

@@ -1,5 +1,7 @@
 // KV reads through the Consul API.
 import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fieldOfRevision, indexOfRevision, unwrap } from "../../../../server/tools/discovery/http/consul/indexes.ts";
 import { testEachStore } from "../../../support/each-store.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -125,6 +127,14 @@ testEachStore(
     assert.equal(await repeated, 1, "a client that keeps its index is slowed down");
   },
 );
+
+test("a ModifyIndex fits in 31 bits at any revision, and leads back to that revision", () => {
+  for (const revision of [1n, 21_475n, 2n ** 25n - 1n, 2n ** 25n, 2n ** 25n + 1n, 2n ** 44n]) {
+    const field = fieldOfRevision(revision);
+    assert(field > 0 && field < 2 ** 31, `${field} at revision ${revision}`);
+    assert.equal(unwrap(BigInt(field), indexOfRevision(revision + 1000n)), indexOfRevision(revision));
+  }
+});
 
 testEachStore("deleting any number of keys changes the index of a prefix", async (store) => {
   await using world = await startConsul(store);
