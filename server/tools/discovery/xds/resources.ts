@@ -122,9 +122,12 @@ export function cluster(name: string, hasOutlierDetection: boolean): JsonObject 
   };
 }
 
-/** Node.js servers close a connection after 5 idle seconds, and a request that meets the close fails. */
+/**
+ * Servers close a connection after as little as one idle second, and a request that meets the close fails. Retries are
+ * no remedy: the close looks like a crash, and each attempt may get another such connection.
+ */
 const upstreamOptions = typed("upstreams.http.v3.HttpProtocolOptions", {
-  common_http_protocol_options: { idle_timeout: "4s" },
+  common_http_protocol_options: { idle_timeout: "0.750s" },
   explicit_http_config: { http_protocol_options: {} },
 });
 

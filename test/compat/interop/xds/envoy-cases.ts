@@ -51,30 +51,24 @@ function assertAllSucceed(replies: readonly Reply[], what: string): string {
 }
 
 /** Like Node.js after 5 s, the server closes an idle connection, but always at the moment when a request arrives. */
-async function meetIdleClose(fixture: Fixture, service: string, method: string, keepAliveMs: number, count: number) {
-  const usedAtMs = new WeakMap<object, number>();
-  const { server } = await addServer(fixture, service, "a", ({ socket }, response) => {
-    if (performance.now() - (usedAtMs.get(socket) ?? Infinity) >= keepAliveMs) return socket.destroy();
-    usedAtMs.set(socket, performance.now());
-    // The delay makes Envoy open a connection for each request.
-    return setTimeout(() => response.end(), 100);
-  });
-  server.keepAliveTimeout = 0;
-  await new Traffic(fixture.client, service).reaches("a");
-  const round = () => Promise.all(Array.from({ length: count }, () => send(fixture, service, { method, path: "/x" })));
-  await round();
-  await sleep(keepAliveMs);
-  return round();
-}
-
-const idlePosts: Case = async (fixture) =>
-  assertAllSucceed(await meetIdleClose(fixture, "idle", "POST", 5000, 20), "POSTs");
-
-/** Each service has two such connections. A third would use up the attempts of a request, in the SDK too. */
-const idleGets: Case = async (fixture) => {
-  const rounds = Array.from({ length: 10 }, (_, index) => meetIdleClose(fixture, `idle-${index}`, "GET", 1000, 2));
-  return assertAllSucceed((await Promise.all(rounds)).flat(), "GETs");
-};
+const idleClose =
+  (method: string, keepAliveMs: number): Case =>
+  async (fixture) => {
+    const service = `idle-${method.toLowerCase()}-${keepAliveMs}`;
+    const usedAtMs = new WeakMap<object, number>();
+    const { server } = await addServer(fixture, service, "a", ({ socket }, response) => {
+      if (performance.now() - (usedAtMs.get(socket) ?? Infinity) >= keepAliveMs) return socket.destroy();
+      usedAtMs.set(socket, performance.now());
+      // The delay makes Envoy open a connection for each request.
+      return setTimeout(() => response.end(), 100);
+    });
+    server.keepAliveTimeout = 0;
+    await new Traffic(fixture.client, service).reaches("a");
+    const round = () => Promise.all(Array.from({ length: 20 }, () => send(fixture, service, { method, path: "/x" })));
+    await round();
+    await sleep(keepAliveMs);
+    return assertAllSucceed(await round(), `${method}s`);
+  };
 
 const mostCrashed: Case = async (fixture) => {
   const names = [..."abcdefghij"];
@@ -260,8 +254,9 @@ const socketIo =
 
 /** @param require Loads `socket.io` and `socket.io-client`. */
 export const envoyCases = (require: NodeJS.Require): Readonly<Record<string, Case>> => ({
-  "POSTs meet the idle timeout of Node.js": idlePosts,
-  "GETs meet a shorter idle timeout": idleGets,
+  "POSTs meet the idle timeout of Node.js": idleClose("POST", 5000),
+  "GETs meet a shorter idle timeout": idleClose("GET", 1000),
+  "POSTs meet a shorter idle timeout": idleClose("POST", 1000),
   "8 of 10 instances have crashed": mostCrashed,
   "5 MB uploads while 1 of 2 instances has crashed": uploads,
   "a received POST or PATCH is never repeated": noRepetition,

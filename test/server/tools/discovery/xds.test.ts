@@ -225,7 +225,7 @@ test("Envoy repeats only idempotent methods, retries uploads, and closes idle co
   );
   const [cluster] = await xds.fetch("cluster");
   const [options]: Json[] = Object.values(cluster.typedExtensionProtocolOptions);
-  assert.equal(options.commonHttpProtocolOptions.idleTimeout, "4s");
+  assert.equal(options.commonHttpProtocolOptions.idleTimeout, "0.750s");
 });
 
 test("Envoy gets the most common settings of a service's instances, and gRPC clients get none", async () => {
