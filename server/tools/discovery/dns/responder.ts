@@ -114,7 +114,7 @@ export class Responder {
       return upstream === undefined ? this.#reject(query, "refused") : forward(query, isTcp, upstream);
     }
     // c-ares, and so Node.js, gives up after SERVFAIL. It moves on if it is sent to TCP and that connection closes.
-    if (isSuperseded) return isTcp ? undefined : this.#reject(query, "failed", true);
+    if (isSuperseded || answer.kind === "failed") return isTcp ? undefined : this.#reject(query, "failed", true);
     const { aliases = [] } = answer;
     if (aliases.length > 0) return this.#resolve(query, read.question, answer, aliases);
     const targeted = answer.records.map((record, index) =>
@@ -124,7 +124,6 @@ export class Responder {
     if (targeted.some((record, index) => record !== answer.records[index]))
       return this.#writeOnce(query, answer, targeted);
     const parts = this.#partsOf(answer, answer.records);
-    if (answer.kind === "failed") return writePacket(query, parts);
     if (cache === undefined) return this.#writeTurn(this.#keep(key, answer, parts), query, parts);
     cache.parts = parts;
     // Each record is held twice: as an object and in encoded form.

@@ -1,5 +1,6 @@
 // Discovery keeps its list during an outage, but not after it has lost access: nothing would ever update that list.
 import assert from "node:assert/strict";
+import { Resolver } from "node:dns/promises";
 import { test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
 import { freePorts } from "../../../support/free-ports.ts";
@@ -40,7 +41,7 @@ test("embedded discovery fails its queries once auth is enabled, and names the r
   await waitFor("the remedy is logged", () => server.log.includes("QUORATECTL_USER"));
 });
 
-test("DNS serves current records again when access returns", async () => {
+test("DNS sends resolvers to their next server without access, and serves current records when it returns", async () => {
   await using server = await targets()
     .find(({ name }) => name === "quorate")!
     .start();
@@ -67,6 +68,14 @@ test("DNS serves current records again when access returns", async () => {
 
   await using root = await connect({ endpoints: server.endpoint, credentials });
   await register(root, "10.0.0.2");
+  await using other = await startDns(root);
+  for (const name of ["web.service.quorate", "web.example.org"]) {
+    await waitFor("the other server has a list", async () => (await ask(other.port, name, "A")).rcode === "NOERROR");
+    const resolver = new Resolver();
+    resolver.setServers([dns, other].map(({ port }) => `127.0.0.1:${port}`));
+    assert.deepEqual(await resolver.resolve4(name), ["10.0.0.2"]);
+  }
+
   await root.auth.disable();
   await waitFor("the registry is read again", async () => {
     await clock.advance(10_000);
