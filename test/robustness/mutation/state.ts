@@ -174,7 +174,7 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/lease-owner-locked-out",
     description: "A user can attach a key to another user's lease, which its owner then cannot renew.",
     file: "server/core/state/auth/authorize.ts",
-    line: "return !isAttached;",
+    line: "return !isLockedOut;",
     broken: "return false;",
   },
   {

@@ -84,8 +84,9 @@ function locksOutOwner({ auth, leases }: AuthState, granted: UserPermissions, id
   const owner = otherOwnerOf(leases, granted, id);
   const ownerGranted = owner === undefined ? undefined : auth.permissionsOf(owner);
   if (ownerGranted === undefined || ownerGranted.isRoot || ownerGranted.writable.include(key)) return false;
-  const isAttached = leases.hasKeyIn(id, [{ kind: "interval", from: key, to: `${key}\0` }]);
-  return !isAttached;
+  // An owner that has lost its permission on an attached key must not block the users that have taken the keys over.
+  const isLockedOut = leases.hasKeyIn(id, ownerGranted.writable.gaps);
+  return !isLockedOut;
 }
 
 function allowsTxn(state: AuthState, granted: UserPermissions, { compares, success, failure }: TxnOperation): boolean {

@@ -115,7 +115,8 @@ export class AuthChecker {
     const isForeign = (lease: bigint): boolean => ![systemUser, user].includes(this.#owners.get(lease)!);
     const mayAttach = (key: string, lease: bigint): boolean => {
       const owner = this.#owners.get(lease)!;
-      const suitsOwner = owner === "root" || this.#mayUse(owner, "write", key) || this.#keysOn(lease).includes(key);
+      const isLockedOut = this.#keysOn(lease).some((each) => !this.#mayUse(owner, "write", each));
+      const suitsOwner = owner === "root" || this.#mayUse(owner, "write", key) || isLockedOut;
       return mayAll("write", lease) && (!isForeign(lease) || suitsOwner);
     };
     switch (request.kind) {
