@@ -29,7 +29,7 @@ const maxEventsPerSource = 20;
 /** Further sources of a period share one limit. */
 const maxSources = 100;
 
-const overLimit = /^\w+: quorate: (rate limit|prefix quota|lease limit) exceeded/;
+const overLimit = /^\w+: quorate: ((rate limit|prefix quota|lease limit) exceeded|too many )/;
 
 /** Whether an error can mean that the request was proposed, and was or may still be applied. */
 export const isIndeterminate = (error: string): boolean =>

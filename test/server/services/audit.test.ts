@@ -348,14 +348,18 @@ test("a flood from many addresses is bounded, is counted, and hides no success",
 });
 
 test("a user that keeps exceeding a limit cannot flood the audit log", () => {
-  const lines: LogFields[] = [];
-  const log = new AuditLog({ write: (line) => lines.push(line), clock: new VirtualClock(), metrics: noMetrics });
-  const observer = auditCalls({}, (event) => log.record(event), true);
-  const call = { peer: "host:1", user: "app", request: {}, requestBytes: 0, responseBytes: 0 };
-  const status = { code: 8, details: 'quorate: rate limit exceeded: user "app" is limited to 1 requests per second' };
-  for (let i = 0; i < 100; i++) observer.afterHandler?.({ path: "/etcdserverpb.KV/Put" } as GrpcMethod, status, call);
-  log.flush();
-  assert.deepEqual([lines.length, lines.at(-1)?.["suppressed"]], [21, 80]);
+  for (const [path, details] of [
+    ["/etcdserverpb.KV/Put", 'quorate: rate limit exceeded: user "app" is limited to 1 requests per second'],
+    ["/v3lockpb.Lock/Lock", "quorate: too many Lock and Campaign calls of this user are waiting on this member"],
+  ] as const) {
+    const lines: LogFields[] = [];
+    const log = new AuditLog({ write: (line) => lines.push(line), clock: new VirtualClock(), metrics: noMetrics });
+    const observer = auditCalls({}, (event) => log.record(event), true);
+    const call = { peer: "host:1", user: "app", request: {}, requestBytes: 0, responseBytes: 0 };
+    for (let i = 0; i < 100; i++) observer.afterHandler?.({ path } as GrpcMethod, { code: 8, details }, call);
+    log.flush();
+    assert.deepEqual([lines.length, lines.at(-1)?.["suppressed"]], [21, 80], details);
+  }
 });
 
 test("a failed txn is audited with all its writes, and never suppressed, only if it may have been applied", () => {
