@@ -77,12 +77,16 @@ export class RevocationStore {
   /** Call it before a user is added. It keeps the certificates of an earlier user of that name revoked. */
   async beforeUserAdd(user: string): Promise<void> {
     const { settings } = this.#replica.machine;
-    if (minIssuedMsOf(settings, user) === 0) return;
+    // Earlier builds deleted a user without a rule. Their certificates have no issue time, so any rule covers them.
+    const hasUntimed = listCertificates(settings).some(
+      (record) => record.user === user && firstIssuedMsOf(record.serialNumber) === 0,
+    );
+    if (minIssuedMsOf(settings, user) === 0 && !hasUntimed) return;
     this.#checkFeatureVersion();
     // Existing rules are written too, so that a concurrent attempt to drop them fails.
     await this.#updateRules(
       user,
-      (rules) => rules ?? [{ issuedBeforeMs: horizonMsOf(settings), effectiveMs: immediately }],
+      (rules) => rules ?? [{ issuedBeforeMs: Math.max(1, horizonMsOf(settings)), effectiveMs: immediately }],
     );
   }
 

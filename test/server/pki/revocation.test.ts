@@ -185,6 +185,13 @@ test("a revocation covers renewals and unrecorded certificates, and outlasts the
   await founder.member!.replica.proposeInternal({ kind: "user-delete", name: "other" }, systemUser);
   assert.deepEqual(await accepted(founder, other, await issue(founder, "create", "other")), [false, true]);
 
+  // Their certificates have no issue time, and `user add` does not revive those either.
+  const legacy = await issueUntimed(founder, "legacy");
+  const record = { user: "legacy", serialNumber: serialOf(legacy), issuedMs: 0, expiresMs: 2 ** 47, isRenewable: true };
+  await recordCertificate(founder.member!.replica, record, systemUser);
+  await asRoot(founder, "user", "add", "legacy", "--no-password");
+  assert.deepEqual(await accepted(founder, legacy), [false]);
+
   const { recoveryKey } = JSON.parse(await asRoot(founder, "cert", "create-recovery-key"));
   const [snapshot, restored] = [join(cluster.dir, "snapshot.db"), await cluster.define("init")];
   await asRoot(founder, "snapshot", "save", snapshot);
