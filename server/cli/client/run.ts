@@ -69,6 +69,13 @@ async function runCommand(
   try {
     await command.run(context);
   } catch (error) {
+    // The SDK reports this as an outage, because it keeps trying until the file is replaced.
+    const revoked = isUnreachable(error) && /client certificate \w+ is revoked/.exec(messageOf(error));
+    if (revoked) {
+      const advice =
+        "Replace it. With managed certificates, run quorate app reissue or quorate cert issue on a member.";
+      throw new CommandError(`the ${revoked[0]}\n${advice}`, exitStatus.badConnection, { cause: error });
+    }
     if (local === undefined && isUnreachable(error) && !flags.isSet("endpoints") && needsSudo()) {
       const advice = "The credentials of the member on this machine are readable only by root; use sudo.";
       throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });

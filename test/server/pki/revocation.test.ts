@@ -153,6 +153,12 @@ test("a revocation covers renewals and unrecorded certificates, and outlasts the
   await cluster.advance(3600_000);
   assert.deepEqual(await accepted(founder, first, renewedInOverlap, second, untimed), [false, false, true, true]);
   await assert.rejects(renew(founder, second, first.cert), { message: /it is revoked/ });
+  const revokedFile = join(cluster.dir, "revoked.json");
+  writeFileSync(revokedFile, JSON.stringify({ version: 1, endpoints: [founder.clientUrl], tls: first }));
+  await waitFor("the CLI names the revocation", async () => {
+    const { stderr } = await runInProcess([`--context=${revokedFile}`, "--dial-timeout=500ms", "get", "a"]);
+    return stderr.includes(`Error: the client certificate ${serialOf(first)} is revoked\n`);
+  });
 
   const kept = join(cluster.dir, "kept.pem");
   writeFileSync(kept, first.cert);
