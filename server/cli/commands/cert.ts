@@ -15,6 +15,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
+import { confirm } from "../client/prompt.ts";
 import {
   asOwnerOf,
   createRecoveryKey,
@@ -156,13 +157,27 @@ const revokeCommand: Command = {
   },
 };
 
+/** @throws CommandError unless the user agrees to replace a key that covers the current CAs. */
+async function confirmNewRecoveryKey({ flags, io }: CommandContext, { path }: PkiDir): Promise<void> {
+  if (flags.boolean("yes")) return;
+  await using client = await connectAsRoot(path);
+  const { recoveryKeyId: id } = await client.raw.call(certificateList, {});
+  if (id === "") return;
+  const question = `Later snapshots will no longer open with the key qrk1.${id}. Replace it?`;
+  if (io.input.isTTY === true && (await confirm(question, io))) return;
+  throw new Error(`the key qrk1.${id} covers the current CAs; to replace it for later snapshots, add --yes`);
+}
+
 const recoveryKey: Command = {
   name: "cert create-recovery-key",
   summary: "Prints a new recovery key, to which later snapshots encrypt the CAs",
   details: "Run it if the key is lost, and after rotate-ca. Earlier snapshots still need the earlier key.",
+  flags: [flag.boolean("yes", "Replace a key that covers the current CAs without confirmation")],
   run: explained("create the recovery key", async (context) => {
     context.expectAtMost(0, "cert create-recovery-key takes no arguments");
-    const key = await createRecoveryKey(ownDir(context).path);
+    const dir = ownDir(context);
+    await confirmNewRecoveryKey(context, dir);
+    const key = await createRecoveryKey(dir.path);
     await print(context, { recoveryKey: key }, () => `${recoveryKeyText(key)}\n`);
   }),
 };

@@ -17,8 +17,8 @@ import {
 } from "./managed-cluster.ts";
 
 const hasCas = (node: Node): Promise<number> => metricOf(node.metricsUrl, 'quorate_snapshot_has_cas{pki="managed"}');
-const createKey = async (node: Node): Promise<string> =>
-  JSON.parse(await asRoot(node, "cert", "create-recovery-key")).recoveryKey;
+const createKey = async (node: Node, ...flags: string[]): Promise<string> =>
+  JSON.parse(await asRoot(node, "cert", "create-recovery-key", ...flags)).recoveryKey;
 const restore = (file: string, node: Node, ...flags: string[]) =>
   runInProcess(["snapshot", "restore", file, `--data-dir=${node.dataDir}`, "--max-session-ttl=0", ...flags]);
 
@@ -54,7 +54,8 @@ test("a wrong key restores nothing, and other CAs are not overwritten", async ()
   const [{ founder }, { founder: other }] = [await cluster.init(), await cluster.init()];
   const [without, file] = [join(cluster.dir, "without.db"), join(cluster.dir, "with.db")];
   await asRoot(founder, "snapshot", "save", without);
-  const [old, key] = [await createKey(founder), await createKey(founder)];
+  const [old, key] = [await createKey(founder), await createKey(founder, "--yes")];
+  await assert.rejects(createKey(founder), new RegExp(`${key.slice(0, 13)}.*add --yes`, "s"));
   await asRoot(founder, "snapshot", "save", file);
   const [target, otherCas] = [await cluster.define("init"), other.pki.readCaFiles()];
   for (const [source, flags, expected] of [
