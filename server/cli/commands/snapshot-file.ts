@@ -109,7 +109,7 @@ const restore: Command = {
       });
       progress.clear();
       context.warn(`Restored ${source.url} at revision ${result.revision} into ${member.dataDir}.`);
-      await printNextSteps(context, member, result, recovery?.pkiDir);
+      await printNextSteps(context, member, result, recovery !== undefined);
     } catch (cause) {
       progress.clear();
       if (cause instanceof RestoreError || cause instanceof BackupLocationError)
@@ -120,19 +120,22 @@ const restore: Command = {
   },
 };
 
-function recoveryOf({ flags }: CommandContext, dataDir: string): RestoreOptions["recovery"] {
+function recoveryOf(context: CommandContext, dataDir: string): RestoreOptions["recovery"] {
+  const { flags } = context;
   const [isInline, isFile] = [flags.isSet("recovery-key"), flags.isSet("recovery-key-file")];
   if (isInline && isFile) throw badArguments("--recovery-key and --recovery-key-file are mutually exclusive");
   if (!isInline && !isFile) return undefined;
   const key = isInline ? flags.string("recovery-key") : readInputFile(flags.string("recovery-key-file")).toString();
-  // The variable names the directory of a running member, for client commands.
-  const pkiDir = flags.isTyped("pki-dir") ? resolve(flags.string("pki-dir")) : pkiDirBeside(dataDir);
+  const pkiDir = memberPkiDirOf(context, dataDir);
   if (isInside(dataDir, pkiDir)) throw badArguments("--pki-dir must be outside the data directory");
   return { key, pkiDir };
 }
 
 const isInstalledDir = (dataDir: string): boolean => resolve(dataDir) === defaultDataDir;
 const pkiDirBeside = (dataDir: string): string => (isInstalledDir(dataDir) ? defaultPkiDir : `${resolve(dataDir)}.pki`);
+/** It ignores the variable, which names the directory of a running member, for client commands. */
+const memberPkiDirOf = ({ flags }: CommandContext, dataDir: string): string =>
+  flags.isTyped("pki-dir") ? resolve(flags.string("pki-dir")) : pkiDirBeside(dataDir);
 
 function modeOf({ flags }: CommandContext): Pick<RestoreOptions, "bumpRevision" | "takeover"> {
   const bump = Number(flags.integer("bump-revision"));
@@ -159,7 +162,7 @@ async function printNextSteps(
   context: CommandContext,
   member: RestoreOptions["member"],
   result: RestoreResult,
-  restoredPkiDir: string | undefined,
+  hasRestoredCas: boolean,
 ): Promise<void> {
   const { alarmCount, revokedLeaseCount, keptLeaseCount, record } = result;
   for (const line of describeUsers(result)) context.warn(line);
@@ -182,14 +185,15 @@ async function printNextSteps(
     const running = await findListening(record.oldPeerUrls, systemClock);
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
   }
-  if (restoredPkiDir === undefined && context.io.environment["QUORATE_SHARED_CA_DIR"])
+  if (!hasRestoredCas && context.io.environment["QUORATE_SHARED_CA_DIR"])
     return context.warn("Start the members as usual. They keep the shared CAs.");
-  if (result.hasCas && restoredPkiDir === undefined && !new PkiDir(pkiDirBeside(member.dataDir)).canSign) {
+  const pkiDir = memberPkiDirOf(context, member.dataDir);
+  if (result.hasCas && !new PkiDir(pkiDir).canSign) {
     context.warn(
       "The snapshot contains the CAs. To keep them, delete the data directory and restore with --recovery-key.",
     );
   }
-  for (const line of startInstructions(member, record?.oldPeerUrls ?? [], restoredPkiDir)) context.warn(line);
+  for (const line of startInstructions(member, record?.oldPeerUrls ?? [], pkiDir, hasRestoredCas)) context.warn(line);
 }
 
 /** A restore also undoes revocations, so the operator has to see who has access again. */
@@ -209,10 +213,10 @@ function describeUsers({ isAuthEnabled, users }: RestoreResult): string[] {
 function startInstructions(
   member: RestoreOptions["member"],
   oldPeerUrls: readonly string[],
-  restoredPkiDir: string | undefined,
+  pkiDir: string,
+  hasRestoredCas: boolean,
 ): string[] {
   const { name, dataDir, walDir, initialAdvertisePeerUrls: peerUrls } = member;
-  const pkiDir = restoredPkiDir ?? pkiDirBeside(dataDir);
   const isManaged = new PkiDir(pkiDir).canSign;
   const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
     Object.entries({
@@ -230,7 +234,7 @@ function startInstructions(
       ...(peerUrls.every(isHttps) && advertised),
     };
     return [
-      restoredPkiDir === undefined
+      !hasRestoredCas
         ? `The member keeps the CAs in ${pkiDir}.`
         : `Restored the CAs of the snapshot into ${pkiDir}, so the certificates that they issued are valid. ` +
           "If you have replaced the CAs since the snapshot, this trusts the old keys again: replace " +
