@@ -211,7 +211,7 @@ export const messagesZh = {
   "backup.foreign":
     "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并移走或删除旧集群的文件；quorate snapshot list 可列出它们。",
   "backup.noCas":
-    "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert create-recovery-key。",
+    "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert create-recovery-key；如果正在轮换 CA，请在重启各成员之后再运行。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---
@@ -247,6 +247,8 @@ export const messagesZh = {
 
   "rotation.unfinished":
     "CA 轮换尚未完成，因此成员无法加入，客户端证书也不会续期。下一步是 quorate cert rotate-ca {step}，它尚未在 {members} 上生效。",
+  "rotation.clientsFirst":
+    "CA 轮换尚未完成，因此成员无法加入，客户端证书也不会续期。下一步是为依赖旧 CA 的客户端换发文件，然后再运行 quorate cert rotate-ca {step}，它尚未在 {members} 上生效。",
   "rotation.restart": "CA 轮换尚未完成，因为使用旧证书的连接可能仍然存在。请逐个重启 {members}。",
   "rotation.trust": "客户端 {client} 的文件不信任新的 CA。请在 sign 步骤之前为它换发文件。",
   "rotation.certificate": "客户端 {client} 的证书由旧 CA 签发。请在 sign 步骤之后、finish 步骤之前为它换发证书。",

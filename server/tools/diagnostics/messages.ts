@@ -235,7 +235,7 @@ export const texts = {
   "backup.foreign":
     "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and move or delete the files of former clusters; quorate snapshot list shows them.",
   "backup.noCas":
-    "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert create-recovery-key on a member.",
+    "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert create-recovery-key on a member; if you are replacing the CAs, do so after the restarts.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---
@@ -276,6 +276,8 @@ export const texts = {
 
   "rotation.unfinished":
     "The replacement of the CAs is unfinished, so no member can join and no client certificate is renewed. The next step is quorate cert rotate-ca {step}, which has not taken effect on {members}.",
+  "rotation.clientsFirst":
+    "The replacement of the CAs is unfinished, so no member can join and no client certificate is renewed. The next step is to give new files to the clients that depend on the old CA. Only then run quorate cert rotate-ca {step}, which has not taken effect on {members}.",
   "rotation.restart":
     "The replacement of the CAs is unfinished, because connections with old certificates may still be open. Restart {members}, one at a time.",
   "rotation.trust": "The files of the client {client} do not trust the new CA. Give it new ones before the step sign.",

@@ -536,8 +536,8 @@ test("doctor follows a CA rotation, and names the members and clients on the old
   await waitFor("the connection has closed", async () => (await findings()).length === 3);
   assert.deepEqual(await findings(), [
     'note rotation.certificate "web"',
+    "warning rotation.clientsFirst  sign",
     'warning rotation.trust "cron"',
-    "warning rotation.unfinished  sign",
   ]);
   await rotate("sign", founder, second);
   const { publicKey } = founder.pki.authority("client").certificate;
@@ -545,10 +545,11 @@ test("doctor follows a CA rotation, and names the members and clients on the old
   assert.deepEqual(await findings(), [
     'problem rotation.lockedOut "cron"',
     'warning rotation.certificate "web"',
-    "warning rotation.unfinished  finish",
+    "warning rotation.clientsFirst  finish",
   ]);
   await issue("web");
   await issue("cron");
+  assert.deepEqual(await findings(), ["warning rotation.unfinished  finish"]);
   await rotate("finish", founder, second);
   await cluster.stop(second);
   await cluster.start(second);

@@ -5,6 +5,8 @@ import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** What a member must do next, by the number of steps that it has completed. */
 const nextSteps = ["trust", "sign", "finish", "restart"] as const;
+/** The findings about a client, least urgent first. */
+const urgency = ["rotation.certificate", "rotation.reconnect", "rotation.trust", "rotation.lockedOut"];
 
 export function checkCaRotation({ report }: CheckContext): readonly Finding[] {
   const members = report.members.flatMap((member) => {
@@ -19,29 +21,26 @@ export function checkCaRotation({ report }: CheckContext): readonly Finding[] {
   };
   const progress = members.map(progressOf);
   const least = Math.min(...progress);
-  const findings: Finding[] = [];
   const step = nextSteps[least];
-  if (step !== undefined) {
-    const behind = members.filter((member) => progressOf(member) === least).map(({ name }) => name);
-    const values = { members: behind.join(", "), step };
-    findings.push(finding("warning", step === "restart" ? "rotation.restart" : "rotation.unfinished", values));
-  }
   const clients = report.members.flatMap(({ metrics }) => metrics?.clientsOnOldCa ?? []);
-  for (const { user, address, missing } of distinctClients(clients, (one) => `${one.user} ${one.missing}`)) {
+  const all = distinctClients(clients, (one) => `${one.user} ${one.missing}`).map(({ user, address, missing }) => {
     const before = missing === "trust" ? "sign" : "finish";
     const values = { client: address === "" ? JSON.stringify(user) : `${JSON.stringify(user)} (${address})` };
-    if (missing === "reconnect") {
-      findings.push(finding("warning", "rotation.reconnect", values));
-    } else if (Math.max(...progress) > nextSteps.indexOf(before)) {
-      // After the rotation, the file may just be abandoned.
-      findings.push(finding(step === undefined ? "warning" : "problem", "rotation.lockedOut", values));
-    } else {
-      // A certificate from the new CA cannot be issued before the step `sign`.
-      const isDue = missing === "trust" || least > nextSteps.indexOf("sign");
-      findings.push(
-        finding(isDue ? "warning" : "note", missing === "trust" ? "rotation.trust" : "rotation.certificate", values),
-      );
-    }
-  }
-  return findings;
+    if (missing === "reconnect") return finding("warning", "rotation.reconnect", values);
+    // After the rotation, the file may just be abandoned.
+    if (Math.max(...progress) > nextSteps.indexOf(before))
+      return finding(step === undefined ? "warning" : "problem", "rotation.lockedOut", values);
+    if (missing === "trust") return finding("warning", "rotation.trust", values);
+    // A certificate from the new CA cannot be issued before the step `sign`.
+    return finding(least > nextSteps.indexOf("sign") ? "warning" : "note", "rotation.certificate", values);
+  });
+  // A client may have several files, and the members may see different ones. The most urgent finding stands for all.
+  all.sort((a, b) => urgency.indexOf(a.code) - urgency.indexOf(b.code));
+  const dependents = [...new Map(all.map((one) => [one.values["client"], one])).values()];
+  if (step === undefined) return dependents;
+  const behind = members.filter((member) => progressOf(member) === least).map(({ name }) => name);
+  const values = { members: behind.join(", "), step };
+  if (step === "restart") return [finding("warning", "rotation.restart", values), ...dependents];
+  const wouldLockOut = step !== "trust" && dependents.some(({ level }) => level !== "note");
+  return [finding("warning", wouldLockOut ? "rotation.clientsFirst" : "rotation.unfinished", values), ...dependents];
 }
