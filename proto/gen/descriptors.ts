@@ -518,6 +518,7 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"is_stored","jsonName":"isStored","number":7,"type":"bool"},
     {"name":"is_revoked","jsonName":"isRevoked","number":14,"type":"bool"},
     {"name":"revocation_due_ms","jsonName":"revocationDueMs","number":15,"type":"uint64"},
+    {"name":"is_ca_replaced","jsonName":"isCaReplaced","number":16,"type":"bool"},
   ],
   "quoratepb.CertificateListRequest": [
     {"name":"user","jsonName":"user","number":1,"type":"string"},

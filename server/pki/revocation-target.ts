@@ -36,7 +36,7 @@ export function parseOwnCertificate(dir: PkiDir, pem: string): X509Certificate {
   }
   const isOwn = dir.trusted("client").some(({ publicKey }) => certificate.verify(publicKey));
   if (!isOwn || credentialOf(certificate) === undefined)
-    throw new RevocationError("the certificate is not a client certificate of this cluster");
+    throw new RevocationError("the certificate is not a client certificate of this cluster, or its CA was replaced");
   return certificate;
 }
 

@@ -76,6 +76,8 @@ export interface CertificateInfo {
   isRevoked: boolean;
   /** The Unix time in milliseconds at which a pending revocation takes effect; 0 if there is none. */
   revocationDueMs: bigint;
+  /** Whether this member no longer trusts the CA that issued it. False if that CA was not recorded. */
+  isCaReplaced: boolean;
 }
 
 export interface CertificateListRequest {
@@ -598,6 +600,7 @@ function createBaseCertificateInfo(): CertificateInfo {
     isStored: false,
     isRevoked: false,
     revocationDueMs: 0n,
+    isCaReplaced: false,
   };
 }
 
@@ -638,6 +641,9 @@ export const CertificateInfo: MessageFns<CertificateInfo> = {
         throw new globalThis.Error("value provided for field message.revocationDueMs of type uint64 too large");
       }
       writer.uint32(120).uint64(message.revocationDueMs);
+    }
+    if (message.isCaReplaced !== false) {
+      writer.uint32(128).bool(message.isCaReplaced);
     }
     return writer;
   },
@@ -727,6 +733,14 @@ export const CertificateInfo: MessageFns<CertificateInfo> = {
             message.revocationDueMs = reader.uint64() as bigint;
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.isCaReplaced = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -755,6 +769,7 @@ export const CertificateInfo: MessageFns<CertificateInfo> = {
     message.revocationDueMs = (object.revocationDueMs !== undefined && object.revocationDueMs !== null)
       ? BigInt(object.revocationDueMs)
       : 0n;
+    message.isCaReplaced = object.isCaReplaced ?? false;
     return message;
   },
 };

@@ -189,7 +189,9 @@ const reissue: Command = {
     const file = await writeAppFile(context, client, { user, path, hasUser: true, confirmNewPassword });
     if (file.newPassword !== undefined) await client.auth.users.changePassword(user, file.newPassword);
     if (path === undefined) return;
-    await print(context, { user, context: path }, () => usageOf(user, path, file));
+    const revocation = `Earlier files stay valid. To revoke them, run \`quorate app revoke\` with --keep ${shellQuote(path)}.`;
+    const advice = file.newPassword === undefined ? lines(["", revocation]) : "";
+    await print(context, { user, context: path }, () => usageOf(user, path, file) + advice);
   },
 };
 

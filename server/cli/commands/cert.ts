@@ -123,10 +123,10 @@ const list: Command = {
       revocationDue: revocationDueMs === 0n ? null : timeOf(revocationDueMs),
     }));
     const rows = entries.map(
-      ({ user, serialNumber, issued, expires, isRenewable, renewal, isRevoked, revocationDue }) => [
+      ({ user, serialNumber, issued, expires, isRenewable, renewal, isRevoked, isCaReplaced, revocationDue }) => [
         ...[user, serialNumber, issued, expires, isRenewable ? "yes" : "no"],
         renewal === null ? "" : `${renewal.address}${renewal.isStored ? "" : " (not stored)"}`,
-        isRevoked ? "yes" : (revocationDue ?? "no"),
+        isRevoked ? "yes" : isCaReplaced ? "CA replaced" : (revocationDue ?? "no"),
       ],
     );
     await print(context, entries, () =>

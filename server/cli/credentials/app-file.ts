@@ -60,11 +60,15 @@ export async function hasManagedCertificates(client: Client): Promise<boolean> {
   return response?.hasManagedCertificates === true;
 }
 
-/** Whether the cluster manages certificates, and `user` has no renewable one that is neither expired nor revoked. */
+/** Whether the cluster manages certificates, and `user` has no renewable one that still works. */
 export async function lacksCertificate(client: Client, user: string): Promise<boolean> {
   const response = await client.raw.call(certificateList, { user }).catch(ignoreCodes("UNIMPLEMENTED"));
   const isValid = (record: CertificateInfo): boolean =>
-    record.user === user && record.isRenewable && !record.isRevoked && record.expiresMs > Date.now();
+    record.user === user &&
+    record.isRenewable &&
+    !record.isRevoked &&
+    !record.isCaReplaced &&
+    record.expiresMs > Date.now();
   return response?.hasManagedCertificates === true && !response.certificates.some(isValid);
 }
 
@@ -149,11 +153,13 @@ async function newCertificate(
 ): Promise<{ readonly ca: string; readonly cert: string; readonly key: string }> {
   const { user, hasUser } = request;
   const held = old?.tls?.cert === undefined ? undefined : new X509Certificate(old.tls.cert);
-  const isOwn =
-    held && certificateNames(held).commonName === user && dir.trusted("client").some((ca) => held.verify(ca.publicKey));
-  if (old !== undefined && !isOwn) throw foreignFile(request);
   const { certificates } = await client.raw.call(certificateList, { user });
   const records = certificates.filter((record) => record.user === user);
+  const isTrusted =
+    held && certificateNames(held).commonName === user && dir.trusted("client").some((ca) => held.verify(ca.publicKey));
+  // Only its record identifies a certificate from a replaced CA.
+  const isRecorded = records.some(({ serialNumber }) => serialNumber === held?.serialNumber);
+  if (old !== undefined && !isTrusted && !isRecorded) throw foreignFile(request);
   // A user that was deleted before the cluster could store revocations has left valid certificates.
   if (!hasUser && records.some(({ isRevoked }) => !isRevoked)) {
     await revokeAllOf(context, user);

@@ -8,6 +8,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import {
   type CertificateRecord,
+  caIdOf,
   listCertificates,
   recordCertificate,
   recordRevokedFromMs,
@@ -84,9 +85,12 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
       caller.check("root");
       const { settings } = replica.machine;
       const records = listCertificates(settings).filter((record) => user === "" || record.user === user);
+      const trustedIds = pki?.dir.trusted("client").map(caIdOf);
       return {
         header: header.fields(0),
-        certificates: records.map((record) => infoOf(record, recordRevokedFromMs(settings, record), clock.wallMs())),
+        certificates: records.map((record) =>
+          infoOf(record, recordRevokedFromMs(settings, record), clock.wallMs(), trustedIds),
+        ),
         minIssuedMs: BigInt(minIssuedMsOf(settings, user)),
         hasManagedCertificates: pki !== undefined,
         recoveryKeyId: (pki && recoveryKeyIdOf(settings.get(recoverySetting), pki.dir)) ?? "",
@@ -107,9 +111,15 @@ export function createCertificateService(options: CertificateServiceOptions): Bo
   });
 }
 
-function infoOf(record: CertificateRecord, revokedMs: number, nowMs: number): CertificateInfo {
+function infoOf(
+  record: CertificateRecord,
+  revokedMs: number,
+  nowMs: number,
+  trustedCaIds: readonly string[] | undefined,
+): CertificateInfo {
   const { user, serialNumber, issuedMs, expiresMs, isRenewable, renewal } = record;
   const isRevoked = revokedMs <= nowMs;
+  const issuerId = record.caIds?.[0];
   return {
     user,
     serialNumber,
@@ -120,5 +130,6 @@ function infoOf(record: CertificateRecord, revokedMs: number, nowMs: number): Ce
     isStored: renewal !== undefined && survivesRestart(renewal),
     isRevoked,
     revocationDueMs: isRevoked || !Number.isFinite(revokedMs) ? 0n : BigInt(revokedMs),
+    isCaReplaced: issuerId !== undefined && trustedCaIds?.includes(issuerId) === false,
   };
 }

@@ -554,6 +554,10 @@ test("doctor follows a CA rotation, and names the members and clients on the old
   await cluster.stop(second);
   await cluster.start(second);
   assert.deepEqual(await findings(), ["warning rotation.restart  restart"]);
+
+  const listed: { user: string; isCaReplaced: boolean }[] = JSON.parse(await asRoot(second, "cert", "list"));
+  const areReplaced = listed.filter(({ user }) => user === "cron").map(({ isCaReplaced }) => isCaReplaced);
+  assert.deepEqual(areReplaced.sort(), [false, true]);
 });
 
 test("root stores no renewal under a directory of another user", {

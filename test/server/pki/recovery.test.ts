@@ -14,6 +14,7 @@ import {
   mustRunCli,
   type Node,
   untilCertificateError,
+  untilPresented,
 } from "./managed-cluster.ts";
 
 const hasCas = (node: Node): Promise<number> => metricOf(node.metricsUrl, 'quorate_snapshot_has_cas{pki="managed"}');
@@ -93,6 +94,8 @@ test("doctor asks for a recovery key until there is one for the current CAs", as
   const file = join(cluster.dir, "before-rotation.db");
   await asRoot(founder, "snapshot", "save", file);
   const oldRoot = await issueFlags(founder, "root", join(cluster.dir, "old"));
+  const shopFile = `--output=${join(cluster.dir, "shop.json")}`;
+  await asRoot(founder, "app", "create", "shop", shopFile);
   const next = join(cluster.dir, "next");
   await mustRunCli("cert", "create-ca", next);
   for (const step of ["trust", "sign"]) await asRoot(founder, "cert", "rotate-ca", step, next);
@@ -100,10 +103,15 @@ test("doctor asks for a recovery key until there is one for the current CAs", as
 
   // A restore must not bring the replaced CAs back.
   await cluster.advance(0);
+  await untilPresented([founder], (leaf, side) => leaf.verify(founder.pki.authority(side).certificate.publicKey));
   await asRoot(founder, "cert", "rotate-ca", "finish", next);
   await cluster.advance(0);
   const { settings } = founder.member!.replica.machine;
   await waitFor("snapshots no longer contain the old CAs", () => settings.get(recoverySetting) === undefined);
+
+  await t.test("app reissue replaces a file from the old CA", async () => {
+    assert.match(await asRoot(founder, "app", "reissue", "shop", shopFile, "-w", "simple"), /Earlier files stay valid/);
+  });
 
   await t.test("an earlier snapshot is restored with the current CAs, at the member's own peer URL", async () => {
     const newRoot = await issueFlags(founder, "root", join(cluster.dir, "new"));

@@ -36,6 +36,7 @@ export interface CertificateView {
   readonly expiresInMs: number;
   readonly isRenewable: boolean;
   readonly isRevoked: boolean;
+  readonly isCaReplaced: boolean;
   /** The address of the client that obtained it as a renewal; empty if an operator issued it. */
   readonly renewedBy: string;
   readonly isStored: boolean;

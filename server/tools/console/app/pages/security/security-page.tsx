@@ -30,6 +30,7 @@ const text = texts({
     certificates: "Client certificates",
     noCertificates: "No client certificates are recorded",
     revoked: "Revoked",
+    caReplaced: "CA replaced",
     id: "ID",
     description: "Description",
     uses: "Uses",
@@ -64,6 +65,7 @@ const text = texts({
     certificates: "客户端证书",
     noCertificates: "没有客户端证书记录",
     revoked: "已吊销",
+    caReplaced: "CA 已替换",
     id: "ID",
     description: "说明",
     uses: "使用次数",
@@ -159,7 +161,11 @@ function renewalOf({ isRenewable, renewedBy, isStored }: CertificateView): strin
 function Certificates({ certificates }: { readonly certificates: readonly CertificateView[] }): JSX.Element {
   const columns: readonly Column<CertificateView>[] = [
     { title: text().user, cell: ({ user }) => <bdi>{user}</bdi> },
-    { title: text().expires, cell: ({ expiresInMs, isRevoked }) => (isRevoked ? text().revoked : expiry(expiresInMs)) },
+    {
+      title: text().expires,
+      cell: ({ expiresInMs, isRevoked, isCaReplaced }) =>
+        isRevoked ? text().revoked : isCaReplaced ? text().caReplaced : expiry(expiresInMs),
+    },
     { title: text().renewal, cell: renewalOf },
     { title: text().serialNumber, isMinor: true, cell: ({ serialNumber }) => <code>{serialNumber}</code> },
   ];
