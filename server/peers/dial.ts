@@ -1,5 +1,5 @@
 // Connects to a peer URL, with TLS if the scheme requires it, and performs the handshake.
-import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
@@ -70,7 +70,7 @@ function open(url: string, tlsOptions: PeerClientTls | undefined): Socket {
   const common = { ...address, noDelay: true, keepAlive: true } as const;
   if (!isTls) return connectTcp(common);
   if (tlsOptions === undefined) throw new PeerProtocolError(`${url} requires TLS, but peer TLS is not configured`);
-  const serverName = target.kind === "tcp" && !/^[\d.:]+$/.test(target.host) ? { servername: target.host } : {};
+  const serverName = target.kind === "tcp" && isIP(target.host) === 0 ? { servername: target.host } : {};
   const { verify, ...tls } = tlsOptions;
   const socket = connectTls({ ...common, ...serverName, ...tls });
   return socket.once("secureConnect", () => {

@@ -8,6 +8,8 @@ import { connect, createServer } from "node:net";
 import { networkInterfaces } from "node:os";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { exchangeLines } from "../../../server/peers/dial.ts";
 import type { SessionState } from "../../../server/tools/console/shared/session.ts";
 import { listenOptionsOf, parseListenUrl, peerOf, portOf } from "../../../server/transport/listen-url.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -99,6 +101,22 @@ test("every listener on 0.0.0.0 accepts IPv4 and IPv6", { skip: !hasIpv6 && "req
     resolver.setServers([`${host}:${ports[4]}`]);
     await waitFor(`DNS responds at ${host}`, () => resolver.resolveSoa("quorate").then(Boolean, () => false));
   }
+});
+
+test("a member sends no IPv6 address as a TLS server name", { skip: !hasIpv6 && "requires IPv6" }, async (t) => {
+  let clientHello = "";
+  const server = createServer((socket) =>
+    socket.once("data", (bytes) => {
+      clientHello = bytes.toString("latin1");
+      socket.destroy();
+    }),
+  );
+  t.after(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  // Node.js 26 throws instead of sending one.
+  const options = { clock: systemClock, timeoutMs: 60_000, tls: async () => ({}) };
+  await assert.rejects(exchangeLines(`https://[::ffff:7f00:1]:${portOf(server)}`, "\n", options));
+  assert(clientHello !== "" && !clientHello.includes("::ffff:7f00:1"));
 });
 
 test("an IPv4 client of a listener for both families has its IPv4 address", async (t) => {
