@@ -1,14 +1,11 @@
 // Chooses the address that a listening server advertises.
 
-import { createSocket } from "node:dgram";
 import { type AddressInfo, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
+import { defaultRouteProbe, isIpv6Only, isLinkLocal, sourceAddress } from "../../sdk/internal/own-address.ts";
 import { splitAddress } from "../registry/records/address.ts";
-
-/** A documentation address (RFC 5737), which only the default route matches. */
-export const defaultRouteProbe = "192.0.2.1";
 
 /**
  * Returns the user's choice of address: the option, or else the environment variable.
@@ -39,7 +36,7 @@ export const remoteHosts = (urls: readonly string[]): readonly string[] =>
 /**
  * Returns the `address` and `port` to register for a server.
  *
- * @param bound The result of `server.address()`.
+ * @param bound The result of `server.address()`. An empty address stands for a server of which only the port is known.
  * @param configured The user's choice: `host`, `host:port` or `unix:PATH`.
  * @param clusterHosts See {@link remoteHosts}. Callers most likely share the network that leads to the cluster.
  */
@@ -49,7 +46,9 @@ export async function detectAddress(
   clusterHosts: readonly string[],
 ): Promise<{ readonly address: string; readonly port?: number }> {
   if (typeof bound === "string") return { address: configured ?? `unix:${bound}` };
-  const { address, port } = bound;
+  const { port } = bound;
+  // An unknown server may accept only IPv4, unless that would be of no use.
+  const address = bound.address || (isIpv6Only() ? "::" : "0.0.0.0");
   if (configured !== undefined) {
     return isComplete(configured) ? { address: configured } : { address: configured, port };
   }
@@ -57,9 +56,9 @@ export async function detectAddress(
   // A server on `::` also accepts IPv4 connections.
   const types = address === "::" ? (["udp4", "udp6"] as const) : (["udp4"] as const);
   const isUsable = (host: string): boolean =>
-    !isLoopbackHost(host) && !/^(fe80:|169\.254\.)/i.test(host) && (address === "::" || !isIPv6(host));
+    !isLoopbackHost(host) && !isLinkLocal(host) && (address === "::" || !isIPv6(host));
   // A loopback address would be wrong even if the cluster is local, since that may be a proxy or one of many members.
-  for (const destination of [...clusterHosts, defaultRouteProbe]) {
+  for (const destination of [...clusterHosts, defaultRouteProbe()]) {
     for (const type of types) {
       const source = await sourceAddress(type, destination);
       if (source !== undefined && isUsable(source)) return { address: source, port };
@@ -67,17 +66,4 @@ export async function detectAddress(
   }
   const own = Object.values(networkInterfaces()).flatMap((entries = []) => entries.map((entry) => entry.address));
   return { address: own.find(isUsable) ?? "127.0.0.1", port };
-}
-
-/** Returns the local address of the route to `host`, if there is one. Connecting a UDP socket sends nothing. */
-export async function sourceAddress(type: "udp4" | "udp6", host: string): Promise<string | undefined> {
-  const socket = createSocket(type);
-  try {
-    return await new Promise((resolve) => {
-      socket.on("error", () => resolve(undefined));
-      socket.connect(9, host, (error?: Error) => resolve(error ? undefined : socket.address().address));
-    });
-  } finally {
-    socket.close();
-  }
 }

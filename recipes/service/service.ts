@@ -290,7 +290,7 @@ export class QuorateService<T = unknown>
     }
     this.#claimServer();
     this.#shutdown.workers.unshift(new ShutdownStep(server ?? this.#signalHandler.takeOverHost(), "the server"));
-    await this.#register({ address: "0.0.0.0", family: "IPv4", port });
+    await this.#register({ address: "", family: "", port });
   }
 
   /**
@@ -478,7 +478,9 @@ export class QuorateService<T = unknown>
         : logger.warn({ service, address }, message);
     logger?.info({ service, address }, `registered ${service} at ${address}`);
     if (configured === undefined && clusterHosts.length > 0 && isLoopbackHost(splitAddress(address).host)) {
-      warn(`${service} is registered at ${address}, which other machines cannot reach; listen on 0.0.0.0 or ::`);
+      warn(
+        `${service} is registered at ${address}, which other machines cannot reach; listen on ::, or on 0.0.0.0 for IPv4 only`,
+      );
     }
     registration.on("warning", (error) => warn(`failed to update the registration of ${service}: ${reasonOf(error)}`));
     registration.on("state", (state) => {

@@ -2,8 +2,8 @@
 // is a heartbeat: if this host fails, the result expires and its instances turn critical.
 import { isIPv6, SocketAddress } from "node:net";
 import { repeat, type Timer } from "../../../sdk/internal/clock.ts";
+import { listInterfaces } from "../../../sdk/internal/own-address.ts";
 import type { Catalog } from "../catalog/catalog.ts";
-import { listInterfaces } from "../records/address.ts";
 import { type Check, hostProbeTtlMs, ttlOf } from "../records/check-options.ts";
 import {
   changeState,

@@ -1,7 +1,7 @@
 // Validation and parsing of the addresses that instances advertise.
 import { isIPv6 } from "node:net";
-import { networkInterfaces } from "node:os";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
+import { listInterfaces } from "../../../sdk/internal/own-address.ts";
 
 /**
  * Returns the normalized address of an instance: `host`, `host:port` (IPv6 hosts in brackets) or `unix:PATH`.
@@ -49,15 +49,6 @@ function isEveryAddress(host: string): boolean {
   if (!isIPv6(host)) return ["0.0.0.0", "0", "*"].includes(host);
   // `URL` normalizes the different spellings of an IPv6 address.
   return ["[::]", "[::ffff:0:0]"].includes(new URL(`http://[${host.replace(/%.*/, "")}]`).hostname);
-}
-
-/** Returns this machine's network interfaces, or `undefined` in a sandbox that forbids listing them. */
-export function listInterfaces(): ReturnType<typeof networkInterfaces> | undefined {
-  try {
-    return networkInterfaces();
-  } catch {
-    return undefined;
-  }
 }
 
 /** Returns advice that lists this machine's addresses. */

@@ -1,11 +1,10 @@
 // Managed certificates: `quorate init`, a join token with a CA hash, --pki-dir, --shared-ca-dir, or CAs from an earlier
 // start. This mode only changes defaults, so the rest is resolved as for any member with mutual TLS.
-import { createSocket } from "node:dgram";
-import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { isIP, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
+import { defaultRouteProbe, isIpv6Only, sourceAddress } from "../../../sdk/internal/own-address.ts";
 import type { MemberConfig } from "../../config.ts";
 import { parseJoinToken } from "../../pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
@@ -182,22 +181,13 @@ async function defaultUrls(table: SettingsTable): Promise<{ [flag: string]: stri
   return urls;
 }
 
-/** An address reserved for documentation (RFC 5737), which only the default route covers. */
-const remoteAddress = "203.0.113.1";
-
 /** Returns the source address of connections to `peerHost`, or of the default route, or of the first interface. */
 async function detectAddress(peerHost: string | undefined): Promise<string> {
-  for (const target of peerHost === undefined ? [remoteAddress] : [peerHost, remoteAddress]) {
-    // Connecting a UDP socket selects a route and sends nothing.
-    const socket = createSocket(isIP(target) === 6 ? "udp6" : "udp4");
-    try {
-      socket.connect(9, target);
-      await once(socket, "connect");
-      return socket.address().address;
-    } catch {
-      // No route, or the name does not resolve.
-    } finally {
-      socket.close();
+  const types = isIpv6Only() ? (["udp6", "udp4"] as const) : (["udp4", "udp6"] as const);
+  for (const target of peerHost === undefined ? [defaultRouteProbe()] : [peerHost, defaultRouteProbe()]) {
+    for (const type of types) {
+      const source = await sourceAddress(type, target);
+      if (source !== undefined) return source;
     }
   }
   const addresses = Object.values(networkInterfaces()).flatMap((list) => list ?? []);

@@ -4,9 +4,14 @@
 import { once } from "node:events";
 import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
-import { listInterfaces } from "../../../recipes/registry/records/address.ts";
-import { defaultRouteProbe, sourceAddress } from "../../../recipes/service/detect-address.ts";
 import { dialsOwnMachine, familyOf, isLoopbackHost } from "../../../sdk/internal/loopback.ts";
+import {
+  defaultRouteProbe,
+  isContainerBridge,
+  isLinkLocal,
+  listInterfaces,
+  sourceAddress,
+} from "../../../sdk/internal/own-address.ts";
 import type { Clock } from "../../lib/clock.ts";
 
 export interface LocalHost {
@@ -35,9 +40,6 @@ export interface LocalHostOptions {
 /** A host that is the whole deployment. */
 export const singleHost: LocalHost = { address: async () => "127.0.0.1", isOnBridge: () => false };
 
-/** The default interface names of Docker, Podman, libvirt and LXC. */
-const bridgeName = /^(docker(\d+|_gwbridge)|br-[0-9a-f]{12}|(cni-)?podman\d+|virbr\d+|lx[cd]br\d+)$/;
-
 /** Every heartbeat needs the interfaces, and a host with many containers has hundreds. */
 const interfacesTtlMs = 1000;
 /** How long a cluster counts as private. It can be opened to the network while this server runs. */
@@ -50,14 +52,16 @@ export function createLocalHost(options: LocalHostOptions): LocalHost {
   const interfacesOf = (isBridge: boolean): readonly NetworkInterfaceInfo[] | undefined => {
     if (clock.nowMs() - listed.atMs >= interfacesTtlMs) listed = { atMs: clock.nowMs(), all: interfaces() };
     const { all } = listed;
-    return all && Object.entries(all).flatMap(([name, list = []]) => (bridgeName.test(name) === isBridge ? list : []));
+    return (
+      all && Object.entries(all).flatMap(([name, list = []]) => (isContainerBridge(name) === isBridge ? list : []))
+    );
   };
   let known = options.address;
   let privateAtMs: number | undefined;
   let pending: Promise<string | undefined> | undefined;
   const find = async (): Promise<string | undefined> => {
     const own = interfacesOf(false)?.flatMap(({ address, internal }) =>
-      internal || /^(fe80:|169\.254\.)/i.test(address) ? [] : [address],
+      internal || isLinkLocal(address) ? [] : [address],
     );
     if (own === undefined) return undefined;
     if (own.length === 0) return hostsOf(options.endpoints).every(dialsOwnMachine) ? "127.0.0.1" : undefined;
@@ -137,7 +141,7 @@ async function detect(
   // The cluster may be unavailable. The next request tries again.
   const members = await memberUrls().then(hostsOf, () => undefined);
   if (members === undefined) return undefined;
-  return sourceFor(members.every(dialsOwnMachine) ? [defaultRouteProbe] : members);
+  return sourceFor(members.every(dialsOwnMachine) ? [defaultRouteProbe()] : members);
 }
 
 const parseUrls = (urls: readonly string[]): readonly URL[] =>

@@ -1,0 +1,42 @@
+// Finds the address at which other machines reach this one.
+import { createSocket } from "node:dgram";
+import { networkInterfaces } from "node:os";
+
+/** Whether an interface has a default name of Docker, Podman, libvirt or LXC. Other hosts have the same addresses on theirs. */
+export const isContainerBridge = (name: string): boolean =>
+  /^(docker(\d+|_gwbridge)|br-[0-9a-f]{12}|(cni-)?podman\d+|virbr\d+|lx[cd]br\d+)$/.test(name);
+
+export const isLinkLocal = (address: string): boolean => /^(fe80:|169\.254\.)/i.test(address);
+
+/** Returns this machine's network interfaces, or `undefined` in a sandbox that forbids listing them. */
+export function listInterfaces(): ReturnType<typeof networkInterfaces> | undefined {
+  try {
+    return networkInterfaces();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Whether other machines can reach this one only over IPv6. Such a host often has IPv4 addresses for its own use. */
+export function isIpv6Only(): boolean {
+  const reachable = Object.entries(listInterfaces() ?? {})
+    .flatMap(([name, list = []]) => (isContainerBridge(name) ? [] : list))
+    .filter(({ internal, address }) => !internal && !isLinkLocal(address));
+  return reachable.length > 0 && reachable.every(({ family }) => family === "IPv6");
+}
+
+/** Returns a documentation address (RFC 3849, RFC 5737), which only the default route matches. */
+export const defaultRouteProbe = (): string => (isIpv6Only() ? "2001:db8::1" : "192.0.2.1");
+
+/** Returns the local address of the route to `host`, if there is one. Connecting a UDP socket sends nothing. */
+export async function sourceAddress(type: "udp4" | "udp6", host: string): Promise<string | undefined> {
+  const socket = createSocket(type);
+  try {
+    return await new Promise((resolve) => {
+      socket.on("error", () => resolve(undefined));
+      socket.connect(9, host, (error?: Error) => resolve(error ? undefined : socket.address().address));
+    });
+  } finally {
+    socket.close();
+  }
+}
