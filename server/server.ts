@@ -10,6 +10,7 @@ import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.t
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
 import { ReplicaError } from "./core/replica/errors.ts";
+import { hostOf } from "./core/replica/membership/peer-urls.ts";
 import type { Replica } from "./core/replica/replica.ts";
 import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import type { TableStore } from "./core/storage/backend.ts";
@@ -31,6 +32,7 @@ import { createRandom } from "./lib/random.ts";
 import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system/system-descriptors.ts";
+import { lookupFrom } from "./lib/system/system-dual-stack.ts";
 import { limitGarbage } from "./lib/system/system-garbage.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
@@ -347,7 +349,8 @@ async function identify(context: MemberContext, { dir }: MemberDirs): Promise<Me
   const { clock, disk } = env;
   const pki = await openManagedPki(context, dir);
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
-  const dialTls = peerTls && (() => peerClientTls(peerTls));
+  const lookup = lookupFrom(config.initialAdvertisePeerUrls.map(hostOf));
+  const dialTls = peerTls && (async () => ({ ...(await peerClientTls(peerTls)), lookup }));
   const timeouts = peerTimeouts(config.electionTimeoutMs);
   const logger = context.logger.child("peers/fetch-cluster");
   const fetch = (urls: readonly string[]) =>

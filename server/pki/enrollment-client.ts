@@ -7,6 +7,7 @@ import { type ConnectionOptions, connect } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
+import { lookupFrom } from "../lib/system/system-dual-stack.ts";
 import { readLine } from "../peers/line-reader.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
@@ -24,12 +25,14 @@ export interface EnrollmentOptions {
   readonly dir: PkiDir;
   /** Peer URLs of running members. */
   readonly urls: readonly string[];
+  /** The hosts of this member's peer URLs. */
+  readonly hosts: readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
 
-type CallOptions = { readonly clock: Clock; readonly signal?: AbortSignal };
+type CallOptions = { readonly clock: Clock; readonly signal?: AbortSignal; readonly hosts?: readonly string[] };
 
 /** A rejection that a retry cannot fix. */
 export class EnrollmentError extends Error {
@@ -48,8 +51,8 @@ const backoffMs = { initial: 250, max: 10_000 } as const;
  *
  * @throws EnrollmentError
  */
-export function enroll(token: JoinToken, hosts: readonly string[], options: EnrollmentOptions): Promise<void> {
-  const { dir } = options;
+export function enroll(token: JoinToken, options: EnrollmentOptions): Promise<void> {
+  const { dir, hosts } = options;
   return untilDone("obtain a certificate", options, async (url) => {
     const offered = await call(url, { kind: "ca" }, { rejectUnauthorized: false }, options);
     const pinned = parseCertificates(offered.ca ?? "").find((certificate) => caHashOf(certificate) === token.caHash);
@@ -104,7 +107,7 @@ export async function isCaHeldElsewhere({
   dir,
   urls,
   clock,
-}: Omit<EnrollmentOptions, "logger" | "signal">): Promise<boolean> {
+}: Pick<EnrollmentOptions, "dir" | "urls" | "clock">): Promise<boolean> {
   const tls = { ca: readFileSync(caFileOf(dir.path, "peer")) };
   const results = await Promise.allSettled(
     urls.map((url) => call(url, { kind: "ca" }, tls, { clock }, confirmTimeoutMs)),
@@ -141,7 +144,7 @@ async function call(
   url: string,
   request: EnrollmentRequest,
   tls: ConnectionOptions,
-  { clock, signal }: CallOptions,
+  { clock, signal, hosts = [] }: CallOptions,
   timeoutMs = responseTimeoutMs,
 ): Promise<EnrollmentResponse> {
   const { isTls, target } = parseListenUrl(url);
@@ -150,7 +153,8 @@ async function call(
   const servername = isIP(host) === 0 ? { servername: host } : {};
   // Set explicitly, because NODE_TLS_REJECT_UNAUTHORIZED changes the default.
   const verified = { rejectUnauthorized: true, ...tls };
-  const socket = connect({ host, port, ...servername, ALPNProtocols: [enrollmentProtocol], ...verified });
+  const lookup = lookupFrom(hosts);
+  const socket = connect({ host, port, lookup, ...servername, ALPNProtocols: [enrollmentProtocol], ...verified });
   socket.on("error", () => undefined);
   const timer = clock.setTimer(connectTimeoutMs, () => socket.destroy(new Error("connection timed out")));
   const notManaged = "it is not the peer port of a member with managed certificates";

@@ -372,7 +372,7 @@ export class ManagedPki {
   }
 
   async #enroll(token: JoinToken | undefined, hasData: boolean): Promise<void> {
-    const { advertisedPeerUrls, clock } = this.#options;
+    const { clock } = this.#options;
     if (token?.caHash === undefined) {
       throw new Error(
         `${caDirOf(this.#dir.path)} does not contain the CA keys. Copy them there from another member or a backup, or ` +
@@ -387,7 +387,7 @@ export class ManagedPki {
     // Enroll again if the certificate came from another token, because revoking a token invalidates it.
     const enrolledWith = parseEnrolledName(own && certificateNames(own).commonName)?.id ?? token.id;
     if (hasData && isUsable && enrolledWith === token.id && this.#trusts(token)) return;
-    await enroll(token, hostsOfUrls(advertisedPeerUrls), this.#enrollmentOptions([]));
+    await enroll(token, this.#enrollmentOptions([]));
   }
 
   #enrollmentOptions(moreUrls: readonly string[]): EnrollmentOptions {
@@ -395,7 +395,8 @@ export class ManagedPki {
     const all = new Set([...(this.#options.join?.urls ?? []), ...moreUrls]);
     const urls = [...all].filter((url) => !advertisedPeerUrls.includes(url));
     if (urls.length === 0) throw new Error("--join lists only this member; give it the peer URL of a running member");
-    return { dir: this.#dir, urls, clock, logger: this.#logger, signal: this.#closed.signal };
+    const hosts = hostsOfUrls(advertisedPeerUrls);
+    return { dir: this.#dir, urls, hosts, clock, logger: this.#logger, signal: this.#closed.signal };
   }
 
   async #startRenewal(): Promise<void> {

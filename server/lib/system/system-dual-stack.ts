@@ -1,6 +1,9 @@
 // A listener on 0.0.0.0 accepts IPv4 and IPv6, as it does in etcd and other Go programs. In Node.js that takes a socket
 // on `::`, which reports IPv4 connections with IPv4-mapped addresses.
 import { createSocket } from "node:dgram";
+import type { LookupAddress, LookupOptions } from "node:dns";
+import { lookup } from "node:dns/promises";
+import type { LookupFunction } from "node:net";
 
 /** Whether `host` stands for all addresses of both families. */
 export const isWildcardHost = (host: string): boolean => ["", "0.0.0.0", "::"].includes(host);
@@ -21,3 +24,24 @@ function hasIpv6(): Promise<boolean> {
 
 /** Turns `::ffff:10.0.0.1` into `10.0.0.1`, also before a port, so that a host has one address on every listener. */
 export const unmapped = (address: string): string => address.replace(/^::ffff:(?=\d+\.)/, "");
+
+/**
+ * Returns the `lookup` option for a connection to a peer, which compares the source address with the hosts that the caller
+ * advertises. For a name with both families, it selects IPv4, unless those hosts have only IPv6 addresses. IPv4 is the safer
+ * choice, because an interface often has several IPv6 addresses, and connects from a temporary one.
+ */
+export function lookupFrom(ownHosts: readonly string[]): LookupFunction {
+  const select = async (name: string, options: LookupOptions): Promise<LookupAddress[]> => {
+    const found = await lookup(name, { ...options, all: true });
+    if (new Set(found.map(({ family }) => family)).size < 2) return found;
+    const own = (await Promise.all(ownHosts.map((host) => lookup(host, { all: true }).catch(() => [])))).flat();
+    if (own.length === 0) return found;
+    const ownFamily = own.some(({ family }) => family === 4) ? 4 : 6;
+    return found.filter(({ family }) => family === ownFamily);
+  };
+  return (name, options, done) =>
+    void select(name, options).then(
+      (found) => (options.all ? done(null, found) : done(null, found[0]!.address, found[0]!.family)),
+      (error: Error) => done(error, []),
+    );
+}

@@ -1,11 +1,11 @@
 // Members at new addresses, each in its own network namespace and with default settings.
 import assert from "node:assert/strict";
-import { cpSync, mkdirSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
-import { hasNamespaces, VirtualNetwork } from "../../support/network-namespaces.ts";
+import { hasNamespaces, type Machine, VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -196,4 +196,47 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
       await untilMembers(hosts);
     });
   }
+});
+
+describe("IPv6", { skip: skip || (!existsSync("/proc/net/if_inet6") && "requires IPv6") }, () => {
+  /** Launches Node.js on a machine after `setup`, in a mount namespace of its own. */
+  const launchAfter = (machine: Machine, cwd: string, setup: string, ...args: string[]): TestProcess =>
+    machine.launch("unshare", ["--mount", "sh", "-ec", `${setup}; exec "$@"`, "-", process.execPath, ...args], {
+      cwd,
+      env: { ...cleanEnvironment(), ...longTimeouts, HOME: cwd, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" },
+    });
+
+  test("a member with an IPv4 address joins one whose name has both families", async (t) => {
+    const network = new VirtualNetwork();
+    t.after(() => network.close());
+    const dir = tempDir(t);
+    writeFileSync(join(dir, "hosts"), "fd00::1 m1\n10.77.0.1 m1\n");
+    const start = async (number: number, ...args: string[]): Promise<TestProcess> => {
+      const setup = `ip address add fd00::${number}/64 dev eth0 nodad; mount --bind hosts /etc/hosts`;
+      const machine = await network.createMachine(number);
+      return launchAfter(machine, dir, setup, quorateProgram, ...args, `--data-dir=${number}`);
+    };
+    const first = await start(1, "init", "--advertise-host=m1");
+    await first.waitForOutput("recovery key");
+    const second = await start(2, .../--join \S+ --token \S+/.exec(first.stdout)![0].split(" "));
+    await second.waitForOutput(ready);
+  });
+
+  test("a host without IPv4 advertises its IPv6 address, and not that of a container bridge", async (t) => {
+    const network = new VirtualNetwork();
+    t.after(() => network.close());
+    const setup = `ip address flush eth0; ip address add fd00::1/64 dev eth0 nodad; ip route add default via fd00::2
+      ip link add docker0 type veth peer name container; ip link set container up; ip link set docker0 up
+      ip address add 172.17.0.1/16 dev docker0`;
+    const urlOf = (path: string): URL => new URL(`../../../${path}.js`, import.meta.url);
+    const script = `
+      const { resolveConfig } = await import("${urlOf("server/cli/serve/resolve-config")}");
+      const { detectAddress } = await import("${urlOf("recipes/service/detect-address")}");
+      const { config } = await resolveConfig(["--pki-dir=pki"], {});
+      const detect = async (address) => (await detectAddress({ address, port: 80 }, undefined, [])).address;
+      console.log(config.member.initialAdvertisePeerUrls.join(), await detect("::"), await detect(""));`;
+    const child = launchAfter(await network.createMachine(1), tempDir(t), setup, "--input-type=module", "-e", script);
+    await child.closed;
+    assert.equal(child.output.trim(), "https://[fd00::1]:2380 fd00::1 fd00::1");
+  });
 });
