@@ -50,7 +50,7 @@ function bootstrapOf(flags: FlagValues): object {
     }
     return grpcBootstrap(options);
   }
-  // Unlike Node.js, Envoy does not accept IPv4 connections on `::`.
+  // Envoy cannot listen on `::` if its host has no IPv6.
   const listener = parseHostPort(flags.string("listen-addr").replace(/^:/, "0.0.0.0:"), "--listen-addr");
   if (isIP(listener.host) === 0) {
     throw badArguments(`invalid --listen-addr: expected an IP address, such as 0.0.0.0:10000, got ${listener.host}`);

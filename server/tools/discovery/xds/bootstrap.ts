@@ -65,7 +65,8 @@ export function grpcBootstrap(options: BootstrapOptions): JsonObject {
 }
 
 export const socketAddress = ({ host, port }: Address): JsonObject => ({
-  socket_address: { address: host, port_value: port },
+  // Otherwise Envoy accepts no IPv4 connections on `::`.
+  socket_address: { address: host, port_value: port, ...(host === "::" && { ipv4_compat: true }) },
 });
 
 /** Envoy has no limit by default, and warns about that. */

@@ -60,7 +60,10 @@ test("`registry xds-bootstrap` prints a file for each client, and rejects flags 
   const bootstrap = (...flags: string[]) => runInProcess(["registry", "xds-bootstrap", ...flags]);
   const grpc = JSON.parse((await bootstrap("--for=grpc", "--xds-addr=[::1]:1", "--zone=a,b")).stdout.toString());
   assert.deepEqual([grpc.xds_servers[0].server_uri, grpc.node.locality.zone], ["[::1]:1", "a,b"]);
-  const envoy = (await bootstrap("--for", "envoy", "--domain", "Example.com.")).stdout.toString();
+  const envoy = (
+    await bootstrap("--for", "envoy", "--domain", "Example.com.", "--listen-addr=[::]:80")
+  ).stdout.toString();
+  assert.match(envoy, /"ipv4_compat": true/);
   assert.match(envoy, /"route_config_name": "example.com"/);
   assert.match(envoy, /"upstream_http_filters"/);
   for (const [flags, words] of [
