@@ -181,7 +181,7 @@ async function createJoinCommand({ config, flags }: Plan): Promise<string | unde
         return ` --${name}=${text.replace(host, "<its-address>")}`;
       return text === "true" ? ` --${name}` : ` --${name}=${shellQuote(text)}`;
     });
-  return `sudo quorate install --join ${joinUrls.join()} --token ${token}${shared.join("")}`;
+  return `sudo quorate install --join ${shellQuote(joinUrls.join())} --token ${token}${shared.join("")}`;
 }
 
 function summary(

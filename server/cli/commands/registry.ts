@@ -15,6 +15,7 @@ import type { RegistrationOptions } from "../../tools/discovery/http/consul/agen
 import type { CallerOptions } from "../../tools/discovery/http/consul/callers.ts";
 import type { HttpOptions } from "../../tools/discovery/http/discovery-http.ts";
 import type { XdsOptions } from "../../tools/discovery/xds/xds-server.ts";
+import { hostPort } from "../../transport/listen-url.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -186,15 +187,16 @@ async function run(context: CommandContext): Promise<void> {
       clock: systemClock,
       logger,
     });
-    if (dns !== undefined) await context.out.write(`DNS server listening on ${dns.address.host}:${server.dnsPort}\n`);
+    if (dns !== undefined)
+      await context.out.write(`DNS server listening on ${hostPort(dns.address.host, server.dnsPort!)}\n`);
     if (http !== undefined) {
       const scheme = http.tls === undefined ? "http" : "https";
-      const url = `${scheme}://${http.address.host}:${server.httpPort}`;
+      const url = `${scheme}://${hostPort(http.address.host, server.httpPort!)}`;
       await context.out.write(`Consul and Prometheus HTTP API listening on ${url}\n`);
     }
     if (xds !== undefined) {
       const suffix = xds.tls === undefined ? "" : " with TLS";
-      await context.out.write(`xDS server listening on ${xds.address.host}:${server.xdsPort}${suffix}\n`);
+      await context.out.write(`xDS server listening on ${hostPort(xds.address.host, server.xdsPort!)}${suffix}\n`);
     }
     await context.out.flush();
     return {

@@ -1,5 +1,6 @@
 // `token create|list|revoke|generate`.
 
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../pki/join-token.ts";
 import { tokenList } from "../../tools/diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
@@ -29,7 +30,7 @@ const create: Command = {
     if (flags.durationMs("ttl") < 0) throw badArguments("--ttl must not be negative");
     const request = { ttlMs, description: flags.string("description"), token: flags.string("token") };
     const { token, info, joinUrls } = await callExtension(context, feature, tokenCreate, request);
-    const command = withNpxPrefix(`quorate --join ${joinUrls.join()} --token ${token}`, io.environment);
+    const command = withNpxPrefix(`quorate --join ${shellQuote(joinUrls.join())} --token ${token}`, io.environment);
     await print(context, { ...(info === undefined ? {} : describeToken(info)), token, joinUrls, command }, () =>
       lines([command]),
     );

@@ -47,7 +47,7 @@ function initializedText(config: MemberConfig, token: string, program: string, c
   return `
 Initialized the cluster, with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
 
-  ${program} --join ${config.initialAdvertisePeerUrls.join()} --token ${token}${backupFlags(config)}
+  ${program} --join ${shellQuote(config.initialAdvertisePeerUrls.join())} --token ${token}${backupFlags(config)}
 
 On this machine, client commands authenticate as root:
 
