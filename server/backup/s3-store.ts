@@ -73,7 +73,10 @@ export class S3Store implements ObjectStore {
     });
     this.#client.middlewareStack.add(
       (next) => (request) =>
-        next(request).catch((error: Error) => {
+        next(request).catch((error: S3ServiceException) => {
+          // The SDK has this text for a response without an S3 error, such as a proxy's.
+          if (error.message === "UnknownError")
+            error.message = `the server or a proxy responded with status ${error.$metadata?.httpStatusCode}`;
           const remedy = remedyFor(error, region, forcePathStyle);
           if (remedy !== undefined) error.message = `${error.message.replace(/\.$/, "")}. ${remedy}`;
           throw error;

@@ -314,6 +314,11 @@ test("a plaintext S3 endpoint is reached through HTTP_PROXY", async (t) => {
   withEnvironment(t)({ http_proxy: `127.0.0.1:${port}`, AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "secret" });
   await withLocation("s3://backups?endpoint=http://s3.test:9000", (location) => location.list(t.signal));
   assert.deepEqual(targets, ["http://s3.test:9000/backups/"]);
+  process.env["http_proxy"] = `127.0.0.1:${await startFront(t, () => [407, ""])}`;
+  await assert.rejects(
+    withLocation("s3://backups?endpoint=http://s3.test:9000", (location) => location.list(t.signal)),
+    /a proxy responded with status 407/,
+  );
 });
 
 test("NO_PROXY matches domains with their subdomains, addresses, networks and ports", () => {
