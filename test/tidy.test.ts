@@ -24,7 +24,7 @@ type Rule = { readonly prefix: string; readonly may: readonly string[] };
 // The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
 // "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
-  { prefix: "server/lib/system/", may: ["server/lib/", "node:"] },
+  { prefix: "server/lib/system/", may: ["server/lib/", "sdk/internal/own-address.ts", "node:"] },
   // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
@@ -58,6 +58,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/pki/",
     may: [
+      "sdk/internal/own-address.ts",
       "sdk/internal/atomic-file.ts",
       "sdk/internal/loopback.ts",
       "server/peers/line-reader.ts",
@@ -74,6 +75,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/peers/",
     may: [
+      "sdk/internal/own-address.ts",
       "server/config.ts",
       "server/core/replica/",
       "server/core/raft/",
@@ -185,6 +187,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/tools/proxy/",
     may: [
+      "sdk/internal/own-address.ts",
       "server/services/auth/rpc-path.ts",
       "server/services/grpc/request-stream.ts",
       "server/services/grpc/response-stream.ts",

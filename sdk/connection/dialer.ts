@@ -19,6 +19,7 @@ import {
 } from "@grpc/grpc-js";
 import { onAbort } from "../internal/abort.ts";
 import { maxTimerMs } from "../internal/clock.ts";
+import { withLookupHints } from "../internal/own-address.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
@@ -168,7 +169,7 @@ export function dial(
 
   const channel = new Channel(`${scheme}:${address.authority}`, new SocketCredentials(address.isTls, prepare), {
     ...channelOptionsOf(options),
-    [addressOption]: { ...(proxy ?? address).target, signal: connecting.signal },
+    [addressOption]: { ...withLookupHints((proxy ?? address).target), signal: connecting.signal },
   });
 
   return new Promise((resolve, reject) => {

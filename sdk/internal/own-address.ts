@@ -1,5 +1,6 @@
 // Finds the address at which other machines reach this one.
 import { createSocket } from "node:dgram";
+import { ALL } from "node:dns";
 import { networkInterfaces } from "node:os";
 
 /** Whether an interface has a default name of Docker, Podman, libvirt or LXC. Other hosts have the same addresses on theirs. */
@@ -24,6 +25,13 @@ export function isIpv6Only(): boolean {
     .filter(({ internal, address }) => !internal && !isLinkLocal(address));
   return reachable.length > 0 && reachable.every(({ family }) => family === "IPv6");
 }
+
+/**
+ * Completes the options of `net.connect`, so that `localhost` also resolves to 127.0.0.1 on an IPv6-only host. A listener
+ * on `localhost` binds only that address, as in etcd, but the default hint ADDRCONFIG omits it there.
+ */
+export const withLookupHints = <Target extends object>(target: Target): Target =>
+  "host" in target && target.host === "localhost" && isIpv6Only() ? { ...target, hints: ALL } : target;
 
 /** Returns a documentation address (RFC 3849, RFC 5737), which only the default route matches. */
 export const defaultRouteProbe = (): string => (isIpv6Only() ? "2001:db8::1" : "192.0.2.1");

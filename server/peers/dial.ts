@@ -1,6 +1,8 @@
 // Connects to a peer URL, with TLS if the scheme requires it, and performs the handshake.
+
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { withLookupHints } from "../../sdk/internal/own-address.ts";
 import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
@@ -67,7 +69,7 @@ export function isConnectionRefused(error: unknown): boolean {
 function open(url: string, tlsOptions: PeerClientTls | undefined): Socket {
   const { isTls, target } = parseListenUrl(url);
   const address = target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port };
-  const common = { ...address, noDelay: true, keepAlive: true } as const;
+  const common = { ...withLookupHints(address), noDelay: true, keepAlive: true } as const;
   if (!isTls) return connectTcp(common);
   if (tlsOptions === undefined) throw new PeerProtocolError(`${url} requires TLS, but peer TLS is not configured`);
   const serverName = target.kind === "tcp" && isIP(target.host) === 0 ? { servername: target.host } : {};

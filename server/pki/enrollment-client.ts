@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
+import { withLookupHints } from "../../sdk/internal/own-address.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
@@ -154,7 +155,13 @@ async function call(
   // Set explicitly, because NODE_TLS_REJECT_UNAUTHORIZED changes the default.
   const verified = { rejectUnauthorized: true, ...tls };
   const lookup = lookupFrom(hosts);
-  const socket = connect({ host, port, lookup, ...servername, ALPNProtocols: [enrollmentProtocol], ...verified });
+  const socket = connect({
+    ...withLookupHints({ host, port }),
+    lookup,
+    ...servername,
+    ALPNProtocols: [enrollmentProtocol],
+    ...verified,
+  });
   socket.on("error", () => undefined);
   const timer = clock.setTimer(connectTimeoutMs, () => socket.destroy(new Error("connection timed out")));
   const notManaged = "it is not the peer port of a member with managed certificates";

@@ -1,7 +1,9 @@
 // A minimal HTTP/1.1 GET client for a member's HTTP endpoints, over TCP or a Unix socket, with or without TLS.
+
 import { type IncomingHttpHeaders, type RequestOptions, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import type { SecureContextOptions } from "node:tls";
+import { withLookupHints } from "../../../sdk/internal/own-address.ts";
 
 export interface HttpTlsOptions extends Pick<SecureContextOptions, "passphrase"> {
   readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
@@ -70,7 +72,13 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
   const timeLimit = AbortSignal.timeout(timeoutMs);
   return new Promise((resolve, reject) => {
     const request = (isTls ? requestHttps : requestHttp)(
-      { ...target, path, agent: false, ...secure, ...(signal === undefined ? {} : { signal }) } as RequestOptions,
+      {
+        ...withLookupHints(target),
+        path,
+        agent: false,
+        ...secure,
+        ...(signal === undefined ? {} : { signal }),
+      } as RequestOptions,
       (response) => {
         const chunks: Buffer[] = [];
         let size = 0;

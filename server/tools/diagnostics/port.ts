@@ -2,6 +2,7 @@
 
 import { connect } from "node:net";
 import { QuorateError } from "../../../sdk/index.ts";
+import { withLookupHints } from "../../../sdk/internal/own-address.ts";
 
 /** The TCP address or Unix socket of a URL. */
 export type Target = { readonly host: string; readonly port: number } | { readonly path: string };
@@ -58,7 +59,7 @@ export async function tryPort(
   const target = targetOf(url);
   if (target === undefined) return { code: "ERR_INVALID_URL", reason: "invalid URL" };
   const limit = AbortSignal.timeout(timeoutMs);
-  const socket = connect(target);
+  const socket = connect(withLookupHints(target));
   try {
     return await new Promise<Failure | undefined>((resolve, reject) => {
       const failure = (code: string, message: string): Failure => ({ code, reason: reasons[code] ?? message });

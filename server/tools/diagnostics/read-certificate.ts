@@ -1,7 +1,9 @@
 // Fetches the certificate chain that a URL presents, whether or not this client trusts it.
+
 import { X509Certificate } from "node:crypto";
 import { checkServerIdentity, connect, type DetailedPeerCertificate } from "node:tls";
 import type { TlsOptions } from "../../../sdk/index.ts";
+import { withLookupHints } from "../../../sdk/internal/own-address.ts";
 import { targetOf } from "./port.ts";
 
 const maxChainLength = 10;
@@ -42,7 +44,7 @@ export async function readCertificate(
   );
   // Accept any certificate, so that verification errors can be reported as findings.
   const socket = connect({
-    ...target,
+    ...withLookupHints(target),
     ...given,
     allowPartialTrustChain: ca !== undefined,
     servername: /[a-z]/i.test(host) && !host.includes(":") ? host : "",

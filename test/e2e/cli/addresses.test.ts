@@ -222,21 +222,29 @@ describe("IPv6", { skip: skip || (!existsSync("/proc/net/if_inet6") && "requires
     await second.waitForOutput(ready);
   });
 
-  test("a host without IPv4 advertises its IPv6 address, and not that of a container bridge", async (t) => {
+  test("a host without IPv4 advertises its IPv6 address rather than a container bridge, and reaches localhost", async (t) => {
     const network = new VirtualNetwork();
     t.after(() => network.close());
     const setup = `ip address flush eth0; ip address add fd00::1/64 dev eth0 nodad; ip route add default via fd00::2
       ip link add docker0 type veth peer name container; ip link set container up; ip link set docker0 up
-      ip address add 172.17.0.1/16 dev docker0`;
+      ip address add 172.17.0.1/16 dev docker0; mount --bind hosts /etc/hosts`;
     const urlOf = (path: string): URL => new URL(`../../../${path}.js`, import.meta.url);
     const script = `
       const { resolveConfig } = await import("${urlOf("server/cli/serve/resolve-config")}");
       const { detectAddress } = await import("${urlOf("recipes/service/detect-address")}");
       const { config } = await resolveConfig(["--pki-dir=pki"], {});
       const detect = async (address) => (await detectAddress({ address, port: 80 }, undefined, [])).address;
-      console.log(config.member.initialAdvertisePeerUrls.join(), await detect("::"), await detect(""));`;
-    const child = launchAfter(await network.createMachine(1), tempDir(t), setup, "--input-type=module", "-e", script);
+      console.log(config.member.initialAdvertisePeerUrls.join(), await detect("::"), await detect(""));
+
+      // Without any IPv4 address besides loopback, Node.js resolves localhost only to ::1.
+      (await import("node:child_process")).execSync("ip link delete docker0");
+      const { connect } = await import("${urlOf("sdk/index")}");
+      (await import("node:net")).createServer(() => { console.log("reached"); process.exit(); }).listen(2379, "127.0.0.1");
+      await connect("http://localhost:2379");`;
+    const dir = tempDir(t);
+    writeFileSync(join(dir, "hosts"), "127.0.0.1 localhost\n::1 localhost\n");
+    const child = launchAfter(await network.createMachine(1), dir, setup, "--input-type=module", "-e", script);
     await child.closed;
-    assert.equal(child.output.trim(), "https://[fd00::1]:2380 fd00::1 fd00::1");
+    assert.equal(child.output, "https://[fd00::1]:2380 fd00::1 fd00::1\nreached\n");
   });
 });

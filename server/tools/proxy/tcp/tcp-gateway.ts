@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { withLookupHints } from "../../../../sdk/internal/own-address.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { raceTimeout } from "../../../lib/sleep.ts";
@@ -150,7 +151,7 @@ export class TcpGateway implements AsyncDisposable {
   #connect({ host, port }: Remote): Promise<Socket | undefined> {
     const { clock, connectTimeoutMs } = this.#options;
     return new Promise((resolve) => {
-      const socket = connect({ host, port, allowHalfOpen: true, noDelay: true });
+      const socket = connect({ ...withLookupHints({ host, port }), allowHalfOpen: true, noDelay: true });
       const fail = (): void => {
         timer.cancel();
         socket.destroy();
