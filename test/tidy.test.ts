@@ -189,6 +189,7 @@ const rules: readonly Rule[] = [
     may: [
       "sdk/internal/own-address.ts",
       "server/services/auth/rpc-path.ts",
+      "server/services/grpc/errors.ts",
       "server/services/grpc/request-stream.ts",
       "server/services/grpc/response-stream.ts",
       "server/services/http/http-access.ts",
