@@ -1,9 +1,15 @@
 // Drives the WatchHub's catch-up: while there are unsynced watchers, it runs one batch per event loop iteration.
+//
+// A batch takes milliseconds, and any client can keep replays running. A call needs several iterations and libuv accepts only
+// one connection in each, so other work gets as much time as the last batch took, unless there is none.
 
 import { CorruptRecordError } from "../core/state/errors.ts";
 import type { WatchHub } from "../core/watch/watch-hub.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+
+/** A shorter event loop iteration had nothing to do. */
+const idleTurnMs = 0.05;
 
 export class WatchDriver {
   readonly #clock: Clock;
@@ -12,6 +18,8 @@ export class WatchDriver {
   readonly #onCorruption: (error: CorruptRecordError) => void;
   #isScheduled = false;
   #isClosed = false;
+  /** Until then, the next batch waits for an idle iteration. */
+  #yieldUntilMs = 0;
 
   /** @param hub A getter, because the hub is constructed with a reference to {@link WatchDriver.schedule}. */
   constructor(hub: () => WatchHub, clock: Clock, logger: Logger, onCorruption: (error: CorruptRecordError) => void) {
@@ -24,12 +32,18 @@ export class WatchDriver {
   schedule(): void {
     if (this.#isScheduled || this.#isClosed) return;
     this.#isScheduled = true;
-    this.#clock.nextTurn(() => this.#run());
+    const scheduledMs = this.#clock.nowMs();
+    this.#clock.nextTurn(() => this.#run(scheduledMs));
   }
 
-  #run(): void {
+  #run(scheduledMs: number): void {
     this.#isScheduled = false;
     if (this.#isClosed) return;
+    const startMs = this.#clock.nowMs();
+    if (startMs < this.#yieldUntilMs && startMs - scheduledMs >= idleTurnMs) {
+      this.schedule();
+      return;
+    }
     let hasMore: boolean;
     try {
       hasMore = this.#hub().catchUp();
@@ -42,6 +56,8 @@ export class WatchDriver {
       if (error instanceof CorruptRecordError) this.#onCorruption(error);
       return;
     }
+    const endMs = this.#clock.nowMs();
+    this.#yieldUntilMs = endMs + (endMs - startMs);
     if (hasMore) this.schedule();
   }
 

@@ -3,6 +3,7 @@
 // When a fleet connects, each process grants or renews its lease and creates its watches, and etcd's client creates them
 // one at a time. Holding back a confirmation therefore holds back that client's next request, which keeps the input queue short.
 import type { Clock } from "../lib/clock.ts";
+import { type Tenant, TenantQueue } from "./tenant-queue.ts";
 
 /** The responses that pass in one event loop iteration. At least one does, so that none waits forever. */
 const perTurn = { backlogged: 1, idle: 8 } as const;
@@ -10,7 +11,7 @@ const perTurn = { backlogged: 1, idle: 8 } as const;
 export class BacklogGate {
   readonly #clock: Clock;
   readonly #isBacklogged: () => boolean;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new TenantQueue<() => void>();
 
   /** @param isBacklogged Returns whether input or output has exceeded its time slice. */
   constructor(clock: Clock, isBacklogged: () => boolean) {
@@ -18,16 +19,19 @@ export class BacklogGate {
     this.#isBacklogged = isBacklogged;
   }
 
-  /** Returns whether a response must wait. If so, calls `onTurn` once, in FIFO order, when it may be sent. */
-  shouldPostpone(onTurn: () => void): boolean {
-    if (this.#waiting.length === 0 && !this.#isBacklogged()) return false;
-    if (this.#waiting.push(onTurn) === 1) this.#clock.nextTurn(this.#admit);
+  /** Returns whether a response must wait. If so, calls `onTurn` once, when it may be sent. */
+  shouldPostpone(onTurn: () => void, tenant?: Tenant): boolean {
+    if (this.#waiting.isEmpty && !this.#isBacklogged()) return false;
+    if (this.#waiting.isEmpty) this.#clock.nextTurn(this.#admit);
+    this.#waiting.push(tenant, onTurn);
     return true;
   }
 
   readonly #admit = (): void => {
-    const admitted = this.#waiting.splice(0, this.#isBacklogged() ? perTurn.backlogged : perTurn.idle);
-    if (this.#waiting.length > 0) this.#clock.nextTurn(this.#admit);
+    const count = this.#isBacklogged() ? perTurn.backlogged : perTurn.idle;
+    const admitted: (() => void)[] = [];
+    while (admitted.length < count && !this.#waiting.isEmpty) admitted.push(this.#waiting.shift()!);
+    if (!this.#waiting.isEmpty) this.#clock.nextTurn(this.#admit);
     for (const onTurn of admitted) onTurn();
   };
 }

@@ -1,5 +1,6 @@
 // The interface through which a connection charges what it holds to its user. `services/quota/user-shares.ts` implements it.
 import type { Share, WaitableShare } from "../lib/share.ts";
+import type { Tenant } from "./tenant-queue.ts";
 
 /** The resources that are divided among users. `connections` and `waiters` are counts, and the others bytes. */
 export type SharedResource =
@@ -15,6 +16,8 @@ export type SharedResource =
   | "waiter_requests";
 
 export interface ConnectionAccount {
+  /** The connection's user, or one object for all connections without a user. Undefined if the connection has no limits. */
+  readonly tenant: Tenant;
   /** Returns the share of the connection's user. What is charged to it follows the connection when its user changes. */
   shareOf(resource: SharedResource): WaitableShare;
   /** Returns the share of the user who made a call, which differs from the connection's behind a proxy. */

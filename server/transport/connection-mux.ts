@@ -251,6 +251,7 @@ export class ConnectionMux {
   }
 
   #accept(socket: Socket, { plain, startTls }: Binding): void {
+    this.#options.grpc.onAccepted();
     if (!this.#admit(socket)) return;
     if (plain === undefined) startTls?.(socket);
     else this.#sniff(socket, infoOf(socket, false, undefined), plain, startTls);

@@ -147,6 +147,11 @@ export class GrpcServer {
     return this.add(pipelineDefinition, { calls: () => assert(false, "a pipeline has no handler") as never });
   }
 
+  /** Reports that a listener has accepted a connection, of any protocol. */
+  onAccepted(): void {
+    this.#inputQueue.onAccepted();
+  }
+
   /**
    * Serves an HTTP/2 connection. `received` holds the bytes already read during protocol detection, which may include
    * all or part of the client preface.
@@ -169,6 +174,7 @@ export class GrpcServer {
       slabs: this.#slabs,
       flushQueue: this.#flushQueue,
       inputQueue: this.#inputQueue,
+      account,
       sendQuota,
       socketPool: this.#pools.sockets,
       streamBudgets: {

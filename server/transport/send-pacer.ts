@@ -1,10 +1,11 @@
 // Paces fan-out. One watch event can wake thousands of connections, and each costs a socket write and an output buffer.
-// They therefore take turns, in FIFO order and only a few per event loop iteration. Requests, lease renewals and Raft
+// They therefore take turns, user by user and only a few per event loop iteration. Requests, lease renewals and Raft
 // messages are served in between. Events stay in the watch queues meanwhile, where they are shared, and where later events
 // join them: the busier the member is, the more events each write carries. An idle member adds no delay.
 //
 // The wait never depends on a client: output leaves the buffers whether or not the socket's peer reads.
 import type { Clock } from "../lib/clock.ts";
+import { type Tenant, TenantQueue } from "./tenant-queue.ts";
 
 /** Limits the unwritten output. The slab pool retains the same amount. */
 const maxOutputBytes = 4 * 1024 * 1024;
@@ -21,7 +22,7 @@ export class SendPacer {
   round = 0;
   readonly #clock: Clock;
   readonly #unwrittenBytes: () => number;
-  readonly #waiting: { readonly bytes: number; readonly onTurn: () => void }[] = [];
+  readonly #waiting = new TenantQueue<{ readonly bytes: number; readonly onTurn: () => void }>();
   /** Reset only after a wait, not in every iteration. An unnecessary wait is cheap. */
   #admittedBytes = 0;
   #scheduledMs = 0;
@@ -39,14 +40,15 @@ export class SendPacer {
 
   /** Returns whether the caller gets a turn now. If not, it must {@link wait}. */
   tryAdmit(bytes: number): boolean {
-    if (this.#waiting.length > 0 || this.#admittedBytes >= turns.min * turnBytes || !this.hasSpace) return false;
+    if (!this.#waiting.isEmpty || this.#admittedBytes >= turns.min * turnBytes || !this.hasSpace) return false;
     this.#admittedBytes += Math.max(bytes, turnBytes);
     return true;
   }
 
   /** Calls `onTurn` once, in a later iteration, when the message may be sent. */
-  wait(bytes: number, onTurn: () => void): void {
-    if (this.#waiting.push({ bytes, onTurn }) === 1) this.#schedule();
+  wait(bytes: number, onTurn: () => void, tenant?: Tenant): void {
+    if (this.#waiting.isEmpty) this.#schedule();
+    this.#waiting.push(tenant, { bytes, onTurn });
   }
 
   #schedule(): void {
@@ -57,16 +59,15 @@ export class SendPacer {
   readonly #admit = (): void => {
     const turnCount = Math.max(turns.min, (this.#clock.nowMs() - this.#scheduledMs) * turns.perMs);
     const freeBytes = Math.min(turnCount * turnBytes, maxOutputBytes - this.#unwrittenBytes());
-    let count = 0;
+    const admitted: (() => void)[] = [];
     this.round++;
     this.#admittedBytes = 0;
-    for (const { bytes } of this.#waiting) {
-      if (this.#admittedBytes >= freeBytes) break;
+    while (this.#admittedBytes < freeBytes && !this.#waiting.isEmpty) {
+      const { bytes, onTurn } = this.#waiting.shift()!;
       this.#admittedBytes += Math.max(bytes, turnBytes);
-      count++;
+      admitted.push(onTurn);
     }
-    const admitted = this.#waiting.splice(0, count);
-    if (this.#waiting.length > 0) this.#schedule();
-    for (const { onTurn } of admitted) onTurn();
+    if (!this.#waiting.isEmpty) this.#schedule();
+    for (const onTurn of admitted) onTurn();
   };
 }

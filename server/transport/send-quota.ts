@@ -82,6 +82,7 @@ export class SendQuota implements ClientSendQuota {
   readonly #serverLarge: MemoryBudget;
   readonly #smallShare: WaitableShare | undefined;
   readonly #largeShare: WaitableShare | undefined;
+  readonly #account: ConnectionAccount | undefined;
   readonly #pacer: SendPacer | undefined;
   readonly #gate: BacklogGate | undefined;
   /** What the connection may still send in the turn that the pacer gave it, and the pacer's round of that turn. */
@@ -105,6 +106,7 @@ export class SendQuota implements ClientSendQuota {
   ) {
     this.#smallShare = account?.shareOf("small_responses");
     this.#largeShare = account?.shareOf("large_responses");
+    this.#account = account;
     this.#gate = gate;
     this.#pacer = pacer;
     this.#small = new MemoryBudget(limits.maxSendBufferBytes, server.small, guaranteedConnectionBytes).within(
@@ -181,17 +183,18 @@ export class SendQuota implements ClientSendQuota {
       this.#allowanceBytes = turnBytes - bytes;
       return false;
     }
-    pacer.wait(bytes, () => {
+    const onTurn = (): void => {
       this.#allowanceRound = pacer.round;
       this.#allowanceBytes = turnBytes - bytes;
       (this.#admitted ??= new WeakSet()).add(callback);
       callback();
-    });
+    };
+    pacer.wait(bytes, onTurn, this.#account?.tenant);
     return true;
   }
 
   shouldPostpone(callback: () => void): boolean {
-    return this.#gate?.shouldPostpone(callback) === true;
+    return this.#gate?.shouldPostpone(callback, this.#account?.tenant) === true;
   }
 
   shouldDelay(bytes: number, callback: () => void): boolean {

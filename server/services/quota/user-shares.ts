@@ -301,6 +301,10 @@ class Account implements ConnectionAccount {
     this.owner = owner;
   }
 
+  get tenant(): UserUsage | undefined {
+    return this.owner.fraction === undefined ? undefined : this.owner;
+  }
+
   shareOf(resource: SharedResource): ConnectionShare {
     return (this.#shares[resource] ??= new ConnectionShare(this, resource));
   }

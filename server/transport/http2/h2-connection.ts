@@ -3,7 +3,9 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ByteSocket } from "../byte-socket.ts";
+import type { ConnectionAccount } from "../connection-account.ts";
 import type { TransportLimits } from "../limits.ts";
+import type { Tenant } from "../tenant-queue.ts";
 import type { Flushable, FlushQueue } from "./flush-queue.ts";
 import { H2Session, type H2SessionOptions } from "./h2-session.ts";
 import type { InputQueue, InputTarget } from "./input-queue.ts";
@@ -12,6 +14,7 @@ export interface H2ConnectionOptions extends H2SessionOptions {
   readonly socket: ByteSocket;
   readonly flushQueue: FlushQueue;
   readonly inputQueue: InputQueue;
+  readonly account: ConnectionAccount | undefined;
   /** Called once when the socket has closed. `reason` is for logging. */
   readonly onClosed: (reason: string) => void;
   readonly onBytes?: (received: number, sent: number) => void;
@@ -22,6 +25,9 @@ const lingerMs = { graceful: 10_000, failed: 1_000 } as const;
 
 /** Extra bytes charged against the read limit for each new request, to account for the cost of its handler. */
 const requestBytes = 384;
+
+/** Reading pauses while this much input waits in the input queue. */
+const maxDeferredBytes = 32 * 1024;
 
 const discard = (): boolean => true;
 
@@ -34,14 +40,18 @@ export class H2Connection implements Flushable, InputTarget {
   readonly #onBytes: ((received: number, sent: number) => void) | undefined;
   readonly #socketPool: MemoryBudget;
   readonly #inputQueue: InputQueue;
+  readonly #account: ConnectionAccount | undefined;
   /** Chunks that wait for their turn in the input queue. */
   #deferred: Buffer[] | undefined;
+  /** How much of the first one has been processed, and how much of all is left. */
+  #deferredOffset = 0;
+  #deferredBytes = 0;
   /** The socket's unwritten bytes, as charged to the pool. */
   #backlogBytes = 0;
   /** The first sweep that found unwritten bytes since the socket last completed a write. */
   #blockedSinceMs: number | undefined;
   #bytesThisTurn = 0;
-  /** The two reasons for pausing the socket. Reading resumes when both are false. */
+  /** Reading resumes when both are false and little input is deferred. */
   #waitsForTurn = false;
   #waitsForDrain = false;
   #endReason = "closed by the client";
@@ -54,6 +64,7 @@ export class H2Connection implements Flushable, InputTarget {
     this.#limits = options.limits;
     this.#socketPool = options.socketPool;
     this.#inputQueue = options.inputQueue;
+    this.#account = options.account;
     this.#onClosed = options.onClosed;
     this.#onBytes = options.onBytes;
     this.session = new H2Session(options, {
@@ -71,27 +82,45 @@ export class H2Connection implements Flushable, InputTarget {
     socket.on("close", () => this.#onSocketClose());
   }
 
+  get tenant(): Tenant {
+    return this.#account?.tenant;
+  }
+
   /** Counts requests that have no stream of their own against the limit for one event loop iteration. */
   countRequests(count: number): void {
     this.#bytesThisTurn += count * requestBytes;
   }
 
   #onData(chunk: Buffer): void {
-    if (this.#inputQueue.defer(this, chunk, this.#deferred !== undefined)) (this.#deferred ??= []).push(chunk);
-    else {
+    if (this.#inputQueue.defer(this, chunk, this.#deferred !== undefined)) {
+      (this.#deferred ??= []).push(chunk);
+      this.#deferredBytes += chunk.length;
+      if (this.#deferredBytes >= maxDeferredBytes) this.#socket.pause();
+    } else {
       this.receiveDeferred();
       this.receive(chunk);
     }
   }
 
-  receiveDeferred(): void {
-    const chunks = this.#deferred;
-    if (chunks === undefined) return;
-    this.#deferred = undefined;
-    for (const chunk of chunks) {
-      this.#inputQueue.release(chunk);
-      this.receive(chunk);
+  receiveDeferred(maxBytes = Number.POSITIVE_INFINITY): boolean {
+    const wasPaused = this.#deferredBytes >= maxDeferredBytes;
+    let leftBytes = maxBytes;
+    while (this.#deferred !== undefined && leftBytes > 0) {
+      const chunk = this.#deferred[0]!;
+      const part = chunk.subarray(this.#deferredOffset, this.#deferredOffset + leftBytes);
+      leftBytes -= part.length;
+      this.#deferredBytes -= part.length;
+      this.#deferredOffset += part.length;
+      if (this.#deferredOffset === chunk.length) {
+        this.#deferredOffset = 0;
+        this.#deferred.shift();
+        if (this.#deferred.length === 0) this.#deferred = undefined;
+        this.#inputQueue.release(chunk);
+      }
+      this.receive(part);
     }
+    if (wasPaused) this.#maybeResume();
+    return this.#deferred !== undefined;
   }
 
   /** What the client sent before it closed the connection comes first, such as the cancellation of a lease binding. */
@@ -201,7 +230,8 @@ export class H2Connection implements Flushable, InputTarget {
   }
 
   #maybeResume(): void {
-    if (!this.#waitsForTurn && !this.#waitsForDrain && !this.#isClosed) this.#socket.resume();
+    const isWaiting = this.#waitsForTurn || this.#waitsForDrain || this.#deferredBytes >= maxDeferredBytes;
+    if (!isWaiting && !this.#isClosed) this.#socket.resume();
   }
 
   /** The session has ended. The next flush sends its remaining output and half-closes the socket. */

@@ -1,31 +1,41 @@
 // Time-slices the input of clients. When thousands of sockets are readable, Node.js serves all of them, repeatedly, before it
 // runs a timer, and Raft messages wait behind them. A fleet that reconnects could thus cause an election, whose errors would
-// make it reconnect again. Small reads beyond the slice therefore wait for a later iteration, in FIFO order.
+// make it reconnect again. Small reads beyond the slice therefore wait for a later iteration. So do all reads of a user that has a
+// share, because a large one can hold hundreds of requests. Users take turns, and so do the connections of each.
 //
-// Short iterations also matter because libuv accepts only one connection per iteration.
+// Short iterations also matter because libuv accepts only one connection per iteration. While connections arrive,
+// deferred input therefore waits for up to another slice.
 import type { Clock } from "../../lib/clock.ts";
+import { type Tenant, TenantQueue } from "../tenant-queue.ts";
 
 export interface InputTarget {
-  /** Processes the chunks that were deferred, and passes each to {@link InputQueue.release}. */
-  receiveDeferred(): void;
+  readonly tenant: Tenant;
+  /**
+   * Processes up to `maxBytes` of the chunks that were deferred, and passes each to {@link InputQueue.release} when it is done.
+   * Returns whether more are left.
+   */
+  receiveDeferred(maxBytes: number): boolean;
 }
 
 /** Time budget for input in one event loop iteration. */
 const turnMs = 4;
 /** A slice is timed only after this many reads, so that a lone client rarely costs an extra iteration. */
 const untimedReads = 16;
-/** Larger chunks are never deferred. Each connection limits those by itself. */
-const maxChunkBytes = 4096;
+/** What a connection may process in one turn. Without a tenant, a larger chunk is never deferred. */
+const stepBytes = 4096;
 const chunkOverheadBytes = 192;
 const maxDeferredBytes = 4 * 1024 * 1024;
 
 export class InputQueue {
   readonly #clock: Clock;
-  #waiting: InputTarget[] = [];
+  readonly #waiting = new TenantQueue<InputTarget>();
   #deferredBytes = 0;
   #reads = 0;
   /** The end of the current slice. It is set while a turn is scheduled. */
   #endMs: number | undefined;
+  #hasAccepted = false;
+  /** The end of the slice for accepting connections, once it has begun. */
+  #acceptEndMs: number | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -33,7 +43,7 @@ export class InputQueue {
 
   /** Whether input waits for a later iteration. */
   get isBacklogged(): boolean {
-    return this.#waiting.length > 0;
+    return !this.#waiting.isEmpty;
   }
 
   /**
@@ -42,16 +52,23 @@ export class InputQueue {
    * @param isWaiting Whether the target already has deferred chunks.
    */
   defer(target: InputTarget, chunk: Uint8Array, isWaiting: boolean): boolean {
-    if (this.#waiting.length === 0) {
-      if (++this.#reads <= untimedReads) return false;
+    const { tenant } = target;
+    if (this.#waiting.isEmpty) {
+      this.#reads += tenant === undefined ? 1 : Math.ceil((chunk.length * untimedReads) / stepBytes);
+      if (this.#reads <= untimedReads) return false;
       const nowMs = this.#clock.nowMs();
       if (this.#endMs === undefined) this.#schedule(nowMs + turnMs);
       if (nowMs < this.#endMs!) return false;
     }
-    if (chunk.length > maxChunkBytes || this.#deferredBytes >= maxDeferredBytes) return false;
+    if ((tenant === undefined && chunk.length > stepBytes) || this.#deferredBytes >= maxDeferredBytes) return false;
     this.#deferredBytes += chunk.length + chunkOverheadBytes;
-    if (!isWaiting) this.#waiting.push(target);
+    if (!isWaiting) this.#waiting.push(tenant, target);
     return true;
+  }
+
+  /** Reports that a listener has accepted a connection, so more may be waiting. */
+  onAccepted(): void {
+    this.#hasAccepted = this.isBacklogged;
   }
 
   release(chunk: Uint8Array): void {
@@ -65,12 +82,21 @@ export class InputQueue {
 
   readonly #onTurn = (): void => {
     const waiting = this.#waiting;
-    const endMs = this.#clock.nowMs() + turnMs;
+    const nowMs = this.#clock.nowMs();
+    const endMs = nowMs + turnMs;
+    const isAccepting = this.#hasAccepted && nowMs < (this.#acceptEndMs ??= endMs);
+    this.#hasAccepted = false;
+    if (isAccepting) {
+      this.#clock.nextTurn(this.#onTurn);
+      return;
+    }
+    this.#acceptEndMs = undefined;
     this.#endMs = undefined;
     this.#reads = 0;
-    let count = 0;
-    while (count < waiting.length && (count === 0 || this.#clock.nowMs() < endMs)) waiting[count++]!.receiveDeferred();
-    this.#waiting = waiting.slice(count);
-    if (this.#waiting.length > 0) this.#schedule(endMs);
+    for (let target = waiting.shift(); target !== undefined; target = waiting.shift()) {
+      if (target.receiveDeferred(stepBytes)) waiting.push(target.tenant, target);
+      if (this.#clock.nowMs() >= endMs) break;
+    }
+    if (!waiting.isEmpty) this.#schedule(endMs);
   };
 }
