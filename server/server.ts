@@ -32,7 +32,7 @@ import { createRandom } from "./lib/random.ts";
 import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system/system-descriptors.ts";
-import { lookupFrom } from "./lib/system/system-dual-stack.ts";
+import { preferFamilyOf } from "./lib/system/system-dual-stack.ts";
 import { limitGarbage } from "./lib/system/system-garbage.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
@@ -349,8 +349,8 @@ async function identify(context: MemberContext, { dir }: MemberDirs): Promise<Me
   const { clock, disk } = env;
   const pki = await openManagedPki(context, dir);
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
-  const lookup = lookupFrom(config.initialAdvertisePeerUrls.map(hostOf));
-  const dialTls = peerTls && (async () => ({ ...(await peerClientTls(peerTls)), lookup }));
+  const preference = preferFamilyOf(config.initialAdvertisePeerUrls.map(hostOf));
+  const dialTls = peerTls && (async () => ({ ...(await peerClientTls(peerTls)), ...preference }));
   const timeouts = peerTimeouts(config.electionTimeoutMs);
   const logger = context.logger.child("peers/fetch-cluster");
   const fetch = (urls: readonly string[]) =>

@@ -9,6 +9,10 @@ export interface Line {
   readonly rest: Buffer;
 }
 
+/** If all addresses of a host name fail, the error has no message of its own. */
+export const describeSocketError = (error: Error): string =>
+  error instanceof AggregateError ? error.errors.map(describeSocketError).join("; ") : error.message;
+
 /**
  * @throws PeerProtocolError if no line of at most `maxBytes` bytes arrives within `timeoutMs`. The caller must close
  *   the socket.
@@ -33,7 +37,7 @@ export function readLine(socket: Socket, clock: Clock, maxBytes: number, timeout
         finish(() => resolve({ text: received.toString("utf8", 0, end), rest: received.subarray(end + 1) }));
       } else if (received.length > maxBytes) fail(`handshake exceeds ${maxBytes} bytes`);
     };
-    const onError = (error: Error): void => fail(`connection failed: ${error.message}`, error);
+    const onError = (error: Error): void => fail(`connection failed: ${describeSocketError(error)}`, error);
     const onClose = (): void => fail("connection closed during the handshake");
     const timer = clock.setTimer(timeoutMs, () => fail("handshake timed out"));
     socket.on("data", onData);

@@ -8,8 +8,8 @@ import { withLookupHints } from "../../sdk/internal/own-address.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
-import { lookupFrom } from "../lib/system/system-dual-stack.ts";
-import { readLine } from "../peers/line-reader.ts";
+import { preferFamilyOf } from "../lib/system/system-dual-stack.ts";
+import { describeSocketError, readLine } from "../peers/line-reader.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
 import {
@@ -130,7 +130,7 @@ async function untilDone(
       try {
         return await attempt(url);
       } catch (error) {
-        const reason = (error as Error).message;
+        const reason = describeSocketError(error as Error);
         if (error instanceof EnrollmentError) rejections.push(`${url}: ${reason}`);
         logger.log("warn", `failed to ${action}`, { url, reason });
       }
@@ -154,10 +154,9 @@ async function call(
   const servername = isIP(host) === 0 ? { servername: host } : {};
   // Set explicitly, because NODE_TLS_REJECT_UNAUTHORIZED changes the default.
   const verified = { rejectUnauthorized: true, ...tls };
-  const lookup = lookupFrom(hosts);
   const socket = connect({
     ...withLookupHints({ host, port }),
-    lookup,
+    ...preferFamilyOf(hosts),
     ...servername,
     ALPNProtocols: [enrollmentProtocol],
     ...verified,

@@ -1,14 +1,16 @@
 // The console and discovery sidecars start and stop with their member.
 
 import assert from "node:assert/strict";
-import { Resolver } from "node:dns/promises";
+import dns, { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { connect, createServer } from "node:net";
+import { syncBuiltinESMExports } from "node:module";
+import { connect, createServer, isIP, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { preferFamilyOf } from "../../../server/lib/system/system-dual-stack.ts";
 import { exchangeLines } from "../../../server/peers/dial.ts";
 import type { SessionState } from "../../../server/tools/console/shared/session.ts";
 import { listenOptionsOf, parseListenUrl, peerOf, portOf } from "../../../server/transport/listen-url.ts";
@@ -117,6 +119,30 @@ test("a member sends no IPv6 address as a TLS server name", { skip: !hasIpv6 && 
   const options = { clock: systemClock, timeoutMs: 60_000, tls: async () => ({}) };
   await assert.rejects(exchangeLines(`https://[::ffff:7f00:1]:${portOf(server)}`, "\n", options));
   assert(clientHello !== "" && !clientHello.includes("::ffff:7f00:1"));
+});
+
+test("a member reaches a peer that listens on only one family of its name", {
+  skip: !hasIpv6 && "requires IPv6",
+}, async (t) => {
+  const lookup = t.mock.method(dns, "lookup", async (name: string) =>
+    (isIP(name) ? [name] : ["::1", "127.0.0.1"]).map((address) => ({ address, family: isIP(address) })),
+  );
+  syncBuiltinESMExports();
+  t.after(() => {
+    lookup.mock.restore();
+    syncBuiltinESMExports();
+  });
+  const [port] = await freePorts(1);
+  const options = { clock: systemClock, timeoutMs: 60_000, tls: async () => preferFamilyOf(["10.0.0.1"]) };
+  const dial = () => exchangeLines(`https://m1.test:${port}`, "\n", options);
+  await assert.rejects(dial(), /ECONNREFUSED 127\.0\.0\.1:\d+; connect ECONNREFUSED ::1/);
+
+  const accepted = t.mock.fn((socket: Socket) => socket.destroy());
+  const server = createServer(accepted);
+  t.after(() => server.close());
+  await once(server.listen(port, "::1"), "listening");
+  await assert.rejects(dial());
+  assert.equal(accepted.mock.callCount(), 1);
 });
 
 test("an IPv4 client of a listener for both families has its IPv4 address", async (t) => {
