@@ -305,6 +305,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/bootstrap/",
     may: [
+      "sdk/internal/own-address.ts",
       "server/transport/listen-url.ts",
       "server/pki/",
       "server/config.ts",

@@ -7,6 +7,7 @@
 // `restore.json` carries the settings from the restore to the first start. A start that is interrupted begins again.
 import { connect } from "node:net";
 import { join } from "node:path";
+import { withLookupHints } from "../../sdk/internal/own-address.ts";
 import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -127,7 +128,8 @@ function isAddress(url: string): boolean {
 function isListening(url: string, clock: Clock): Promise<boolean> {
   const { target } = parseListenUrl(url);
   return new Promise((resolve) => {
-    const socket = connect(target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port });
+    const address = target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port };
+    const socket = connect(withLookupHints(address));
     const end = (result: boolean): void => {
       timer.cancel();
       socket.destroy();

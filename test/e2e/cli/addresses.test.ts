@@ -1,13 +1,13 @@
 // Members at new addresses, each in its own network namespace and with default settings.
 import assert from "node:assert/strict";
-import { cpSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { hasNamespaces, type Machine, VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import type { TestProcess } from "../../support/process.ts";
+import { run, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "./run-program.ts";
@@ -198,7 +198,13 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
   }
 });
 
-describe("IPv6", { skip: skip || (!existsSync("/proc/net/if_inet6") && "requires IPv6") }, () => {
+/** A host may disable IPv6 in new namespaces, and a container may allow those but no mounts. */
+async function hasIpv6AndMounts(): Promise<boolean> {
+  const script = "ip address add fd00::1/64 dev lo; mount --bind /etc/hosts /etc/hosts";
+  return (await run("unshare", ["--net", "--mount", "sh", "-ec", script])).status === 0;
+}
+
+describe("IPv6", { skip: skip || (!(await hasIpv6AndMounts()) && "requires IPv6 and mount namespaces") }, () => {
   /** Launches Node.js on a machine after `setup`, in a mount namespace of its own. */
   const launchAfter = (machine: Machine, cwd: string, setup: string, ...args: string[]): TestProcess =>
     machine.launch("unshare", ["--mount", "sh", "-ec", `${setup}; exec "$@"`, "-", process.execPath, ...args], {
@@ -239,12 +245,18 @@ describe("IPv6", { skip: skip || (!existsSync("/proc/net/if_inet6") && "requires
       // Without any IPv4 address besides loopback, Node.js resolves localhost only to ::1.
       (await import("node:child_process")).execSync("ip link delete docker0");
       const { connect } = await import("${urlOf("sdk/index")}");
-      (await import("node:net")).createServer(() => { console.log("reached"); process.exit(); }).listen(2379, "127.0.0.1");
+      const { findListening } = await import("${urlOf("server/bootstrap/restore-fence")}");
+      const { createServer } = await import("node:net");
+      createServer(() => { console.log("reached"); process.exit(); }).listen(2379, "127.0.0.1");
+      const oldMember = createServer((socket) => { console.log("probed"); socket.destroy(); });
+      await new Promise((resolve) => oldMember.listen(2380, "127.0.0.1", resolve));
+      const { systemClock } = await import("${urlOf("server/lib/system/system-clock")}");
+      await findListening(["http://localhost:2380"], systemClock);
       await connect("http://localhost:2379");`;
     const dir = tempDir(t);
     writeFileSync(join(dir, "hosts"), "127.0.0.1 localhost\n::1 localhost\n");
     const child = launchAfter(await network.createMachine(1), dir, setup, "--input-type=module", "-e", script);
     await child.closed;
-    assert.equal(child.output, "https://[fd00::1]:2380 fd00::1 fd00::1\nreached\n");
+    assert.equal(child.output, "https://[fd00::1]:2380 fd00::1 fd00::1\nprobed\nreached\n");
   });
 });
