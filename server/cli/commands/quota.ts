@@ -127,6 +127,18 @@ function userOf({ args, flags }: CommandContext): string {
   return args[0] ?? "";
 }
 
+/** A limit under a mistaken name would leave the intended user unlimited. */
+async function checkUserExists(context: CommandContext, user: string): Promise<void> {
+  const { auth } = await context.client();
+  if (user === "" || !(await auth.status()).isEnabled) return;
+  const { users: names } = await auth.users.list();
+  if (names.includes(user)) return;
+  // The user of an application is named with its namespace.
+  const similar = names.filter((name) => name.endsWith(`/${user}`));
+  const remedy = similar.length > 0 ? `use its full name: ${similar.join(" or ")}` : "see `quorate user list`";
+  throw new CommandError(`failed to set the rate limit: user ${JSON.stringify(user)} does not exist; ${remedy}`);
+}
+
 /** Validates the whole file, so that an invalid one changes nothing. */
 function parseExport(bytes: Uint8Array): { readonly quotas: QuotaLimits[]; readonly rateLimits: UserLimits[] } {
   const invalid = (cause: string): CommandError =>
@@ -259,6 +271,7 @@ export const commands: readonly Command[] = [
       const writeBytesPerSecond = sizeFlag(context, "write-bytes-per-second");
       if (requestsPerSecond === undefined && writeBytesPerSecond === undefined)
         throw badArguments("set --requests-per-second or --write-bytes-per-second");
+      await checkUserExists(context, user);
       const current = rateLimitsOf(await list(context)).find((limit) => limit.user === user);
       const limits = {
         user,

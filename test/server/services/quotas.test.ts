@@ -189,13 +189,22 @@ test("quotas and rate limits", async (t) => {
   await t.test("setting one limit keeps the other, unless that is set to 0", async () => {
     for (const [command, other, field] of [
       ["quota set kept/ --max-keys=5", "--max-bytes", "maxBytes"],
-      ["rate-limit set kept --requests-per-second=5", "--write-bytes-per-second", "writeBytesPerSecond"],
+      ["rate-limit set other --requests-per-second=5", "--write-bytes-per-second", "writeBytesPerSecond"],
     ] as const) {
       await must("root", `${command} ${other}=7`);
       assert.match(await must("root", command), new RegExp(`"${field}": ?7\\b`));
       assert.match(await must("root", `${command} ${other}=0`), new RegExp(`"${field}": ?0\\b`));
     }
-    for (const args of ["quota delete kept/", "rate-limit delete kept"]) await must("root", args);
+    for (const args of ["quota delete kept/", "rate-limit delete other"]) await must("root", args);
+  });
+
+  await t.test("a rate limit for a user that does not exist is rejected", async () => {
+    await root.auth.users.add("staging/shop", undefined);
+    const { status, stderr } = await run("root", "rate-limit set shop --requests-per-second=5");
+    assert.notEqual(status, 0);
+    assert.match(stderr, /"shop" does not exist; use its full name: staging\/shop/);
+    assert.deepEqual((await json("root", "rate-limit list")).rateLimits, []);
+    await root.auth.users.delete("staging/shop");
   });
 
   await t.test("only root changes or exports limits, and an export can be imported", async () => {
