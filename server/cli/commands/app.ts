@@ -46,7 +46,9 @@ function identityOf(context: CommandContext, verb: string) {
 async function requireRole(client: Client, user: string, action: string): Promise<readonly RolePermission[]> {
   const role = await client.auth.roles.get(rolePrefix + user).catch(ignoreCodes("NOT_FOUND"));
   if (role !== undefined) return role.permissions;
-  throw new CommandError(`failed to ${action} ${user}: it is not an application; see quorate app list`);
+  throw new CommandError(
+    `failed to ${action} ${user}: it is not an application; see quorate app list, and pass its namespace with --namespace`,
+  );
 }
 
 /** Asks on a terminal, and otherwise requires --yes. @throws CommandError if the changes are not confirmed. */

@@ -190,7 +190,8 @@ async function printNextSteps(
   const pkiDir = memberPkiDirOf(context, member.dataDir);
   if (result.hasCas && !new PkiDir(pkiDir).canSign) {
     context.warn(
-      "The snapshot contains the CAs. To keep them, delete the data directory and restore with --recovery-key.",
+      "The snapshot contains the CAs. Unless you have replaced them since, delete the data directory and restore with " +
+        "--recovery-key-file to keep them.",
     );
   }
   for (const line of startInstructions(member, record?.oldPeerUrls ?? [], pkiDir, hasRestoredCas)) context.warn(line);
@@ -221,7 +222,7 @@ function startInstructions(
   const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
     Object.entries({
       // `init` names a member after its address, and `install` has its own default directory.
-      ...(!(isManaged && name === "default") && { name }),
+      ...(!(words.includes("init") && name === "default") && { name }),
       ...(!words.includes("install") && { "data-dir": dataDir }),
       ...(walDir && { "wal-dir": walDir }),
       ...urlFlags,

@@ -76,11 +76,11 @@ test("a wrong key restores nothing, and other CAs are not overwritten", async ()
     );
   }
   assert.deepEqual(other.pki.readCaFiles(), otherCas);
-  assert.match((await restore(file, target)).stderr, /restore with --recovery-key/);
+  assert.match((await restore(file, target)).stderr, /restore with --recovery-key-file/);
   rmSync(target.dataDir, { recursive: true });
   const { stderr } = await restore(file, target, `--pki-dir=${founder.pki.path}`);
   assert.match(stderr, /The member keeps the CAs.* init .*--pki-dir/s);
-  assert.doesNotMatch(stderr, /restore with --recovery-key/);
+  assert.doesNotMatch(stderr, /restore with --recovery-key-file/);
 });
 
 test("doctor asks for a recovery key until there is one for the current CAs", async (t) => {
