@@ -3,69 +3,56 @@
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Share } from "../../lib/share.ts";
 
-/** Approximate memory of the table of other shares, and of each of its entries. */
-const tableBytes = { empty: 256, entry: 48 } as const;
+/** Approximate memory of a {@link Holder}. The first one is part of the events' own overhead. */
+const otherHolderBytes = 56;
 
-interface OtherShares {
-  /** The number of references that each share holds. */
-  readonly counts: Map<Share, number>;
-  /** A live iterator over `counts`. A new one would have to skip all deleted entries. */
-  readonly successors: Iterator<[Share, number]>;
+/** Consecutive references of one share. The holders form a linked list, because a Map made fan-out 10% slower. */
+export interface Holder {
+  readonly share: Share;
+  count: number;
+  previous: Holder | undefined;
+  next: Holder | undefined;
 }
 
 export class EventsCharge {
   readonly #bytes: number;
   readonly #pool: MemoryBudget;
-  #share: Share;
-  #count = 0;
-  #others: OtherShares | undefined = undefined;
+  #last: Holder | undefined = undefined;
 
-  /** Charges `bytes` to `share`, which must call {@link hold} next. `pool` is charged for the bookkeeping. */
-  constructor(share: Share, bytes: number, pool: MemoryBudget) {
-    this.#share = share;
+  /** The first holder is charged `bytes`, and `pool` is charged for the list. */
+  constructor(bytes: number, pool: MemoryBudget) {
     this.#bytes = bytes;
     this.#pool = pool;
-    share.take(bytes);
   }
 
-  hold(share: Share): void {
-    if (share === this.#share) {
-      this.#count += 1;
-      return;
+  /** Adds a reference, which must be passed to {@link release} once. */
+  hold(share: Share): Holder {
+    const previous = this.#last;
+    if (previous?.share === share) {
+      previous.count += 1;
+      return previous;
     }
-    if (this.#others === undefined) {
-      const counts = new Map<Share, number>();
-      this.#others = { counts, successors: counts.entries() };
-      this.#pool.reserve(tableBytes.empty);
+    const holder = { share, count: 1, previous, next: undefined };
+    this.#last = holder;
+    if (previous === undefined) share.take(this.#bytes);
+    else {
+      previous.next = holder;
+      this.#pool.reserve(otherHolderBytes);
     }
-    const count = this.#others.counts.get(share) ?? 0;
-    this.#others.counts.set(share, count + 1);
-    if (count === 0) this.#pool.reserve(tableBytes.entry);
+    return holder;
   }
 
-  /** Returns whether any share still holds the events. If none does, the charge has ended. */
-  release(share: Share): boolean {
-    if (share !== this.#share) {
-      const { counts } = this.#others!;
-      const count = counts.get(share)! - 1;
-      if (count > 0) counts.set(share, count);
-      else this.#forget(share);
-      return true;
+  release(holder: Holder): void {
+    holder.count -= 1;
+    if (holder.count > 0) return;
+    const { previous, next } = holder;
+    if (next === undefined) this.#last = previous;
+    else next.previous = previous;
+    if (previous !== undefined) previous.next = next;
+    else {
+      next?.share.take(this.#bytes);
+      holder.share.release(this.#bytes);
     }
-    this.#count -= 1;
-    if (this.#count > 0) return true;
-    const successor: [Share, number] | undefined = this.#others?.successors.next().value;
-    if (successor !== undefined) {
-      [this.#share, this.#count] = successor;
-      this.#share.take(this.#bytes);
-      this.#forget(this.#share);
-    } else if (this.#others !== undefined) this.#pool.release(tableBytes.empty);
-    share.release(this.#bytes);
-    return successor !== undefined;
-  }
-
-  #forget(share: Share): void {
-    this.#others!.counts.delete(share);
-    this.#pool.release(tableBytes.entry);
+    if (previous !== undefined || next !== undefined) this.#pool.release(otherHolderBytes);
   }
 }

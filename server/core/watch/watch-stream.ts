@@ -6,7 +6,7 @@ import { assert } from "../../lib/assert.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Share, WaitableShare } from "../../lib/share.ts";
 import type { KeyRange } from "../state/key-range.ts";
-import { EventsCharge } from "./events-charge.ts";
+import { EventsCharge, type Holder } from "./events-charge.ts";
 import { type EncodedEvents, encodeFields, memoryOf, type WatchedBatch } from "./watched-batch.ts";
 
 export interface WatchLimits {
@@ -133,15 +133,24 @@ class QueuedEvents implements EventsMessage {
   bytes: number;
   /** The events of each revision, which may be shared with other watchers' responses. */
   readonly parts: EncodedEvents[];
+  /** What {@link QueueMemory.hold} returned for each part. */
+  holders: (Holder | undefined)[];
   /** The concatenation of several parts. It is built when the response is sent, so that queues hold less. */
   #joinedEvents: Uint8Array[] | undefined = undefined;
 
-  constructor(watcher: Watcher, encoded: EncodedEvents, revision: number, noticesBefore: number) {
+  constructor(
+    watcher: Watcher,
+    encoded: EncodedEvents,
+    holder: Holder | undefined,
+    revision: number,
+    noticesBefore: number,
+  ) {
     this.watcher = watcher;
     this.noticesBefore = noticesBefore;
     this.revision = revision;
     this.bytes = encoded.bytes;
     this.parts = [encoded];
+    this.holders = [holder];
   }
 
   get watchId(): bigint {
@@ -161,15 +170,16 @@ class QueuedEvents implements EventsMessage {
     return this.#joinedEvents;
   }
 
-  join(encoded: EncodedEvents, revision: number): void {
+  join(encoded: EncodedEvents, holder: Holder | undefined, revision: number): void {
     this.parts.push(encoded);
+    this.holders.push(holder);
     this.bytes += encoded.bytes;
     this.revision = revision;
   }
 
   /** Releases the events' memory when the response leaves the queue. */
-  release(memory: QueueMemory, share: Share | undefined): void {
-    for (const part of this.parts) memory.release(part, share);
+  release(memory: QueueMemory): void {
+    for (let i = 0; i < this.parts.length; i++) memory.release(this.parts[i]!, this.holders[i]);
   }
 }
 
@@ -190,19 +200,20 @@ export class QueueMemory {
     return this.#bytes;
   }
 
-  hold(encoded: EncodedEvents, share: Share | undefined): void {
+  hold(encoded: EncodedEvents, share: Share | undefined): Holder | undefined {
     const isFirst = encoded.holders++ === 0;
     if (isFirst) this.#bytes += encoded.bytes;
-    if (share !== undefined) (encoded.charge ??= new EventsCharge(share, memoryOf(encoded), this.pool)).hold(share);
     this.pool.reserve(holderBytes + (isFirst ? memoryOf(encoded) : 0));
+    if (share === undefined) return undefined;
+    return (encoded.charge ??= new EventsCharge(memoryOf(encoded), this.pool)).hold(share);
   }
 
-  release(encoded: EncodedEvents, share: Share | undefined): void {
+  release(encoded: EncodedEvents, holder: Holder | undefined): void {
     const isLast = --encoded.holders === 0;
     if (isLast) this.#bytes -= encoded.bytes;
     const freedBytes = isLast ? memoryOf(encoded) + (encoded.fields?.copiedBytes ?? 0) : 0;
     if (isLast) encoded.fields = undefined;
-    if (share !== undefined && !encoded.charge!.release(share)) encoded.charge = undefined;
+    if (holder !== undefined) encoded.charge!.release(holder);
     this.pool.release(holderBytes + freedBytes);
   }
 
@@ -315,7 +326,7 @@ export class WatchStream {
   retain(message: EventsMessage): void {
     assert(message instanceof QueuedEvents && this.#retained === undefined, "watch stream retained two responses");
     this.#retained = message;
-    for (const part of message.parts) this.#memory.hold(part, this.#share);
+    message.holders = message.parts.map((part) => this.#memory.hold(part, this.#share));
   }
 
   /** Returns the retained events as fields of a WatchResponse, in memory that all streams share. */
@@ -326,7 +337,7 @@ export class WatchStream {
   releaseRetained(): void {
     const retained = this.#retained;
     this.#retained = undefined;
-    retained?.release(this.#memory, this.#share);
+    retained?.release(this.#memory);
   }
 
   /** Returns an unused watch ID. Automatically assigned IDs are never repeated on a stream. */
@@ -423,14 +434,14 @@ export class WatchStream {
 
   #join(watcher: Watcher, encoded: EncodedEvents, revision: number): void {
     this.#queuedBytes += encoded.bytes;
-    this.#memory.hold(encoded, this.#share);
+    const holder = this.#memory.hold(encoded, this.#share);
     const { open } = watcher;
     // Do not coalesce across a progress notification, which would deliver later events before it.
     if (open !== undefined && open.bytes < this.#limits.maxJoinBytes && open.noticesBefore === this.#notices) {
-      open.join(encoded, revision);
+      open.join(encoded, holder, revision);
       return;
     }
-    watcher.open = new QueuedEvents(watcher, encoded, revision, this.#notices);
+    watcher.open = new QueuedEvents(watcher, encoded, holder, revision, this.#notices);
     this.#add(watcher.open);
   }
 
@@ -460,7 +471,7 @@ export class WatchStream {
     if (watcher.open === message) watcher.open = undefined;
     this.#queuedBytes -= message.bytes;
     this.#lastQueued = undefined;
-    message.release(this.#memory, this.#share);
+    message.release(this.#memory);
     assert(this.#queuedBytes >= 0, "watch stream has a negative queue size");
     // Wait until the queue is half empty, so that a slow client causes a few large history reads instead of many small
     // ones.
@@ -490,7 +501,7 @@ export class WatchStream {
     this.#lastQueued = undefined;
     for (let i = this.#head; i < this.#tail; i++) {
       const message = this.#queue[i];
-      if (message?.kind === "events") message.release(this.#memory, this.#share);
+      if (message?.kind === "events") message.release(this.#memory);
     }
     this.#queue = [];
     this.#head = 0;

@@ -18,7 +18,7 @@ export interface EncodedEvents {
   readonly bytes: number;
   /** Reference count: the number of queued responses that share these events. */
   holders: number;
-  /** Set while a stream that has a share holds the events. */
+  /** Set once a stream that has a share has held the events. */
   charge?: EventsCharge | undefined;
   /** The events as fields of a WatchResponse, once a response that is sent by reference has needed them. */
   fields?: EventFields | undefined;
