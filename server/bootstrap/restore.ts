@@ -60,8 +60,8 @@ export interface Takeover {
 export interface RestoreResult extends ImportResult {
   /** What the member does at its first start. Undefined without a takeover. */
   readonly record: RestoreRecord | undefined;
-  /** Whether the snapshot contains encrypted CAs. */
-  readonly hasCas: boolean;
+  /** The encrypted CAs, if the snapshot contains them. */
+  readonly sealedCas: string | undefined;
 }
 
 /** The default session TTL of etcd's Go client. The SDK's is shorter. */
@@ -219,7 +219,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     isRenamed = true;
     await systemDisk.syncDir(dataDir);
     await fsyncParents(parents);
-    return { ...imported, record, hasCas: sealedCas !== undefined };
+    return { ...imported, record, sealedCas };
   } catch (error) {
     await lock.release();
     // Undo the rename first, so that an interrupted removal cannot leave a partial `member` directory.
@@ -244,7 +244,7 @@ async function restoreCas(
     } else if (caNames.some((ca) => dir.readCaFiles()[ca].key !== files[ca].key)) {
       throw new Error(
         "that directory has other CAs. If they have replaced those of the snapshot, restore without the recovery key " +
-          "to keep them. If they belong to another cluster, move the directory away, or set --pki-dir",
+          "to keep them. If they are older or belong to another cluster, move the directory away, or set --pki-dir",
       );
     }
   } catch (cause) {

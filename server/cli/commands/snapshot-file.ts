@@ -11,6 +11,7 @@ import { systemClock } from "../../lib/system/system-clock.ts";
 import { openForReading } from "../../lib/system/system-read-file.ts";
 import { PkiDir } from "../../pki/pki-dir.ts";
 import { caDirOf } from "../../pki/pki-paths.ts";
+import { recoveryKeyIdOf } from "../../pki/recovery.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -188,13 +189,29 @@ async function printNextSteps(
   if (!hasRestoredCas && context.io.environment["QUORATE_SHARED_CA_DIR"])
     return context.warn("Start the members as usual. They keep the shared CAs.");
   const pkiDir = memberPkiDirOf(context, member.dataDir);
-  if (result.hasCas && !new PkiDir(pkiDir).canSign) {
+  if (result.sealedCas !== undefined && !new PkiDir(pkiDir).canSign) {
     context.warn(
       "The snapshot contains the CAs. Unless you have replaced them since, delete the data directory and restore with " +
         "--recovery-key-file to keep them.",
     );
   }
-  for (const line of startInstructions(member, record?.oldPeerUrls ?? [], pkiDir, hasRestoredCas)) context.warn(line);
+  if (new PkiDir(pkiDir).canSign) context.warn(describeCas(pkiDir, result.sealedCas, hasRestoredCas));
+  for (const line of startInstructions(member, record?.oldPeerUrls ?? [], pkiDir)) context.warn(line);
+}
+
+/** Says whom the member will trust. Only the operator knows whether the snapshot's CAs have since been replaced. */
+function describeCas(pkiDir: string, sealedCas: string | undefined, hasRestoredCas: boolean): string {
+  const kept = `The member keeps the CAs in ${pkiDir}`;
+  if (sealedCas === undefined) return `${kept}.`;
+  if (recoveryKeyIdOf(sealedCas, new PkiDir(pkiDir)) === undefined)
+    return `${kept}, which differ from those of the snapshot.`;
+  const origin = hasRestoredCas
+    ? `Restored the CAs of the snapshot into ${pkiDir}, so the certificates that they issued are valid.`
+    : `${kept}, which are those of the snapshot.`;
+  return (
+    `${origin} If you have replaced the CAs since the snapshot, this trusts the old keys again: delete that ` +
+    "directory, and get the current CAs from a member or from a later snapshot before the first start."
+  );
 }
 
 /** A restore also undoes revocations, so the operator has to see who has access again. */
@@ -211,14 +228,8 @@ function describeUsers({ isAuthEnabled, users }: RestoreResult): string[] {
 }
 
 /** A snapshot does not record whether its cluster managed its certificates, but https peer URLs suggest it. */
-function startInstructions(
-  member: RestoreOptions["member"],
-  oldPeerUrls: readonly string[],
-  pkiDir: string,
-  hasRestoredCas: boolean,
-): string[] {
+function startInstructions(member: RestoreOptions["member"], oldPeerUrls: readonly string[], pkiDir: string): string[] {
   const { name, dataDir, walDir, initialAdvertisePeerUrls: peerUrls } = member;
-  const isManaged = new PkiDir(pkiDir).canSign;
   const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
     Object.entries({
       // `init` names a member after its address, and `install` has its own default directory.
@@ -229,17 +240,12 @@ function startInstructions(
     }).reduce((text, [flagName, value]) => `${text} --${flagName} ${shellQuote(value)}`, `  ${programName()}${words}`);
   const isHttps = (url: string): boolean => url.startsWith("https:");
   const advertised = { "initial-advertise-peer-urls": peerUrls.join() };
-  if (isManaged) {
+  if (new PkiDir(pkiDir).canSign) {
     const flags = {
       ...(pkiDir !== pkiDirBeside(dataDir) && { "pki-dir": pkiDir }),
       ...(peerUrls.every(isHttps) && advertised),
     };
     return [
-      !hasRestoredCas
-        ? `The member keeps the CAs in ${pkiDir}.`
-        : `Restored the CAs of the snapshot into ${pkiDir}, so the certificates that they issued are valid. ` +
-          "If you have replaced the CAs since the snapshot, this trusts the old keys again: replace " +
-          `${caDirOf(pkiDir)} with a copy of the current CAs before the first start.`,
       "Start the member, with its other flags:",
       command(isInstalledDir(dataDir) ? " install init" : " init", flags),
     ];

@@ -118,7 +118,11 @@ test("doctor asks for a recovery key until there is one for the current CAs", as
     await cluster.stop(founder);
     rmSync(founder.dataDir, { recursive: true });
     assert.match((await restore(file, founder, `--recovery-key=${key}`)).stderr, /restore without the recovery key/);
-    assert.match((await restore(file, founder)).stderr, /The member keeps the CAs/);
+    const withOldCas = await cluster.define("init");
+    await restore(file, withOldCas, `--recovery-key=${key}`);
+    rmSync(withOldCas.dataDir, { recursive: true });
+    assert.match((await restore(file, withOldCas)).stderr, /which are those of the snapshot.*trusts the old keys/);
+    assert.match((await restore(file, founder)).stderr, /keeps the CAs in .*, which differ from those of the snapshot/);
     await cluster.start(founder);
     const endpoints = `--endpoints=${founder.clientUrl}`;
     const { members } = JSON.parse(await mustRunCli(endpoints, ...newRoot, "member", "list", "-w", "json"));
