@@ -69,11 +69,11 @@ export async function keysBelow(client: Client, prefix: string): Promise<readonl
 /** Whether a promise has settled by now. */
 export async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   const pending = Symbol("pending");
-  const settled = promise.then(
-    () => undefined,
-    () => undefined,
+  // `promise` must take part itself: one that is derived from it would settle a microtask too late.
+  return Promise.race([promise, pending]).then(
+    (first) => first !== pending,
+    () => true,
   );
-  return (await Promise.race([settled, Promise.resolve(pending)])) !== pending;
 }
 
 /** Whether nothing listens on a loopback port. */
