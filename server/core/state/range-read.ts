@@ -135,25 +135,39 @@ export class RangeRead {
     }
     const keyValues = new KeyValueBlocks(keyValuesField, budget);
     if (isInKeyOrder(this.#operation)) yield* this.#copyAll(scan, keyValues, budget);
-    else {
-      const sorted = new SortedRange(this.#store, this.#operation);
-      for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget))
-        yield* sorted.add(this.#filter(part), budget);
-      yield* sorted.copyTo(keyValues, budget);
-      this.#hasMore = sorted.isTruncated;
-    }
+    else yield* this.#copySorted(scan, keyValues, budget);
     return this.#result(keyValues, scan.count);
   }
 
   /** Appends the scanned versions to the result, up to the limits. */
   *#copyAll(scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget)) {
-      const versions = this.#filter(part);
-      for (let next = 0; next < versions.length && !this.#hasMore; ) {
-        next = this.#copyStep(versions, next, keyValues, budget);
-        if (next < versions.length && !this.#hasMore) yield;
-      }
+      yield* this.#copy(this.#filter(part), keyValues, budget);
       if (this.#hasMore && !this.#isCounted) return;
+    }
+  }
+
+  *#copySorted(scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
+    const { sortTarget, sortOrder } = this.#operation;
+    let part = yield* scan.part(budget);
+    // A lock's queue is usually short, and the buffers of a SortedRange would cost more than the rest of its txn.
+    if (scan.isDone && sortTarget === "create") {
+      const sign = sortOrder === "descend" ? -1 : 1;
+      // The sort is stable, so ties stay in key order.
+      const versions = this.#filter(part ?? []).sort((a, b) => (a.createRevision - b.createRevision) * sign);
+      yield* this.#copy(versions, keyValues, budget);
+      return;
+    }
+    const sorted = new SortedRange(this.#store, this.#operation);
+    for (; part !== undefined; part = yield* scan.part(budget)) yield* sorted.add(this.#filter(part), budget);
+    yield* sorted.copyTo(keyValues, budget);
+    this.#hasMore = sorted.isTruncated;
+  }
+
+  *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
+    for (let next = 0; next < versions.length && !this.#hasMore; ) {
+      next = this.#copyStep(versions, next, keyValues, budget);
+      if (next < versions.length && !this.#hasMore) yield;
     }
   }
 
