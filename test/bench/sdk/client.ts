@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Quorate from "../../../recipes/everything.ts";
-import { type Figures, type Job, type Operation, rows } from "./rows.ts";
+import { type Figures, type Job, type Operation, type Recipe, recipeNames, rows } from "./rows.ts";
 
 /** One connection. */
 interface Store {
@@ -12,6 +12,8 @@ interface Store {
   put(key: string, value: string): Promise<unknown>;
   /** Acquires a lock, and returns a function that releases it. */
   lock(name: string): Promise<() => Promise<unknown>>;
+  /** The other recipes, which only the SDK has. Each acquires and releases once. */
+  readonly recipes?: { readonly [Name in Recipe]: (worker: number) => Promise<unknown> };
 }
 
 const job = JSON.parse(process.argv[2]!) as Job;
@@ -20,12 +22,27 @@ const ca = job.caFile === undefined ? undefined : readFileSync(job.caFile);
 const stores = {
   async sdk(): Promise<Store> {
     const entry = pathToFileURL(join(job.checkout, "dist/recipes/everything.js")).href;
-    const { connect, Mutex } = (await import(entry)) as typeof Quorate;
+    const { connect, Election, Mutex, Queue, ReadWriteLock, Semaphore } = (await import(entry)) as typeof Quorate;
     const client = await connect({
       endpoints: job.endpoints,
       ...(ca === undefined ? {} : { tls: { ca }, credentials: job.credentials }),
     });
+    const queues: Quorate.Queue[] = [];
     return {
+      recipes: {
+        election: async () => (await new Election(client, "bench/election").campaign(value)).resign(),
+        semaphore: async () => (await new Semaphore(client, "bench/semaphore", { permits: 3 }).acquire()).release(),
+        async readWrite(worker) {
+          const { read, write } = new ReadWriteLock(client, "bench/read-write");
+          const lock = await (worker % 4 === 0 ? write : read).acquire();
+          await lock.release();
+        },
+        async queue(worker) {
+          const queue = (queues[worker] ??= new Queue(client, `bench/queue/${worker}`));
+          await queue.add(value);
+          await (await queue.take()).done();
+        },
+      },
       get: async (key) => (await client.kv.get(key))?.value,
       put: (key, value) => client.kv.put(key, value),
       async lock(name) {
@@ -76,6 +93,10 @@ const operations: { readonly [Name in Operation]: (store: Store, worker: number)
     holders--;
     await release();
   },
+  election: (store, worker) => store.recipes!.election(worker),
+  semaphore: (store, worker) => store.recipes!.semaphore(worker),
+  readWrite: (store, worker) => store.recipes!.readWrite(worker),
+  queue: (store, worker) => store.recipes!.queue(worker),
 };
 
 /** Repeats an operation in one worker per store. */
@@ -94,12 +115,11 @@ async function measure(operation: Operation, workers: readonly Store[], seconds:
 const open = stores[job.library];
 const shared = await open();
 const results: { [row: string]: Figures } = {};
-for (const { name, operation, concurrency } of rows.filter((row) => job.rows.includes(row.name))) {
-  // Only the SDK's lock is FIFO: the others poll or fail while the lock is held.
-  if (operation === "handoff" && job.library !== "sdk") continue;
-  const workers = await Promise.all(
-    Array.from({ length: concurrency }, operation === "handoff" ? open : async () => shared),
-  );
+for (const { name, operation, concurrency, isContended } of rows.filter((row) => job.rows.includes(row.name))) {
+  // The lock of etcd3 fails while it is held. That of Redis is not FIFO: its waiters poll, so it rarely changes hands.
+  if (operation === "handoff" && job.library === "etcd3") continue;
+  if (recipeNames.includes(operation as Recipe) && shared.recipes === undefined) continue;
+  const workers = await Promise.all(Array.from({ length: concurrency }, isContended ? open : async () => shared));
   await Promise.all(workers.map(operations.put));
   await measure(operation, workers, job.seconds);
   results[name] = await measure(operation, workers, job.seconds);

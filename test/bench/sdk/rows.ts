@@ -1,12 +1,16 @@
 // What the `sdk` benchmark and its client process share.
 
-export type Operation = "get" | "put" | "lock" | "handoff";
+export const recipeNames = ["election", "semaphore", "readWrite", "queue"] as const;
+export type Recipe = (typeof recipeNames)[number];
+export type Operation = "get" | "put" | "lock" | "handoff" | Recipe;
 
 export const rows: readonly {
   readonly name: string;
   readonly title: string;
   readonly operation: Operation;
   readonly concurrency: number;
+  /** Each worker has its own client. */
+  readonly isContended?: boolean;
 }[] = [
   { name: "get", title: "get, 50 concurrent", operation: "get", concurrency: 50 },
   { name: "put", title: "put, 50 concurrent", operation: "put", concurrency: 50 },
@@ -14,7 +18,11 @@ export const rows: readonly {
   { name: "put-single", title: "put, one at a time", operation: "put", concurrency: 1 },
   { name: "lock", title: "lock and unlock, 50 names", operation: "lock", concurrency: 50 },
   { name: "lock-single", title: "lock and unlock, one at a time", operation: "lock", concurrency: 1 },
-  { name: "handoff", title: "one lock, 8 clients, FIFO", operation: "handoff", concurrency: 8 },
+  { name: "handoff", title: "one lock, 8 clients", operation: "handoff", concurrency: 8, isContended: true },
+  { name: "election", title: "one election, 8 clients", operation: "election", concurrency: 8, isContended: true },
+  { name: "semaphore", title: "3 permits, 8 clients", operation: "semaphore", concurrency: 8, isContended: true },
+  { name: "read-write", title: "6 readers and 2 writers", operation: "readWrite", concurrency: 8, isContended: true },
+  { name: "queue", title: "add, take and done, 8 queues", operation: "queue", concurrency: 8 },
 ];
 
 export interface Job {
