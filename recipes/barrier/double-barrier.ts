@@ -13,6 +13,7 @@ import {
   op,
   QuorateError,
 } from "../../sdk/index.ts";
+import type { CancelSignal } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
 import {
@@ -162,7 +163,7 @@ export class DoubleBarrier {
 
   /** Reads the barrier at `preferred.revision`, or at the current revision if that is unset or compacted. */
   async #readPosition(entry: QueueEntry, deadline: WaitDeadline, preferred: { readonly revision?: bigint } = {}) {
-    const read = (at: typeof preferred, signal: AbortSignal) =>
+    const read = (at: typeof preferred, signal: CancelSignal) =>
       this.#client
         .txn()
         .then(

@@ -2,7 +2,7 @@
 // the queue on the server.
 
 import type { CallOptions } from "../../sdk/index.ts";
-import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import { keepAliveDuring, keepProcessAlive } from "../../sdk/internal/clock.ts";
 import { isDenied } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import type { OwnershipKind } from "../errors.ts";
@@ -44,11 +44,7 @@ export interface Acquired {
 }
 
 /** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
-export function acquire(claim: Claim, options: CallOptions): Promise<Acquired> {
-  return keepAliveDuring(waitFor(claim, options));
-}
-
-async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
+export async function acquire(claim: Claim, options: CallOptions): Promise<Acquired> {
   const startMs = claim.sessions.client.clock.nowMs();
   let explain: (() => Error | undefined) | undefined;
   let entry: QueueEntry | undefined;
@@ -64,7 +60,7 @@ async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
     explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
     const place = claim.place(session.id);
     const mustWait = isLocalLockTaken(session, place.key, claim.localLimit);
-    const scope = mustWait ? anySignal(session.signal, deadline.signal) : undefined;
+    const scope = mustWait ? anySignal(session.signal, deadline.over) : undefined;
     hasWaitedLocally = mustWait;
     const localLock = await acquireLocalLock(session, place.key, scope?.signal, claim.localLimit).finally(scope?.stop);
     await prepared(claim, session, localLock, deadline);
@@ -74,12 +70,14 @@ async function waitFor(claim: Claim, options: CallOptions): Promise<Acquired> {
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
   };
+  const processRef = keepProcessAlive();
   try {
     return await withSession(claim, deadline, attempt);
   } catch (error) {
     publish(claim, "failed", entry?.token ?? 0n, startMs, error);
     throw error;
   } finally {
+    processRef.cancel();
     deadline.dispose();
   }
 }

@@ -4,6 +4,7 @@
 import { hostname } from "node:os";
 import type { CallOptions, Client, Codec, KeyValue } from "../../sdk/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { readFromCluster } from "../internal/waiting.ts";
 import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
@@ -59,14 +60,17 @@ export function checkedName(name: string): string {
 export type HolderInfo = NonNullable<LockContender["info"]>;
 
 /** Returns the value of a lock key. Other clients store an empty value and ignore this one. `details` are further fields. */
-export const describeHolder = (client: Client, label: string | undefined, details: object = {}): string =>
-  JSON.stringify({
-    host: hostname(),
-    pid: process.pid,
-    since: new Date(client.clock.wallMs()).toISOString(),
-    ...(label === undefined ? {} : { label }),
-    ...details,
-  });
+export function describeHolder(client: Client, label: string | undefined, details?: object): string {
+  // Reading the host name and formatting the time are slow, so the acquisitions of one millisecond share them.
+  const cached = sharedState(client, "holder", () => ({ wallMs: Number.NaN, host: "", since: "" }));
+  const wallMs = client.clock.wallMs();
+  if (cached.wallMs !== wallMs) {
+    cached.wallMs = wallMs;
+    cached.host = hostname();
+    cached.since = new Date(wallMs).toISOString();
+  }
+  return JSON.stringify({ host: cached.host, pid: process.pid, since: cached.since, label, ...details });
+}
 
 /**
  * Parses the value of a lock key. Returns `undefined` if it is not a {@link HolderInfo}, as with other clients' locks.

@@ -12,6 +12,7 @@ import {
   type Txn,
   type TxnResult,
 } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import type { Callback } from "../../sdk/internal/guarded-work.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
@@ -50,11 +51,13 @@ export abstract class Ownership implements AsyncDisposable {
   /** Created on first use, because most holders of a brief lock never read it. */
   #deadlineSignal: DeadlineSignal | undefined;
   readonly #sinceMs: number;
-  readonly #onSessionLost = (): void => this.#check();
+  /** Still unset while the constructor finds that the session is already lost. */
+  readonly #stopListening: (() => void) | undefined;
   #ended: AbortController | undefined;
   readonly #removeLocalHolder: () => void;
   readonly #watchTimer: Timer;
-  #lost: OwnershipLostError | undefined;
+  #hasEnded = false;
+  #endError: OwnershipLostError | undefined;
   #interruption: Error | undefined;
   #releasing: Promise<void> | undefined;
 
@@ -69,8 +72,7 @@ export abstract class Ownership implements AsyncDisposable {
     this.#sinceMs = this.client.clock.nowMs();
     this.#removeLocalHolder = addLocalHolder(this.client, kind, this.name);
     this.#watchTimer = this.client.clock.setTimer(watchDelayMs, () => void this.#watchKey(revision));
-    this.session.signal.addEventListener("abort", this.#onSessionLost, { once: true });
-    this.#check();
+    this.#stopListening = onAbort(this.session.signal, () => this.#check());
   }
 
   /**
@@ -106,7 +108,7 @@ export abstract class Ownership implements AsyncDisposable {
    */
   get state(): "held" | "suspended" | "lost" | "released" {
     this.#check();
-    if (this.#lost !== undefined) return this.#lost.reason === "released" ? "released" : "lost";
+    if (this.#hasEnded) return (this.#endError?.reason ?? "released") === "released" ? "released" : "lost";
     const { state } = this.session;
     return state === "closed" ? "lost" : state;
   }
@@ -195,30 +197,42 @@ export abstract class Ownership implements AsyncDisposable {
 
   /** @internal Ends ownership unless it has already ended, and returns the reason. Aborts the signal before any other effect. */
   protected markLost(reason: OwnershipLostReason, cause?: unknown): OwnershipLostError {
-    if (this.#lost !== undefined) return this.#lost;
-    const lost = this.#lostError(reason, cause);
-    this.#lost = lost;
+    if (!this.#hasEnded) this.#end(reason, cause);
+    return this.#lost as OwnershipLostError;
+  }
+
+  /** The error of a release is created on first use, because it is rarely read and capturing its stack is slow. */
+  get #lost(): OwnershipLostError | undefined {
+    if (this.#hasEnded) this.#endError ??= this.#lostError("released", undefined);
+    return this.#endError;
+  }
+
+  #end(reason: OwnershipLostReason, cause?: unknown): void {
+    this.#hasEnded = true;
+    if (reason !== "released") this.#endError = this.#lostError(reason, cause);
     this.#removeLocalHolder();
-    this.session.signal.removeEventListener("abort", this.#onSessionLost);
-    this.#deadlineSignal?.abort(lost);
+    this.#stopListening?.();
+    this.#deadlineSignal?.abort(this.#lost as OwnershipLostError);
     this.#watchTimer?.cancel();
-    this.#ended?.abort(lost);
+    this.#ended?.abort(this.#lost);
     if (reason === "deleted") void this.session.verifyLease();
     if (reason !== "released") void this.#deleteAfterLoss();
     this.#publish(reason === "released" ? "released" : "lost");
-    return lost;
   }
 
   async #release(): Promise<void> {
     if (this.lost !== undefined) return;
-    this.markLost("released");
+    this.#end("released");
     // This limit is not the caller's. A `TimeoutError` would look as if the lock had never been acquired.
     const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
-    const departure = await this.entry.leave(limit.signal).finally(() => limit.dispose());
-    if (departure === "deleted") return;
+    try {
+      if ((await this.entry.leave(limit)) === "deleted") return;
+    } finally {
+      limit.dispose();
+    }
     // The key was already gone, so another process may have held it before this release.
     const reason = this.session.lost === undefined ? "deleted" : "session";
-    this.#lost = this.#lostError(reason, this.session.lost);
+    this.#endError = this.#lostError(reason, this.session.lost);
   }
 
   #lostError(reason: OwnershipLostReason, cause: unknown): OwnershipLostError {
@@ -235,7 +249,7 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   #check(): void {
-    if (this.#lost === undefined && this.session.lost !== undefined) this.markLost("session", this.session.lost);
+    if (!this.#hasEnded && this.session.lost !== undefined) this.markLost("session", this.session.lost);
   }
 
   /**

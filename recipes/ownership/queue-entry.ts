@@ -6,8 +6,8 @@
 //   waiters.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { compare, type KeyValue, op, QuorateError } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
+import { compare, type KeyValue, type ListResult, op, QuorateError } from "../../sdk/index.ts";
+import { type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
@@ -66,11 +66,9 @@ export class QueueEntry {
   async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
     try {
       let position = await this.#join(deadline);
-      while (position.blockers !== undefined) {
-        await this.#untilDeleted(position.blockers, position.revision, deadline);
-        position = await this.#readPosition(deadline);
-      }
-      await this.session.untilBound(deadline.signal);
+      while (position.blockers !== undefined)
+        position = await this.#advance(position.blockers, position.revision, deadline);
+      await this.session.untilBound(deadline.over);
       this.session.throwIfLost();
       // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
       if (deadline.isCanceled) throw deadline.error;
@@ -87,14 +85,14 @@ export class QueueEntry {
     try {
       const position = await this.#join(deadline, true);
       if (position !== undefined && position.blockers === undefined) {
-        await this.session.untilBound(deadline.signal);
+        await this.session.untilBound(deadline.over);
         this.session.throwIfLost();
         return position.revision;
       }
     } catch (error) {
       throw await this.abandon(error, deadline);
     }
-    if (this.#token !== 0n) await this.leave(deadline.cleanupSignal);
+    if (this.#token !== 0n) await this.leave(deadline.cleanupOver);
     else this.#localLock.leave();
     return undefined;
   }
@@ -106,7 +104,7 @@ export class QueueEntry {
    * @throws {IndeterminateError} `deadline` aborted first. If its reason is a caller's timeout or abort, the error has
    *   that class instead.
    */
-  async leave(deadline: AbortSignal | undefined): Promise<RemovalOutcome> {
+  async leave(deadline: CancelSignal | undefined): Promise<RemovalOutcome> {
     this.#leaving ??= this.#leave();
     if (deadline === undefined) return this.#leaving;
     try {
@@ -179,17 +177,52 @@ export class QueueEntry {
 
   // --- waiting ---
 
-  /** Verifies the own key and finds the blocking keys in one linearizable read. */
+  /** Waits for the keys that blocked this entry at `revision`, and returns its next position. */
+  async #advance(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<Position> {
+    const waited = blockers.predecessor && (await this.#waitInMember(blockers.predecessor, deadline));
+    if (waited?.succeeded) return this.#toPosition(waited.responses, waited.revision, deadline);
+    // The predecessor still existed at the revision of a waiting read that did not succeed.
+    await this.#untilDeleted(blockers, waited?.revision ?? revision, deadline);
+    return this.#readPosition(deadline);
+  }
+
+  /**
+   * Reads the position if the predecessor leaves soon, which saves creating and canceling a watch. Returns `undefined` if
+   * the server offers no waiting read, or the read fails.
+   */
+  async #waitInMember({ keyBytes, createRevision }: KeyWithLease, deadline: WaitDeadline) {
+    const read = this.#positionRead().if(compare(keyBytes).createRevision("!=", createRevision));
+    const scope = anySignal(this.session.signal, deadline.over);
+    try {
+      return await read.commitWaiting({ signal: scope, timeout: waitingReadTimeoutMs });
+    } catch (error) {
+      if (scope.aborted) throw scope.reason;
+      if (!(error instanceof QuorateError)) throw error;
+      // The watch and the read that follow retry a transient error and report a lasting one.
+      return undefined;
+    } finally {
+      scope.stop();
+    }
+  }
+
   async #readPosition(deadline: WaitDeadline): Promise<Position> {
-    const { client } = this.session;
+    const read = this.#positionRead();
+    const { responses, revision } = await retryInSession(this.session, deadline, (signal) => read.commit({ signal }));
+    return this.#toPosition(responses, revision, deadline);
+  }
+
+  /** Returns the txn that reads the own key and the keys before it at one revision. */
+  #positionRead() {
     const before = this.#readWaiters(lookBack(this.#place), this.#token - 1n);
-    const { responses, revision } = await retryInSession(this.session, deadline, (signal) =>
-      client
-        .txn()
-        .then(op.get(this.key, { codec: anyValue }), before)
-        .commit({ signal }),
-    );
-    const [own, ahead] = responses;
+    return this.session.client.txn().then(op.get(this.key, { codec: anyValue }), before);
+  }
+
+  /** Verifies the own key and finds the blocking keys. */
+  async #toPosition(
+    [own, ahead]: readonly [own?: KeyWithLease | undefined, ahead?: ListResult<Uint8Array>],
+    revision: bigint,
+    deadline: WaitDeadline,
+  ): Promise<Position> {
     if (own?.createRevision !== this.#token) {
       throw new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
     }
@@ -239,7 +272,7 @@ export class QueueEntry {
    */
   async #untilDeleted(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
     const { client, signal } = this.session;
-    const scope = anySignal(signal, deadline.signal);
+    const scope = anySignal(signal, deadline.over);
     try {
       const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
       await awaitWatch(departure, deadline, scope.signal);
@@ -252,11 +285,11 @@ export class QueueEntry {
 
   /** Leaves the queue after a failed acquisition and returns the error to report to the caller. */
   async abandon(error: unknown, deadline: WaitDeadline): Promise<unknown> {
-    const isOver = deadline.signal.aborted;
+    const isOver = deadline.isOver;
     // Without a key there is no cleanup to limit, and the caller may use its deadline for another attempt.
     if (this.#mayExist) deadline.end();
     try {
-      await this.leave(deadline.cleanupSignal);
+      await this.leave(deadline.cleanupOver);
     } catch (failure) {
       // A key that may be left behind matters more than the original error, which becomes the cause.
       return isUnconfirmed(failure) ? unconfirmedError(isOver ? deadline.error : error, failure.message) : failure;
@@ -306,6 +339,8 @@ export class QueueEntry {
   }
 }
 
+/** Well above the member's limit for the wait. A watch leaves a member that cannot respond sooner than a call does. */
+const waitingReadTimeoutMs = 2000;
 const smallPageBytes = 64 * 1024;
 const newestFirst = { by: "createRevision", order: "descending" } as const;
 

@@ -29,8 +29,8 @@ async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) 
     warn(`failed to release ${owned.name} after its callback had failed`, error);
     throw result.reason;
   }
-  const { lost } = owned;
-  if (lost !== undefined && lost.reason !== "released") {
+  const lost = owned.state === "lost" ? owned.lost : undefined;
+  if (lost !== undefined) {
     if (result.status === "rejected" && !isEcho(result.reason, lost)) {
       warn(`${owned.name} was lost, and its callback also threw an error`, result.reason);
     }

@@ -1,7 +1,9 @@
 // Retries of requests that depend on a session.
+
 import { QuorateError } from "../../sdk/index.ts";
+import type { CancelSignal } from "../../sdk/internal/abort.ts";
 import { isUnconfirmed } from "../errors.ts";
-import { anySignal, retry, type WaitDeadline } from "../internal/waiting.ts";
+import { anySignal, retryWithLimit, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 
 /**
@@ -11,19 +13,18 @@ import type { Session } from "../session/session.ts";
 export async function retryInSession<T>(
   session: Session,
   deadline: WaitDeadline,
-  call: (signal: AbortSignal) => Promise<T>,
+  call: (signal: CancelSignal) => Promise<T>,
   onUnknown: () => void = () => undefined,
 ): Promise<T> {
-  const scope = anySignal(session.signal, deadline.cleanupSignal);
+  const scope = anySignal(session.signal, deadline.cleanupOver);
+  const onFailure = (error: unknown): void => {
+    if (isUnconfirmed(error)) onUnknown();
+    throwIfNoLease(session, error);
+    session.throwIfLost();
+  };
   try {
     session.throwIfLost();
-    return await retry(deadline, () => call(scope.signal), {
-      onFailure: (error) => {
-        if (isUnconfirmed(error)) onUnknown();
-        throwIfNoLease(session, error);
-        session.throwIfLost();
-      },
-    });
+    return await retryWithLimit(deadline, deadline.cleanupOver, () => call(scope), onFailure);
   } finally {
     scope.stop();
   }

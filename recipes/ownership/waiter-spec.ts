@@ -28,6 +28,8 @@ export interface Blockers {
   readonly ahead: ReadonlySet<string>;
   /** How many of those keys must be deleted. */
   readonly count: number;
+  /** The key to wait for, if there is only one. */
+  readonly predecessor?: KeyWithLease;
 }
 
 /** Number of keys read to find the predecessor. More are read only if the range contains unrelated keys. */
@@ -46,7 +48,8 @@ export function findBlockers(place: WaiterSpec, keys: readonly KeyWithLease[], t
   const ahead = keys.filter((info) => info.createRevision < token && place.isWaiter(info));
   const [nearest] = ahead;
   if (nearest === undefined || ahead.length < place.capacity) return undefined;
-  if (place.capacity === 1) return { range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1 };
+  if (place.capacity === 1)
+    return { range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1, predecessor: nearest };
   return {
     range: place.waiters,
     ahead: new Set(ahead.map(({ key }) => key)),

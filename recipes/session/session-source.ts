@@ -136,6 +136,9 @@ export function sessionsOf(client: Client, choice: SessionInit | undefined): Ses
   if (!(choice instanceof Session)) return sharedSource(client, choice);
   return {
     client,
+    get current() {
+      return choice.lost === undefined ? choice : undefined;
+    },
     get: async () => {
       choice.throwIfLost();
       return choice;

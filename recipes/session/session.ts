@@ -10,6 +10,7 @@ import {
   type SessionLostReason,
   type SessionOptions,
 } from "../../sdk/index.ts";
+import type { CancelSignal } from "../../sdk/internal/abort.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
@@ -170,7 +171,7 @@ export class Session
   }
 
   /** @internal See {@link LeaseHandle.untilBound}. */
-  untilBound(signal?: AbortSignal): Promise<void> {
+  untilBound(signal?: CancelSignal): Promise<void> {
     return this.#lease.untilBound(signal);
   }
 

@@ -18,6 +18,7 @@ import type { Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import type { StreamCall, StreamHandlers } from "../connection/stream-call.ts";
+import type { CancelSignal } from "../internal/abort.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import type { WireNamespace } from "../keys/wire-namespace.ts";
 import { renewOnce } from "../lease/renew-once.ts";
@@ -113,7 +114,7 @@ export class RawApi {
     return connection.stream(path, metadata, handlers);
   }
 
-  async #acquire(signal: AbortSignal | undefined): Promise<Ready> {
+  async #acquire(signal: CancelSignal | undefined): Promise<Ready> {
     const { pool } = this.#invoker;
     try {
       return pool.ready ?? (await pool.acquire(forwardConnectTimeoutMs, signal));

@@ -11,6 +11,7 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { LeaseBindingDefinition } from "../../proto/gen/quoratepb/binding.ts";
 import { LineageDefinition } from "../../proto/gen/quoratepb/lineage.ts";
+import { WaitDefinition } from "../../proto/gen/quoratepb/wait.ts";
 import type { MessageType } from "../connection/connection-options.ts";
 import type { CallKind } from "./server-errors.ts";
 
@@ -107,9 +108,17 @@ export const authMethods = {
 /** Only Quorate implements these methods. */
 export const bindMethod = method(LeaseBindingDefinition, LeaseBindingDefinition.methods.bind, "read");
 export const lineageMethod = method(LineageDefinition, LineageDefinition.methods.get, "read");
+export const waitMethod = method(WaitDefinition, WaitDefinition.methods.txn, "read");
 
 export const methodsByPath: ReadonlyMap<string, RpcMethod<unknown, unknown>> = new Map(
-  [kvMethods, { watchMethod, bindMethod, lineageMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
+  [
+    kvMethods,
+    { watchMethod, bindMethod, lineageMethod, waitMethod },
+    leaseMethods,
+    clusterMethods,
+    maintenanceMethods,
+    authMethods,
+  ]
     .flatMap((methods): RpcMethod<unknown, unknown>[] => Object.values(methods))
     .map((entry) => [entry.path, entry]),
 );

@@ -16,6 +16,7 @@ import {
   RateLimitError,
   TimeoutError,
 } from "../errors.ts";
+import type { CancelSignal } from "../internal/abort.ts";
 
 /** Whether a call can modify the store. Only reads are retried after a lost response. */
 export type CallKind = "read" | "write";
@@ -211,7 +212,7 @@ function errorFor(code: ErrorCode, message: string, details: ErrorDetails): Quor
 }
 
 /** Creates the error for a call that was aborted by its signal. */
-export function abortError(signal: AbortSignal, outcome: Outcome, endpoint?: string): AbortError {
+export function abortError(signal: CancelSignal, outcome: Outcome, endpoint?: string): AbortError {
   const { reason } = signal;
   // Node's default abort reason adds no information.
   const isInformative = reason instanceof Error ? reason.name !== "AbortError" : typeof reason === "string";

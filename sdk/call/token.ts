@@ -3,8 +3,9 @@
 
 import { QuorateError, TimeoutError } from "../errors.ts";
 import { type Clock, waitAtMost } from "../internal/clock.ts";
+import type { InternalCallOptions } from "../internal/options.ts";
 import type { Logger } from "../logger.ts";
-import type { CallOptions, Credentials } from "../options.ts";
+import type { Credentials } from "../options.ts";
 import { authMethods } from "./methods.ts";
 import { abortError } from "./server-errors.ts";
 import { type TokenSource, timeoutMsOf, type UnaryInvoker } from "./unary-invoker.ts";
@@ -61,7 +62,7 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
       return token;
     },
     isRenewable: true,
-    async current(options: CallOptions): Promise<string> {
+    async current(options: InternalCallOptions): Promise<string> {
       if (token !== undefined) return token;
       return within(clock, login(), options);
     },
@@ -87,7 +88,7 @@ export const fixedToken = (token: string): TokenSource => ({
 });
 
 /** Applies one caller's signal and timeout to the shared login, which continues for the other callers. */
-async function within<T>(clock: Clock, promise: Promise<T>, { signal, timeout }: CallOptions): Promise<T> {
+async function within<T>(clock: Clock, promise: Promise<T>, { signal, timeout }: InternalCallOptions): Promise<T> {
   const result = await waitAtMost(clock, promise, timeoutMsOf(timeout, Number.POSITIVE_INFINITY), signal);
   if (result !== undefined) return result.value;
   if (signal?.aborted) throw abortError(signal, "notApplied");

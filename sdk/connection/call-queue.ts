@@ -4,9 +4,9 @@
 
 /**
  * The queue in which a call waits. `urgent` is for calls on which a session or other processes depend, such as a lock
- * release. `large` keeps large requests from delaying small ones.
+ * release. `large` keeps large requests from delaying small ones, and `waiting` does the same for reads that wait in the member.
  */
-export type Lane = "urgent" | "small" | "large";
+export type Lane = "urgent" | "small" | "large" | "waiting";
 
 /** A larger request would delay the calls behind it. */
 export const maxSmallRequestBytes = 16 * 1024;
@@ -34,6 +34,7 @@ const laneLimits: { readonly [L in Lane]: LaneLimits } = {
   // As many as a member's pipeline has slots.
   small: { calls: 1024, streamShare: 1 / 2, bytes: mebibyte },
   large: { calls: 128, streamShare: 1 / 8, bytes: 4 * mebibyte },
+  waiting: { calls: 128, streamShare: 1 / 16, bytes: mebibyte / 8 },
 };
 
 /** The calls of one lane, first in, first out. */
@@ -57,9 +58,14 @@ export class CallQueue {
     return this.#inFlightBytes;
   }
 
+  /** Whether a new call would start at once. */
+  get isReady(): boolean {
+    return this.#isEmpty && this.#hasCapacity;
+  }
+
   /** Starts `call` now or later. Once a call that was started has ended, pass it to {@link finish}. */
   add(call: QueuedCall): void {
-    if (this.#isEmpty && this.#hasCapacity) this.#start(call);
+    if (this.isReady) this.#start(call);
     else this.#incoming.push(call);
   }
 

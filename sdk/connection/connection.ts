@@ -1,6 +1,6 @@
 // One gRPC connection to one member: call timeouts, liveness detection and shutdown. It never reconnects or retries.
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
-import { onAbort } from "../internal/abort.ts";
+import { type CancelSignal, onAbort } from "../internal/abort.ts";
 import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
 import { ackDelayShare, type Connect, type PendingCall, type Transport } from "../internal/transport.ts";
 import { Activity } from "./activity.ts";
@@ -26,7 +26,7 @@ export interface UnaryOptions {
   readonly metadata?: Metadata;
   /** Time limit in milliseconds. It is also sent to the server as `grpc-timeout`. */
   readonly timeoutMs: number;
-  readonly signal?: AbortSignal | undefined;
+  readonly signal?: CancelSignal | undefined;
   /** The queue in which the call waits while too many are in flight. Without one, the caller must limit its calls. */
   readonly lane?: Lane | undefined;
   /** The RPC is a stream. Its first response is the result, because the server need not end the stream after it. */
@@ -127,6 +127,7 @@ export class Connection {
       urgent: new CallQueue("urgent", transport),
       small: new CallQueue("small", transport),
       large: new CallQueue("large", transport),
+      waiting: new CallQueue("waiting", transport),
     };
     const { urgent, small, large } = this.#queues;
     const inFlightBytes = (): number => urgent.inFlightBytes + small.inFlightBytes + large.inFlightBytes;
@@ -143,7 +144,7 @@ export class Connection {
     address: Address,
     options: ConnectionOptions,
     onClose: (cause: CallFailure) => void,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
   ): Promise<Connection> {
     // Loading the packages must not count against the timeout.
     if (options.dial === undefined) await loadGrpc();
@@ -181,6 +182,11 @@ export class Connection {
     return this.#transport.isDirect;
   }
 
+  /** Whether a call to `path` in the `waiting` lane would be pipelined at once. */
+  canWait(path: string): boolean {
+    return this.#transport.isPipelined?.(path) === true && this.#queues.waiting.isReady;
+  }
+
   /** Increases whenever data arrives from a member. */
   get bytesRead(): number {
     return this.#transport.bytesRead;
@@ -208,7 +214,7 @@ export class Connection {
    *
    * @throws {CallFailure} If there is no response. An error status is a response.
    */
-  async sendHealthCheck(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+  async sendHealthCheck(timeoutMs: number, signal?: CancelSignal): Promise<void> {
     try {
       await this.unary(probePath, emptyMessage, { metadata: probeMetadata, timeoutMs, signal });
     } catch (error) {
@@ -362,7 +368,7 @@ export class Connection {
    *
    * @throws {CallFailure} With progress `unsent`.
    */
-  async verifyAlive(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  async verifyAlive(timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     const nowMs = this.clock.nowMs();
     let check = this.#healthCheck;
     // An older check proves too little: its response may have been in the socket buffer while this process was paused.

@@ -4,7 +4,7 @@
 // The URLs that members advertise are fallbacks. They may be unreachable from here, so no search waits for them.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import { createDeferred, type Deferred } from "../internal/abort.ts";
+import { type CancelSignal, createDeferred, type Deferred } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
@@ -198,7 +198,7 @@ export class EndpointPool {
    * Waits for a usable connection. Rejects with a {@link CallFailure} on timeout or abort, and with a {@link
    * StoreMismatchError} if the store was replaced.
    */
-  async acquire(timeoutMs: number, signal: AbortSignal | undefined): Promise<Ready> {
+  async acquire(timeoutMs: number, signal: CancelSignal | undefined): Promise<Ready> {
     const endMs = this.#clock.nowMs() + timeoutMs;
     for (;;) {
       if (this.#closing.signal.aborted) {
@@ -216,7 +216,7 @@ export class EndpointPool {
   }
 
   /** See {@link LeaderSearch.wait}. */
-  waitForLeader(connection: Connection, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  waitForLeader(connection: Connection, timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     return this.#leaderSearch.wait(connection, timeoutMs, signal);
   }
 
@@ -307,7 +307,7 @@ export class EndpointPool {
   }
 
   /** Resolves after the next round of the search, on timeout, or on abort. */
-  async #found(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  async #found(timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     this.#startSearch();
     await waitAtMost(this.#clock, this.#search!.promise, timeoutMs, signal);
   }

@@ -246,6 +246,10 @@ class GrpcClient implements Transport {
     else this.#socket.once("close", onClosed).destroy();
   }
 
+  isPipelined(path: string): boolean {
+    return this.#pipeline?.offers(path) ?? false;
+  }
+
   unary(request: UnaryRequest): PendingCall {
     // With middleware, the innermost one offers each attempt to the pipeline.
     if (this.#pipeline === undefined || this.#messageTypes !== undefined) return this.#invoke(request);

@@ -2,7 +2,7 @@
 // be in an election, or the whole cluster may have lost its quorum. Its connection therefore stays in use until another
 // connection has shown a leader that this member does not know. That may be a new one to the same address, which a balancer
 // gives to another member.
-import { createDeferred } from "../internal/abort.ts";
+import { type CancelSignal, createDeferred } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, waitAtMost } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
@@ -50,7 +50,7 @@ export class LeaderSearch {
   }
 
   /** Waits until `connection` has a leader or has been replaced, but for at most half of `timeoutMs`. Never rejects. */
-  async wait(connection: Connection, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  async wait(connection: Connection, timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     if (!this.#leaderless.has(connection)) return;
     void connection.checkLeader();
     await waitAtMost(this.#options.clock, this.#ended.promise, Math.min(maxWaitMs, timeoutMs / 2), signal);

@@ -3,7 +3,7 @@
 
 import * as timers from "node:timers";
 import type { Clock } from "../clock.ts";
-import { onAbort } from "./abort.ts";
+import { type CancelSignal, onAbort } from "./abort.ts";
 
 /** A pending timer. */
 export interface Timer {
@@ -50,7 +50,7 @@ export function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
  *
  * @param options.ref Whether the timer keeps the process alive. Default `true`, as in `node:timers/promises`.
  */
-export function sleep(clock: Clock, ms: number, signal?: AbortSignal, { ref = true } = {}): Promise<void> {
+export function sleep(clock: Clock, ms: number, signal?: CancelSignal, { ref = true } = {}): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve();
     let stopListening: (() => void) | undefined;
@@ -72,7 +72,7 @@ export function waitAtMost<T>(
   clock: Clock,
   promise: Promise<T>,
   timeoutMs: number,
-  signal: AbortSignal | undefined,
+  signal: CancelSignal | undefined,
 ): Promise<{ readonly value: T } | undefined> {
   let timer: Timer;
   let stopListening: () => void;

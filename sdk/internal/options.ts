@@ -1,7 +1,9 @@
 // Run-time validation of option names, for the SDK and the recipes. In JavaScript a misspelled option would otherwise be
 // ignored silently: the call would run without its timeout, or without credentials.
+
 import { InvalidArgumentError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
+import type { CancelSignal } from "./abort.ts";
 
 /** Names that users are likely to try (from etcd, the etcd3 package or gRPC), mapped to the names they may mean. */
 const synonyms = new Map<string, readonly string[]>(
@@ -65,6 +67,11 @@ export function checkOptions(options: object | undefined, known: readonly string
 export function checkChoice(value: string | undefined, choices: readonly string[], name: string): void {
   if (value === undefined || choices.includes(value)) return;
   throw new InvalidArgumentError(`invalid ${name} ${JSON.stringify(value)}${hint(String(value), choices)}`);
+}
+
+/** {@link CallOptions} for calls that the SDK and the recipes make themselves. */
+export interface InternalCallOptions extends Omit<CallOptions, "signal"> {
+  readonly signal?: CancelSignal | undefined;
 }
 
 export const callOptionNames: readonly string[] = ["signal", "timeout"];

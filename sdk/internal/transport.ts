@@ -39,6 +39,8 @@ export interface Transport {
   readonly maxStreams: number;
   /** Increases whenever data arrives on a watch stream, if the transport can tell before a message is complete. */
   readonly watchBytesRead?: number;
+  /** Whether an open pipeline offers the method, which also shows that the member implements it. */
+  isPipelined?(path: string): boolean;
   unary(request: UnaryRequest): PendingCall;
   /** Opens a bidirectional stream. */
   stream(

@@ -5,6 +5,7 @@
 import { EventEmitter } from "node:events";
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type SessionLostReason } from "../errors.ts";
+import type { CancelSignal } from "../internal/abort.ts";
 import type { Clock } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";
@@ -31,7 +32,7 @@ export interface LeaseKeeper {
   /** Returns a lower bound of the time for which the event loop has stalled since `sinceMs`. */
   stalledMsSince(sinceMs: number): number;
   /** See {@link LeaseHandle.untilBound}. */
-  untilBound(lease: LeaseHandle, signal: AbortSignal | undefined): Promise<void>;
+  untilBound(lease: LeaseHandle, signal: CancelSignal | undefined): Promise<void>;
   revoke(id: bigint, options: CallOptions): Promise<void>;
 }
 
@@ -132,7 +133,7 @@ export class LeaseHandle
    *   handing out what a crash must release, because the application may then block the event loop. Waits for at most a
    *   third of the TTL, or until `signal` aborts. Never rejects.
    */
-  untilBound(signal?: AbortSignal): Promise<void> {
+  untilBound(signal?: CancelSignal): Promise<void> {
     return this.#keeper.untilBound(this, signal);
   }
 

@@ -25,6 +25,15 @@ async function queueUp(clients: readonly Client[], name: string): Promise<Promis
 }
 
 eachTarget((world) => {
+  test("a signal that is first read after the release has aborted with the reason released", async () => {
+    const lock = await new Mutex(await world.connect(), `${world.prefix()}lock`).acquire();
+    await lock.release();
+    assert(lock.signal instanceof AbortSignal && lock.signal.aborted);
+    assert.equal(lock.signal.reason.reason, "released");
+    assert.equal(lock.signal.reason, lock.lost);
+    assert.equal(lock.state, "released");
+  });
+
   const connectMany = (count: number): Promise<Client[]> =>
     Promise.all(Array.from({ length: count }, () => world.connect()));
 

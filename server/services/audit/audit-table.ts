@@ -16,6 +16,7 @@ const auditTable: { readonly [P in RpcPath]: AuditCategory } = {
   "/etcdserverpb.KV/Put": "write",
   "/etcdserverpb.KV/DeleteRange": "write",
   "/etcdserverpb.KV/Txn": "write",
+  "/quoratepb.Wait/Txn": "read",
   "/etcdserverpb.KV/Compact": "admin",
 
   "/etcdserverpb.Watch/Watch": "read",

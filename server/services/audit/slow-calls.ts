@@ -4,9 +4,11 @@ import { loggedText } from "../../core/replica/describe-command.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { CallObserver } from "../../transport/grpc/call-observer.ts";
 import { statusNames } from "../../transport/grpc/grpc-status.ts";
+import { maxWaitMs } from "../concurrency/deletion-waits.ts";
+import { waitWireDefinition } from "../grpc/definitions.ts";
 import { requestFieldsOf } from "./request-fields.ts";
 
-/** Wraps `observer` to also log unary calls that take at least `limitMs`. */
+/** Wraps `observer` to also log unary calls that take at least `limitMs`, not counting the wait of a waiting read. */
 export function reportSlowCalls(observer: CallObserver, limitMs: number, logger: Logger): CallObserver {
   const limitSeconds = limitMs / 1000;
   return {
@@ -15,6 +17,7 @@ export function reportSlowCalls(observer: CallObserver, limitMs: number, logger:
       observer.afterCall?.(method, status, durationSeconds, call);
       if (durationSeconds < limitSeconds || method.kind !== "unary") return;
       const tookMs = durationSeconds * 1000;
+      if (method.path === waitWireDefinition.txn.path && tookMs < limitMs + maxWaitMs) return;
       const { key, rangeEnd, prefix, name } = requestFieldsOf(call.request);
       logger.log("warn", "request stats", {
         "start time": new Date(Date.now() - tookMs).toISOString(),

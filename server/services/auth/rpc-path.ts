@@ -17,6 +17,7 @@ import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
+import { WaitDefinition } from "../../../proto/gen/quoratepb/wait.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 
@@ -37,6 +38,7 @@ export const serviceDefinitions = [
   HealthDefinition,
   HistoryDefinition,
   LineageDefinition,
+  WaitDefinition,
 ] as const;
 
 type Definition = (typeof serviceDefinitions)[number];

@@ -63,7 +63,7 @@ export class WaitingCalls {
     const { signal } = context;
     if (signal.aborted) cancel();
     else signal.addEventListener("abort", cancel);
-    this.#cancels.add(cancel);
+    const untrack = this.onStop(cancel);
     try {
       return await work({ ...caller, signal: controller.signal });
     } catch (error) {
@@ -71,10 +71,22 @@ export class WaitingCalls {
     } finally {
       release?.();
       waiters?.release(1);
-      this.#cancels.delete(cancel);
-      if (this.#cancels.size === 0) this.#onEmpty?.();
+      untrack();
       signal.removeEventListener("abort", cancel);
     }
+  }
+
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
+  /** Makes {@link stop} call `cancel`, and then wait until the returned function has been called. */
+  onStop(cancel: () => void): () => void {
+    this.#cancels.add(cancel);
+    return () => {
+      this.#cancels.delete(cancel);
+      if (this.#cancels.size === 0) this.#onEmpty?.();
+    };
   }
 
   /** Returns a function that releases the memory, or undefined if the call is not counted. */

@@ -149,8 +149,8 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     featureVersions:
       current === undefined || supported === undefined || max === undefined ? undefined : { current, supported, max },
     requestsHandled: first("grpc_server_handled_total"),
-    latency: histogramOf(samples, "grpc_server_handling_seconds", 'grpc_type="unary"'),
-    diskSync: histogramOf(samples, "etcd_disk_wal_fsync_duration_seconds", ""),
+    latency: histogramOf(samples, "grpc_server_handling_seconds", isPromptCall),
+    diskSync: histogramOf(samples, "etcd_disk_wal_fsync_duration_seconds", () => true),
     isLeaderless: first("etcd_server_has_leader") === 0,
     leaderChanges: first("etcd_server_leader_changes_seen_total"),
     descriptorsOpen: first("os_fd_used", "process_open_fds"),
@@ -256,9 +256,15 @@ function samplesOf(page: string): Samples {
 }
 
 /** Sums the series of a histogram whose labels contain `label`. Returns `undefined` if there are none. */
-function histogramOf(samples: Samples, name: string, label: string): Histogram | undefined {
+/** Whether a series is that of a unary call that does not wait for a lock's holder. */
+const isPromptCall = (labels: string): boolean =>
+  labelOf(labels, "grpc_type") === "unary" &&
+  labelOf(labels, "grpc_service") !== "quoratepb.Wait" &&
+  !["Lock", "Campaign"].includes(labelOf(labels, "grpc_method") ?? "");
+
+function histogramOf(samples: Samples, name: string, includes: (labels: string) => boolean): Histogram | undefined {
   const seriesOf = (part: string): readonly Sample[] =>
-    (samples.get(`${name}_${part}`) ?? []).filter(({ labels }) => labels.includes(label));
+    (samples.get(`${name}_${part}`) ?? []).filter(({ labels }) => includes(labels));
   const counts = seriesOf("count");
   if (counts.length === 0) return undefined;
   const buckets = new Map<number, number>();

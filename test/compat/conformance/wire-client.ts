@@ -1,5 +1,6 @@
 // A low-level gRPC client that calls any method by name and can send raw bytes. It has no retries or defaults, so that
 // conformance tests do not depend on the SDK.
+
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import {
   Client,
@@ -20,6 +21,7 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
+import { WaitDefinition } from "../../../proto/gen/quoratepb/wait.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 
@@ -60,6 +62,7 @@ for (const definition of [
   ElectionDefinition,
   HealthDefinition,
   LineageDefinition,
+  WaitDefinition,
 ] as readonly Definition[])
   for (const method of Object.values(definition.methods))
     methods.set(`${definition.name}/${method.name}`, { ...method, path: `/${definition.fullName}/${method.name}` });

@@ -98,6 +98,7 @@ export const joinProbes = [
 export const recipeProbes = [
   ...["mutex", "election", "read", "write", "semaphore", "several locks"].map((kind) => `wrote under: ${kind}`),
   ...["lock lost while held", "late write fenced off", "registered again", "release promoted", "canary rolled back"],
+  ...["succeeded", "expired", "canceled", "failed", "outlasted a term"].map((outcome) => `waiting read ${outcome}`),
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
   ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],

@@ -124,11 +124,11 @@ export class App {
   }
 
   /** Marks the moment at which a fault does the most harm, such as between a holder's read and its write. */
-  dwell(): Promise<void> {
+  dwell(maxMs = 300): Promise<void> {
     const { failpoint } = this;
     this.failpoint = undefined;
     if (this.#cluster.world.isFaultPhase()) failpoint?.();
-    return this.sleep(300);
+    return this.sleep(maxMs);
   }
 
   /** Starts no step of {@link App.repeat} for a while, and resolves when they resume. */

@@ -1,6 +1,9 @@
 // The network between SDK clients and simulated members. It replaces sockets, HTTP/2 and grpc-js: the SDK dials through
 // it, and the members answer with their production services.
+
 import { ServerError } from "nice-grpc-common";
+import { TxnResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { waitMethod } from "../../../../sdk/call/methods.ts";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
 import { onAbort } from "../../../../sdk/internal/abort.ts";
@@ -255,8 +258,27 @@ export class SimConnection implements Transport {
     if (this.#network.random.below(3) > 0) void this.#life?.ended.then(() => this.reset());
   }
 
+  isPipelined(path: string): boolean {
+    return this.#pipeline?.offers(path) ?? false;
+  }
+
   unary(request: UnaryRequest): PendingCall {
-    return this.#pipeline?.unary(request, this.#sendUnary) ?? this.#sendUnary(request);
+    const call = this.#pipeline?.unary(request, this.#sendUnary) ?? this.#sendUnary(request);
+    if (request.path === waitMethod.path) void this.#noteWaitingRead(call.response);
+    return call;
+  }
+
+  async #noteWaitingRead(response: Promise<Uint8Array>): Promise<void> {
+    const { note } = this.#network.cluster.world;
+    const term = () => this.#route.member.core?.replica.roleState.term;
+    const termBefore = term();
+    const [result] = await Promise.allSettled([response]);
+    if (result.status === "rejected") {
+      note(result.reason.status === grpcStatus.canceled ? "waiting read canceled" : "waiting read failed");
+      return;
+    }
+    note(TxnResponse.decode(result.value).succeeded ? "waiting read succeeded" : "waiting read expired");
+    if ((term() ?? termBefore) !== termBefore) note("waiting read outlasted a term");
   }
 
   readonly #sendUnary = ({ path, message, metadata }: UnaryRequest): PendingCall => {

@@ -50,7 +50,13 @@ export const locks: Workload = (cluster) => locksWith(cluster, {});
  */
 export const disconnects: Workload = (cluster) => locksWith(cluster, { ttl: "20s", revokeOnDisconnect: true });
 
-function locksWith(cluster: SimCluster, session: SessionOptions): ReturnType<Workload> {
+/** The same with brief holds and timeouts, so that most waits end, fail or are canceled during a waiting read. */
+export const handoffs: Workload = (cluster) => locksWith(cluster, {}, { pauseMs: 300, holdMs: 60, timeoutMs: 80 });
+
+/** The longest pause between acquisitions, the longest hold, and the shortest timeout. */
+const defaultPace = { pauseMs: 800, holdMs: 300, timeoutMs: 300 };
+
+function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultPace): ReturnType<Workload> {
   const { scheduler, note } = cluster.world;
   const mayLoseEarly = (app: App): boolean =>
     session.revokeOnDisconnect === true && (app.wasReset || app.faults.drops > 0);
@@ -78,7 +84,7 @@ function locksWith(cluster: SimCluster, session: SessionOptions): ReturnType<Wor
     // A transaction that is guarded early reaches the server even if the holder learns of its loss in between.
     const early =
       app.random.below(2) === 0 ? owned.reduce((guarded, lock) => guarded.if(lock.ifOwner()), txn) : undefined;
-    await app.dwell();
+    await app.dwell(pace.holdMs);
     observe();
     if (owned.some(({ signal }) => signal.aborted)) note("lock lost while held");
     const { succeeded } = await (early?.commit() ?? guards.commit(txn)).finally(observe);
@@ -121,9 +127,9 @@ function locksWith(cluster: SimCluster, session: SessionOptions): ReturnType<Wor
   return {
     run(app) {
       const chosen = (family ??= app.pick(families));
-      const step = () => use(app, app.pick(chosen), app.pick([{}, { timeout: 5000 }, { timeout: 300 }]));
+      const step = () => use(app, app.pick(chosen), app.pick([{}, { timeout: 5000 }, { timeout: pace.timeoutMs }]));
       const witness = session.revokeOnDisconnect === true && watchOwnSession(app);
-      return Promise.all([app.repeat(800, step), app.repeat(800, step), witness]);
+      return Promise.all([app.repeat(pace.pauseMs, step), app.repeat(pace.pauseMs, step), witness]);
     },
     async verify(app) {
       // The hosts keep their sessions, so a key that one of them left behind would block this forever.

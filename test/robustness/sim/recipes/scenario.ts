@@ -163,7 +163,15 @@ class RecipesScenario {
   };
 
   #method(): string {
-    return pick(this.#random, ["KV/Txn", "KV/Txn", "KV/Txn", "KV/Txn", "KV/Txn (read)", "Lease/LeaseGrant"]);
+    return pick(this.#random, [
+      "KV/Txn",
+      "KV/Txn",
+      "KV/Txn",
+      "KV/Txn",
+      "KV/Txn (read)",
+      "Wait/Txn",
+      "Lease/LeaseGrant",
+    ]);
   }
 
   #resetRoutes(host: Host, inject: (route: Route) => void): () => void {

@@ -72,6 +72,12 @@ const exists = (range: Keys): object => ({
   target: 0,
   targetUnion: { $case: "version", value: 0n },
 });
+const isGone = (key: string): object => ({
+  key,
+  result: 3,
+  target: 1,
+  targetUnion: { $case: "createRevision", value: 1n },
+});
 const inside: Keys = ["b"];
 const outside: Keys = ["x"];
 
@@ -83,6 +89,12 @@ const rangeRows: readonly Row[] = ranges.filter(isAsked).flatMap((keys): Row[] =
   { method: `${kv}Txn`, request: txn([operation("requestRange", rangeOf(keys))]), need: { reads: [keys] } },
   { method: `${kv}Txn`, request: txn([], [operation("requestDeleteRange", rangeOf(keys))]), need: { writes: [keys] } },
   { method: `${kv}Txn`, request: txn([], [], [exists(keys)]), need: { reads: [keys] } },
+  { method: "/quoratepb.Wait/Txn", request: txn([], [], [isGone(keys[0])]), need: { reads: [[keys[0]]] } },
+  {
+    method: "/quoratepb.Wait/Txn",
+    request: txn([operation("requestRange", rangeOf(keys))], [], [isGone(inside[0])]),
+    need: { reads: [inside, keys] },
+  },
 ]);
 
 const watchRows: readonly Row[] = ranges.map((keys) => ({

@@ -216,6 +216,8 @@ test("metrics parsing sums series, filters by label and leaves missing metrics u
       'grpc_server_handling_seconds_bucket{grpc_type="unary",grpc_method="Range",le="0.1"} 4',
       'grpc_server_handling_seconds_bucket{grpc_type="unary",grpc_method="Put",le="+Inf"} 5',
       'grpc_server_handling_seconds_bucket{grpc_type="bidi_stream",grpc_method="Watch",le="0.1"} 9',
+      'grpc_server_handling_seconds_count{grpc_type="unary",grpc_service="quoratepb.Wait",grpc_method="Txn"} 7',
+      'grpc_server_handling_seconds_count{grpc_type="unary",grpc_method="Lock"} 7',
       'grpc_server_handling_seconds_count{grpc_type="unary",grpc_method="Put"} 5',
       'grpc_server_handling_seconds_count{grpc_type="unary",grpc_method="Range"} 4',
       "process_open_fds 12",

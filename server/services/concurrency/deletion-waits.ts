@@ -1,0 +1,111 @@
+// Delays waiting reads until a key is deleted. A wait may end early for any reason, because the read that follows shows
+// whether the key is gone. A limit therefore rejects nothing: the client falls back to a watch.
+
+import type { WatchHub } from "../../core/watch/watch-hub.ts";
+import type { ByteString } from "../../lib/byte-string.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { createDeferred } from "../../lib/deferred.ts";
+import type { CallContext } from "../../transport/call-context.ts";
+import type { WaitingCalls } from "./waiting-calls.ts";
+
+/** Beside a longer wait, a watch costs little. The SDK also takes a call for slow after twice this time. */
+export const maxWaitMs = 250;
+/** The limit for a member. A user may hold as many waits as are left for the others. */
+export const maxWaits = 1024;
+/** One deletion can end many waits, as when readers wait for a writer. Other calls run between their reads. */
+export const maxResumedPerTurn = 16;
+/** A larger request would hold memory that the connection's other requests need. */
+const maxRequestBytes = 1024;
+
+export interface DeletionWaitsOptions {
+  readonly hub: WatchHub;
+  readonly clock: Clock;
+  readonly waitingCalls: Pick<WaitingCalls, "isStopped" | "onStop">;
+}
+
+export class DeletionWaits {
+  readonly #options: DeletionWaitsOptions;
+  readonly #countByUser = new Map<string | undefined, number>();
+  #count = 0;
+  /** Resumes the waits that have ended, oldest first. */
+  readonly #ended: (() => void)[] = [];
+  #resumedInTurn = 0;
+
+  constructor(options: DeletionWaitsOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves at the next deletion of `key`, after {@link maxWaitMs}, or earlier. */
+  async wait(key: ByteString, context: CallContext): Promise<void> {
+    if (!this.#admits(context)) return;
+    const { user } = context;
+    this.#addToCount(user, 1);
+    try {
+      await this.#watch(key, context);
+      await new Promise<void>((resume) => {
+        this.#ended.push(resume);
+        this.#resumeSome();
+      });
+    } finally {
+      this.#addToCount(user, -1);
+    }
+  }
+
+  #admits({ user, signal, connection, requestBytes = 0 }: CallContext): boolean {
+    if (signal.aborted || this.#options.waitingCalls.isStopped || requestBytes >= maxRequestBytes) return false;
+    if (connection.account?.shareOf("streams").isUnderPressure) return false;
+    return (this.#countByUser.get(user) ?? 0) < maxWaits - this.#count;
+  }
+
+  #addToCount(user: string | undefined, change: number): void {
+    const count = (this.#countByUser.get(user) ?? 0) + change;
+    if (count === 0) this.#countByUser.delete(user);
+    else this.#countByUser.set(user, count);
+    this.#count += change;
+  }
+
+  /** The watcher is charged to the caller, like that of the watch that it replaces. */
+  async #watch(key: ByteString, { user, signal, connection }: CallContext): Promise<void> {
+    const { hub, clock, waitingCalls } = this.#options;
+    const ended = createDeferred<void>();
+    const end = (): void => ended.resolve();
+    // Any response but the confirmation ends the wait: the event, a rejection or a cancellation.
+    const stream = hub.openStream(() => {
+      if (!stream.hasOnlyConfirmations) end();
+    });
+    hub.create(
+      stream,
+      {
+        range: { kind: "key", key },
+        startRevision: 0,
+        watchId: 0n,
+        wantsPuts: false,
+        wantsDeletes: true,
+        wantsPrevious: false,
+        wantsProgress: false,
+        allowsFragments: false,
+      },
+      connection.account?.shareOfCaller(user, "watchers"),
+    );
+    const timer = clock.setTimer(maxWaitMs, end);
+    const untrack = waitingCalls.onStop(end);
+    signal.addEventListener("abort", end);
+    await ended.promise;
+    signal.removeEventListener("abort", end);
+    untrack();
+    timer.cancel();
+    hub.closeStream(stream);
+  }
+
+  #resumeSome(): void {
+    const resumed = this.#ended.splice(0, maxResumedPerTurn - this.#resumedInTurn);
+    if (this.#resumedInTurn === 0 && resumed.length > 0) {
+      this.#options.clock.nextTurn(() => {
+        this.#resumedInTurn = 0;
+        this.#resumeSome();
+      });
+    }
+    this.#resumedInTurn += resumed.length;
+    for (const resume of resumed) resume();
+  }
+}
