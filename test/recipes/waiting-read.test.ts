@@ -79,6 +79,29 @@ simulate("a waiter gets the lock if the response to its waiting read never arriv
   await waiting;
 });
 
+simulate("waiters keep their order if the leader crashes during their waiting reads", async (simulation) => {
+  const { world, route, connect } = simulation;
+  const leader = leaderOf(world)!;
+  const follower = route([...world.members.values()].find((member) => member !== leader)).endpoint;
+  const held = await new Mutex(await connect({ endpoints: follower }), "lock").acquire();
+  const waiters = [
+    await startWaiter(simulation, { endpoints: [route(leader).endpoint, follower], loadBalancingPolicy: "pickFirst" }),
+    await startWaiter(simulation, { endpoints: follower }),
+  ];
+  const order: number[] = [];
+  const runs: Promise<unknown>[] = [];
+  for (const [index, { client }] of waiters.entries()) {
+    runs.push(new Mutex(client, "lock").runExclusive(() => order.push(index)));
+    await sleep(briefMs);
+  }
+  leader.crash("kill");
+  await sleep(5000);
+  assert.equal(order.length, 0);
+  await held.release();
+  await Promise.all(runs);
+  assert.deepEqual(order, [0, 1]);
+});
+
 simulate("waiters beyond a connection's limit watch at once", async (simulation) => {
   const writer = await new ReadWriteLock(await simulation.connect(), "lock").write.acquire();
   const { client } = await startWaiter(simulation);

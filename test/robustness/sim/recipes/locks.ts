@@ -51,7 +51,11 @@ export const locks: Workload = (cluster) => locksWith(cluster, {});
 export const disconnects: Workload = (cluster) => locksWith(cluster, { ttl: "20s", revokeOnDisconnect: true });
 
 /** The same with brief holds and timeouts, so that most waits end, fail or are canceled during a waiting read. */
-export const handoffs: Workload = (cluster) => locksWith(cluster, {}, { pauseMs: 300, holdMs: 60, timeoutMs: 80 });
+export const handoffs: Workload = (cluster) => {
+  const { run, verify } = locksWith(cluster, {}, { pauseMs: 300, holdMs: 60, timeoutMs: 80 });
+  const loseResponses = (app: App) => app.repeat(8000, async () => app.faults.holdResponse("Wait/Txn").drop());
+  return { run: (app) => Promise.all([run(app), loseResponses(app)]), verify };
+};
 
 /** The longest pause between acquisitions, the longest hold, and the shortest timeout. */
 const defaultPace = { pauseMs: 800, holdMs: 300, timeoutMs: 300 };
