@@ -130,7 +130,8 @@ export function checkTls(options: TlsOptions): void {
     );
   }
   try {
-    createSecureContext(secureContextOptions(options));
+    // Without `ca`, Node.js 20 parses all its root certificates, which a client with `caFile` never needs.
+    createSecureContext({ ca: [], ...secureContextOptions(options) });
   } catch (cause) {
     throw new InvalidArgumentError(`failed to load the TLS certificates: ${(cause as Error).message}`, { cause });
   }
