@@ -1,4 +1,5 @@
 // `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`, which produces the tables of docs/benchmarks.md.
+import { cliUsage, runCli } from "./cli/cli.ts";
 import { crashUsage, runCrash } from "./crash/crash.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { runXds, xdsUsage } from "./discovery/xds.ts";
@@ -17,6 +18,7 @@ import { runSdk, sdkUsage } from "./sdk/sdk.ts";
 const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
+  ["cli", { run: runCli, usage: cliUsage }],
   ["fleet", { run: runFleet, usage: fleetUsage }],
   ["crash", { run: runCrash, usage: crashUsage }],
   ["idle", { run: runIdle, usage: idleUsage }],

@@ -103,7 +103,12 @@ function contendersOf(options: ReturnType<typeof parseSdkOptions>, workDir: stri
   return contenders;
 }
 
-async function startCluster(target: BenchTarget, size: number, isSecure: boolean, workDir: string): Promise<Server> {
+export async function startCluster(
+  target: BenchTarget,
+  size: number,
+  isSecure: boolean,
+  workDir: string,
+): Promise<Server> {
   const cluster = await Cluster.plan({ target, mode: isSecure ? "secure" : "plain", workDir, driverProgram: "" }, size);
   try {
     await Promise.all(cluster.members.map((member) => member.start()));
