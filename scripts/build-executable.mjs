@@ -15,13 +15,13 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { inject } from "postject";
 import { varintTerms } from "./build-commonjs.mjs";
 import { bundleConsole } from "./build-console.mjs";
 import { envoyNotice } from "./build-envoy-types.mjs";
-import { bundle, licenseNotice } from "./build-program.mjs";
+import { bundle, bundleProgram, licenseNotice } from "./build-program.mjs";
 
 /** The release of Node.js that the executable contains. `nodeSha256` pins bin/node, which the lockfile does not cover. */
 const nodeVersion = "24.23.0";
@@ -70,11 +70,14 @@ async function collectAssets(node) {
   const inputs = Object.keys((await bundleConsole()).metafile.inputs);
   // executable-main.cjs provides the first. The second is an optional addon for an encoding that the store does not use.
   const isExternal = (name) => ["node-gyp-build-optional-packages", "msgpackr-extract"].includes(name);
+  const program = await bundleProgram(isExternal);
+  for (const [name, script] of Object.entries(program.scripts)) assets[`bin/${name}`] = script;
+  inputs.push(...program.files);
   for (const path of readdirSync(join(root, "dist"), { recursive: true })) {
     if (/^server\/(tools\/console\/assets\/|git-sha\.txt$|.*\.binpb$)/.test(path)) assets[path] = read("dist", path);
-    if (!/^(server\/cli\/main|(server|sdk|recipes)\/.*-worker)\.js$/.test(path)) continue;
-    const { script, files } = await bundle(`dist/${path}`, isExternal);
-    assets[path] = script;
+    if (!/^(server|sdk|recipes)\/.*-worker\.js$/.test(path)) continue;
+    const { scripts, files } = await bundle(`dist/${path}`, isExternal);
+    assets[path] = scripts[basename(path)];
     inputs.push(...files);
   }
   const native = (path) => read("node_modules/lmdb/dependencies", path);

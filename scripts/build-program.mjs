@@ -1,6 +1,6 @@
-// Builds dist/bin, the `quorate` program, from the compiled modules. Resolving and loading 500 modules one by one took
-// more than half of the startup time. A module behind `import()` is still evaluated only when a command needs it.
-// The output is CommonJS, because an ES module would import every external package at once.
+// Builds dist/bin, the `quorate` program, from the compiled modules. Resolving and loading 500 modules one by one is slow,
+// and so is compiling one script that contains them all. The program is therefore split into chunks at each `import()`.
+// The chunks are CommonJS, which program-main.cjs can load from a code cache.
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -11,7 +11,7 @@ const target = join(root, "dist", "bin");
 
 /** Packages that are bundled with their dependencies; all others are required from node_modules. */
 const bundled = [
-  // Every start loads these.
+  // Most starts load these.
   /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
   // Node.js 22 before 22.12 cannot require these ES modules.
   /^(@inquirer\/password|@peculiar\/x509|agent-base|https?-proxy-agent|jose)($|\/)/,
@@ -60,45 +60,112 @@ export function licenseNotice(files) {
   return notices.join("\n");
 }
 
+const chunkImport = /^import \{([^}]*)\} from "\.\/([^"]+)";$/gm;
+const bareChunkImport = /^import "\.\/([^"]+)";\n/gm;
+const exportList = /^export \{([^}]*)\};$/m;
+
+/** Whether a variable that a chunk exports can change after the chunk has loaded, as some in the AWS SDK do. */
+async function hasMutableExport(source) {
+  const { transform } = await import("esbuild");
+  const exported = new Set(exportList.exec(source)?.[1].match(/(?<=^ +)[\w$]+/gm));
+  const variables = source.match(/(?<=^var )[\w$]+(, [\w$]+)*/gm)?.flatMap((names) => names.split(", ")) ?? [];
+  const constants = [...new Set(variables)].filter((one) => exported.has(one)).map((one) => `const ${one} = 0;\n`);
+  if (constants.length === 0) return false;
+  // With the variables declared as constants, esbuild warns about every assignment. Those that start a top-level
+  // statement, or define an enum, run while the chunk loads.
+  const { warnings } = await transform(
+    constants.join("") + source.replace(exportList, "").replace(/^var (?=[\w$])/gm, ""),
+  );
+  const isLate = ({ column, lineText }) => column > 0 && !/^\}\)\([\w$]+ \|\| \(/.test(lineText);
+  return warnings.some(({ id, location }) => id === "assign-to-constant" && isLate(location));
+}
+
 /**
- * Bundles a module as a CommonJS script that behaves as if it were in dist/bin.
- * @param isExternal Whether the script requires a package at run time, given its name and the importing file.
- * @returns The script, and the files that it contains, relative to the repository.
+ * Converts a chunk, because esbuild splits only ES modules. Its own conversion puts two getters into every use of another
+ * chunk's export, which a member would pay for in each request. So exports are copied, unless they can change.
+ * @param mutable The names of the chunks whose exports can change.
  */
-export async function bundle(entry, isExternal) {
-  const { build } = await import("esbuild");
-  const { metafile, outputFiles, warnings } = await build({
-    absWorkingDir: root,
-    entryPoints: [`./${entry}`],
-    write: false,
-    bundle: true,
+async function toCommonjs(name, source, mutable) {
+  const { transform } = await import("esbuild");
+  const copyImports = (line, names, from) =>
+    mutable.has(from) ? line : `const {${names.replaceAll(" as ", ": ")}} = require("./${from}");`;
+  // A chunk may export what it imports.
+  const needsGetters = mutable.has(name) || [...source.matchAll(chunkImport)].some(([, , from]) => mutable.has(from));
+  const copyExports = (line, names) =>
+    needsGetters ? line : `module.exports = { __esModule: true,${names.replace(/(\S+) as ([\w$]+)/g, "$2: $1")}};`;
+  const linked = source
+    .replace(/^#!.*/, "")
+    .replace(chunkImport, copyImports)
+    .replace(exportList, copyExports)
+    // The chunk of an imported CommonJS package must have its named exports too.
+    .replace(/^export default (require_[\w$]+\(\));$/m, "module.exports = $1;");
+  const url = 'const bundleUrl = require("node:url").pathToFileURL(__filename).href;';
+  const { code } = await transform(linked, {
     format: "cjs",
     platform: "node",
     target: "node20",
     supported: { "dynamic-import": false },
+    banner: `"use strict"; ${source.includes("bundleUrl") ? url : ""}`,
+  });
+  // esbuild leaves non-ASCII characters in comments and patterns. With any of them, V8 stores the source in two bytes each.
+  const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return code.replace(/[\u0080-\uffff]/g, toEscape);
+}
+
+/**
+ * Bundles a module as CommonJS scripts that behave as if they were in dist/bin.
+ * @param isExternal Whether the scripts require a package at run time, given its name and the importing file.
+ * @param splitting Whether to split the bundle into chunks.
+ * @returns The scripts by file name, and the files that they contain, relative to the repository.
+ */
+export async function bundle(entry, isExternal, { splitting = false } = {}) {
+  const { build } = await import("esbuild");
+  const { metafile, outputFiles, warnings } = await build({
+    absWorkingDir: root,
+    entryPoints: [`./${entry}`],
+    outdir: root,
+    write: false,
+    bundle: true,
+    splitting,
+    format: "esm",
+    platform: "node",
+    target: "node20",
     define: { "import.meta.url": "bundleUrl" },
-    banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
     metafile: true,
     logLevel: "warning",
     plugins: [programPlugin(isExternal)],
   });
   if (warnings.length > 0) throw new Error(`failed to bundle ${entry}: esbuild reported warnings`);
-  // esbuild leaves non-ASCII characters in comments and patterns. With any of them, V8 stores the source in two bytes each.
-  const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return { script: outputFiles[0].text.replace(/[\u0080-\uffff]/g, toEscape), files: Object.keys(metafile.inputs) };
+  const inputsOf = (name) => Object.keys(metafile.outputs[name].inputs);
+  // esbuild imports all that an index module re-exports, for its side effects. Our modules have none (package.json).
+  const dropIfOwn = (line, name) => (inputsOf(name).every((file) => isOwn(join(root, file))) ? "" : line);
+  const mutable = new Set();
+  for (const { path, text } of outputFiles) if (await hasMutableExport(text)) mutable.add(basename(path));
+  const scripts = outputFiles.map(async ({ path, text }) => {
+    const name = basename(path);
+    const script = await toCommonjs(name, text.replace(bareChunkImport, dropIfOwn), mutable);
+    // A chunk's name does not say what is in it.
+    const contents = inputsOf(name).map((file) => `// Contains ${file}\n`);
+    return [name, script + contents.join("")];
+  });
+  return { scripts: Object.fromEntries(await Promise.all(scripts)), files: Object.keys(metafile.inputs) };
+}
+
+/** Like {@link bundle}, for the scripts of dist/bin. */
+export async function bundleProgram(isExternal) {
+  const { scripts, files } = await bundle("dist/server/cli/main.js", isExternal, { splitting: true });
+  return { scripts: { ...scripts, "quorate.js": readFileSync(join(root, "scripts", "program-main.cjs")) }, files };
 }
 
 export async function buildProgram() {
-  const { script, files } = await bundle(
-    "dist/server/cli/main.js",
+  const { scripts, files } = await bundleProgram(
     (path, importer) => isOwn(importer) && !bundled.some((name) => name.test(path)),
   );
   rmSync(target, { recursive: true, force: true });
   mkdirSync(target);
-  const program = join(target, "quorate.js");
-  writeFileSync(program, script);
+  for (const [name, script] of Object.entries(scripts)) writeFileSync(join(target, name), script);
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   writeFileSync(join(target, "NOTICE"), `${licenseNotice(files)}\n${envoyNotice}`);
   // npm sets the executable bit only when it links the binary, and the build has replaced the file.
-  chmodSync(program, 0o755);
+  chmodSync(join(target, "quorate.js"), 0o755);
 }

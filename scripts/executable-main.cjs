@@ -1,6 +1,6 @@
-// The script that the single executable starts with, in every process and worker thread. The executable contains a
-// bundle of each entry point, and the data files, under their paths in dist/. This script presents them to the program
-// as files below `root`, so that the program needs no special cases and only the LMDB addon is ever written to a disk.
+// The script that the single executable starts with, in every process and worker thread. The executable contains the
+// program, a bundle of each worker, and the data files, under their paths in dist/. This script presents them to the program
+// as files below `root`, so that the program needs no special cases and only the LMDB addon has to be written to a disk.
 const fs = require("node:fs");
 const { isBuiltin } = require("node:module");
 const { basename, dirname, join } = require("node:path");
@@ -106,7 +106,7 @@ function requireBuiltin(name) {
 
 // A child process or thread gets its script as the first argument.
 process.argv[1] = process.execPath;
-const script = isEmbedded(process.argv[2]) ? process.argv.splice(2, 1)[0] : join(root, "server/cli/main.js");
+const script = isEmbedded(process.argv[2]) ? process.argv.splice(2, 1)[0] : join(root, "bin/quorate.js");
 if (process.argv.length === 3 && process.argv[2] === "--licenses") {
   // The reader may stop early, as `head` does.
   process.stdout.on("error", ({ code }) => process.exit(code === "EPIPE" ? 0 : 1)).write(getAsset("NOTICE", "utf8"));

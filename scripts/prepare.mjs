@@ -54,6 +54,7 @@ async function build(force) {
     ...["prepare", "build-commonjs", "build-console", "build-envoy-types", "build-program", "build-types"].map((name) =>
       join(root, "scripts", `${name}.mjs`),
     ),
+    join(root, "scripts", "program-main.cjs"),
     join(root, "tsconfig.json"),
     join(root, "package-lock.json"),
   ]) {

@@ -103,18 +103,15 @@ function runTests(files, node, series) {
   // Tests use their own CAs. Loading extra ones can triple the startup time of each Node.js process.
   if (!flags.coverage) delete env.NODE_EXTRA_CA_CERTS;
   if (flags.long) env.QUORATE_LONG = "yes";
-  const preload = (name) => {
-    env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", name))}`;
-  };
   if (!flags.coverage && executable === undefined) {
     // Node.js 22 and later can cache the compiled modules, which saves a third of a test file's startup time.
-    if (env.TEST_CODE_CACHE !== "off") env.NODE_COMPILE_CACHE = join(root, "dist", "compile-cache");
-    preload("code-cache.cjs");
-    const options = { env: { ...env, TEST_CODE_CACHE: "save" }, stdio: "ignore" };
-    spawnSync(node, [join(root, "dist", "bin", "quorate.js"), "version"], options);
+    // The program keeps its own code cache there too, on every version.
+    env.NODE_COMPILE_CACHE = join(root, "dist", "compile-cache");
   }
   if (executable !== undefined) Object.assign(env, { TEST_QUORATE_EXECUTABLE: executable, PATH: pathWithoutNode() });
-  if (flags.stalls) preload("stalls.cjs");
+  if (flags.stalls) {
+    env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", "stalls.cjs"))}`;
+  }
   if (series !== undefined) {
     console.log(`# etcd ${series}`);
     Object.assign(env, { QUORATE_ETCD_DIR: outputOf("scripts/get-etcd", [series]), QUORATE_ETCD_ONLY: "yes" });

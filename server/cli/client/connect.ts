@@ -2,8 +2,7 @@
 
 import { readFileSync, statSync } from "node:fs";
 import { checkNamespace, readContext } from "../../../sdk/context.ts";
-import type { Logger } from "../../../sdk/index.ts";
-import { type Client, type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
+import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import type { Credentials } from "../../../sdk/internal.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
 import { badArguments } from "./command-error.ts";
@@ -11,6 +10,11 @@ import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { promptPassword } from "./prompt.ts";
 import { toBytes } from "./raw-text.ts";
+
+/** Imports the client on demand, because commands such as `version` and `completion` never connect. */
+async function connect(options: ClientOptions): Promise<Client> {
+  return (await import("../../../sdk/client.ts")).connect(options);
+}
 
 /** Returns --endpoints, or the endpoints in the SRV records of --discovery-srv if that flag is set. */
 export async function findEndpoints(flags: FlagValues): Promise<readonly string[]> {

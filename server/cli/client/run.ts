@@ -1,7 +1,7 @@
 // Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
 
-import { AuthError, QuorateError } from "../../../sdk/index.ts";
-import { grpcStatus } from "../../../sdk/internal.ts";
+import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
+import { AuthError, QuorateError } from "../../../sdk/errors.ts";
 import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { createPrinter } from "../printers/printer.ts";

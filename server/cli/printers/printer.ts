@@ -1,18 +1,14 @@
 // Selects the printer for an output format.
 import { CommandError, exitStatus } from "../client/command-error.ts";
-import { fieldsViews } from "./fields.ts";
-import { jsonViews } from "./json.ts";
 import type { Printable, PrintableKind, Views } from "./printable.ts";
-import { protobufViews } from "./protobuf.ts";
 import { simpleViews } from "./simple.ts";
 
 const formats = {
   simple: () => simpleViews,
-  json: () => jsonViews,
-  // Imported on demand, because it needs string-width.
+  json: async () => (await import("./json.ts")).jsonViews,
   table: async () => (await import("./table.ts")).tableViews,
-  fields: () => fieldsViews,
-  protobuf: () => protobufViews,
+  fields: async () => (await import("./fields.ts")).fieldsViews,
+  protobuf: async () => (await import("./protobuf.ts")).protobufViews,
 } as const satisfies { readonly [format: string]: () => Views | Promise<Views> };
 
 export type Format = keyof typeof formats;

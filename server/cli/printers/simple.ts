@@ -1,6 +1,7 @@
 // `-w simple`: the default plain-text format.
 
-import { prefixEnd, type wire, type wireKv } from "../../../sdk/internal.ts";
+import type { wire, wireKv } from "../../../sdk/internal.ts";
+import { prefixEnd } from "../../../sdk/keys/keys.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "../../lib/go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 

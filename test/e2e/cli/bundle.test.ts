@@ -1,14 +1,19 @@
 // The program's bundle.
 import assert from "node:assert/strict";
-import { cpSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
-import { dirname, join } from "node:path";
-import { test } from "node:test";
+import { dirname, join, relative } from "node:path";
+import { type TestContext, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun, run } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { longTimeouts } from "./run-program.ts";
 
 const binDir = join(repositoryRoot, "dist", "bin");
+const scripts = readdirSync(binDir).filter((name) => name.endsWith(".js"));
+const sourceOf = (name: string): string => readFileSync(join(binDir, name), "utf8");
 
 test("a command that never finishes does not exit with status 0", async (t) => {
   const program = join(tempDir(t), "main.mjs");
@@ -19,11 +24,83 @@ test("a command that never finishes does not exit with status 0", async (t) => {
 });
 
 test("the bundle requires no ES module, which older releases of Node.js 22 cannot do", async () => {
-  const required = readFileSync(join(binDir, "quorate.js"), "utf8").matchAll(/\brequire\("([^"]+)"\)/g);
+  const required = scripts
+    .map(sourceOf)
+    .join("")
+    .matchAll(/\b(?:__)?require\("([^".][^"]*)"\)/g);
   const packages = new Set([...required].map(([, name = ""]) => name).filter((name) => !isBuiltin(name)));
   assert(packages.has("lmdb"));
   // An optional peer of the proxy agents, for a kind of authentication that we do not enable. It is not installed.
   packages.delete("kerberos");
   const script = [...packages].map((name) => `require("${name}");`).join("");
   await mustRun(process.execPath, ["--no-experimental-require-module", "-e", script], { cwd: repositoryRoot });
+});
+
+test("every chunk loads", async () => {
+  const chunks = scripts.filter((name) => !["quorate.js", "main.js"].includes(name));
+  // The chunk of @peculiar/x509 needs reflect-metadata first.
+  const script = ["reflect-metadata", ...chunks.map((name) => `./${name}`)].map((name) => `require("${name}");`);
+  await mustRun(process.execPath, ["-e", script.join("")], { cwd: binDir });
+});
+
+test("a chunk sees changes to a variable of another, and the named exports of a CommonJS module", async (t) => {
+  const { bundle } = await import(pathToFileURL(join(repositoryRoot, "scripts", "build-program.mjs")).href);
+  const [input, output] = [tempDir(t), tempDir(t)];
+  const sources = {
+    "counter.js": "export let count = 0; export const add = (step) => count += step;",
+    "step.cjs": "exports.step = 2;",
+    "main.js": `import { count } from "${input}/counter.js";
+      Promise.all([import("${input}/counter.js"), import("${input}/step.cjs")]).then(([counter, { step }]) =>
+        console.log([counter.add(step), counter.count, count].join()));`,
+  };
+  for (const [name, source] of Object.entries(sources)) writeFileSync(join(input, name), source);
+  const built = await bundle(relative(repositoryRoot, join(input, "main.js")), () => false, { splitting: true });
+  for (const [name, script] of Object.entries<string>(built.scripts)) writeFileSync(join(output, name), script);
+  assert.equal((await mustRun(process.execPath, [join(output, "main.js")])).stdout.trim(), "2,2,2");
+});
+
+/** Runs the program with an empty code cache, which then has a file for each chunk that was loaded. */
+async function cachedBy(t: TestContext, command: string, endpoint = "") {
+  const home = tempDir(t);
+  // With a relative path, the launcher never starts the single executable instead.
+  await mustRun(process.execPath, ["quorate.js", ...command.split(" ")], {
+    cwd: binDir,
+    env: { HOME: home, QUORATECTL_ENDPOINTS: endpoint, ...longTimeouts },
+  });
+  const files = readdirSync(home, { recursive: true }).join();
+  const source = scripts
+    .filter((name) => files.includes(`/${name}-`))
+    .map(sourceOf)
+    .join("");
+  return { bytes: source.length, modules: source.match(/(?<=^\/\/ Contains ).*/gm) ?? [] };
+}
+
+test("common commands load neither the server nor the recipes, and little else", async (t) => {
+  await using server = await startTestServer();
+  const serverCode =
+    /^dist\/(recipes|server\/(server\.js|core|services|transport|peers|member|backup))|prom-client|x509/;
+  const maxKilobytes = {
+    "put a b": 1900,
+    "get a": 1900,
+    "endpoint health": 1900,
+    version: 450,
+    "completion words -- g": 450,
+  };
+  for (const [command, max] of Object.entries(maxKilobytes)) {
+    const { bytes, modules } = await cachedBy(t, command, server.endpoint);
+    assert(
+      modules.some((name) => name === "dist/server/cli/client/run.js"),
+      command,
+    );
+    assert.deepEqual(
+      modules.filter((name) => serverCode.test(name)),
+      [],
+      command,
+    );
+    assert(bytes <= max * 1000, `${command} loads ${bytes} bytes:\n${modules.join("\n")}`);
+  }
+});
+
+test("a member does not use the code cache", async (t) => {
+  assert.equal((await cachedBy(t, "serve --help")).bytes, 0);
 });

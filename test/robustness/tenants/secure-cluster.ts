@@ -44,7 +44,7 @@ export class SecureCluster implements AsyncDisposable {
       ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
       `--memory-budget-bytes=${budgetBytes}`,
     ];
-    const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home, TEST_CODE_CACHE: "off" };
+    const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
     const member = launch(process.execPath, [quorateProgram, ...args, ...flags], { env });
     this.members.push(member);
     this.endpoints.push(clientUrl!);

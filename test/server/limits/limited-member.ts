@@ -17,8 +17,7 @@ export async function startLimited(
 ): Promise<[ServerUnderTest, ...ServerUnderTest[]]> {
   const members = await targets()[0]!.startCluster(size, {
     args: ["--bcrypt-cost=4", "--enable-v2", ...args],
-    // With the code cache of the tests, a member would use about 8 MiB less than in production.
-    env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), TEST_CODE_CACHE: "off", ...env },
+    env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), ...env },
   });
   t.after(() => Promise.all(members.map((member) => member.dispose())));
   return members as [ServerUnderTest];

@@ -1,0 +1,113 @@
+#!/usr/bin/env node
+// The first script of the program, dist/bin/quorate.js. It runs the chunks beside it, and keeps V8's compiled code for
+// them in the user's cache directory. See "Startup" in server/cli/DESIGN.md.
+const fs = require("node:fs");
+const { basename, dirname, isAbsolute, join } = require("node:path");
+const { Script } = require("node:vm");
+const { crc32 } = require("node:zlib");
+
+const checksumBytes = 4;
+const maxAgeMs = 30 * 24 * 60 * 60 * 1000;
+
+/**
+ * Returns the real path of `dir`, which need not exist yet, or undefined if another user could put a file there. Whoever
+ * writes the cache chooses the code that runs, and `sudo` may keep the HOME of its caller.
+ */
+function resolveIfPrivate(dir) {
+  let existing = dir;
+  while (fs.lstatSync(existing, { throwIfNoEntry: false }) === undefined) existing = dirname(existing);
+  const real = fs.realpathSync.native(existing);
+  for (let path = real; ; path = dirname(path)) {
+    const { uid, mode } = fs.lstatSync(path);
+    // In a sticky directory such as /tmp, others can add entries, but cannot replace the one that we came from.
+    const isShared = (mode & 0o022) !== 0 && (path === real || (mode & 0o1000) === 0);
+    if (isShared || (uid !== 0 && uid !== process.geteuid())) return undefined;
+    if (path === "/") return join(real, dir.slice(existing.length));
+  }
+}
+
+function findCacheDir() {
+  const { HOME = "", XDG_CACHE_HOME, NODE_COMPILE_CACHE, NODE_DISABLE_COMPILE_CACHE, NODE_V8_COVERAGE } = process.env;
+  // Windows has no user IDs to check, and Node.js 22 before 22.2 has no crc32.
+  if (NODE_DISABLE_COMPILE_CACHE || NODE_V8_COVERAGE || !process.geteuid || !crc32) return undefined;
+  try {
+    const base = NODE_COMPILE_CACHE || XDG_CACHE_HOME || (fs.existsSync(HOME) ? join(HOME, ".cache") : "");
+    return isAbsolute(base) ? resolveIfPrivate(join(base, "quorate", "code-cache")) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+let cacheDir = findCacheDir();
+const cacheFileOf = (name) => `${cacheDir}/${name}-${process.version}-${process.arch}`;
+/** The chunks that were compiled while the cache was in use. */
+const compiled = [];
+
+/** V8 checks neither the code nor more than the length of its source, so a file starts with a checksum of both. */
+function readCache(name, sourceChecksum) {
+  try {
+    const file = fs.readFileSync(cacheFileOf(name));
+    const code = file.subarray(checksumBytes);
+    return file.readUInt32BE() === crc32(code, sourceChecksum) ? code : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Saves the chunks that were cached already too, because a new command has compiled more of their functions. */
+function writeCache() {
+  fs.mkdirSync(cacheDir, { recursive: true, mode: 0o700 });
+  // Files of other versions are not deleted sooner, because those may be in use too.
+  for (const name of fs.readdirSync(cacheDir)) {
+    const file = join(cacheDir, name);
+    if (fs.lstatSync(file, { throwIfNoEntry: false })?.mtimeMs < Date.now() - maxAgeMs) fs.unlinkSync(file);
+  }
+  const temporary = join(cacheDir, `${process.pid}.tmp`);
+  try {
+    for (const { name, script, sourceChecksum } of compiled) {
+      const code = script.createCachedData();
+      const checksum = Buffer.alloc(checksumBytes);
+      checksum.writeUInt32BE(crc32(code, sourceChecksum));
+      fs.writeFileSync(temporary, Buffer.concat([checksum, code]), { mode: 0o600 });
+      fs.renameSync(temporary, cacheFileOf(name));
+    }
+  } finally {
+    fs.rmSync(temporary, { force: true });
+  }
+}
+
+function compile(filename) {
+  const name = basename(filename);
+  // A member starts rarely, and should depend on no files but its own.
+  if (name.startsWith("serve-")) cacheDir = undefined;
+  const source = `(function (module, require, __filename) {${fs.readFileSync(filename, "utf8")}\n})`;
+  if (cacheDir === undefined) return new Script(source, { filename });
+  const sourceChecksum = crc32(source);
+  const script = new Script(source, { filename, cachedData: readCache(name, sourceChecksum) });
+  compiled.push({ name, script, sourceChecksum });
+  return script;
+}
+
+const chunks = new Map();
+
+function requireFromChunk(name) {
+  if (!name.startsWith("./")) return require(name);
+  if (!chunks.has(name)) {
+    const filename = join(dirname(__filename), name);
+    const chunk = { exports: {} };
+    compile(filename).runInThisContext()(chunk, requireFromChunk, filename);
+    chunks.set(name, chunk.exports);
+  }
+  return chunks.get(name);
+}
+
+// V8 compiles a function at its first call, so the code is complete only after a command has succeeded.
+process.once("exit", (status) => {
+  const isCurrent = compiled.every(({ script }) => script.cachedDataRejected === false);
+  try {
+    if (status === 0 && cacheDir !== undefined && !isCurrent) writeCache();
+  } catch {
+    // The file system may be full or read-only. The next command then compiles its code again.
+  }
+});
+requireFromChunk("./main.js");

@@ -1,0 +1,88 @@
+// The code cache of dist/bin/quorate.js, with a small program in place of the real chunks.
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { repositoryRoot } from "../../support/paths.ts";
+import { run } from "../../support/process.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+
+function setUp(t: TestContext) {
+  const [bin, home] = [tempDir(t), tempDir(t)];
+  const program = join(bin, "quorate.cjs");
+  fs.cpSync(join(repositoryRoot, "dist", "bin", "quorate.js"), program);
+  const write = (source: string): void => fs.writeFileSync(join(bin, "main.js"), source);
+  write('console.log("first");');
+  const dir = join(home, ".cache", "quorate", "code-cache");
+  const file = join(dir, `main.js-${process.version}-${process.arch}`);
+  const start = async (env = {}, flags: string[] = []): Promise<string> =>
+    (await run(process.execPath, [...flags, program], { env: { HOME: home, ...env } })).output.trim();
+  return { bin, home, dir, file, write, start };
+}
+
+test("the cache is private, and is written again only if V8 rejects it", async (t) => {
+  const { bin, dir, file, start } = setUp(t);
+  await start();
+  const { ino, mode } = fs.statSync(file);
+  assert.deepEqual([fs.statSync(dir).mode & 0o777, mode & 0o777], [0o700, 0o600]);
+  assert.equal(await start(), "first");
+  assert.equal(fs.statSync(file).ino, ino);
+  assert.equal(await start({}, ["--no-lazy"]), "first");
+  assert.notEqual(fs.statSync(file).ino, ino);
+  assert.deepEqual(fs.readdirSync(bin).sort(), ["main.js", "quorate.cjs"]);
+});
+
+test("damaged code, and the code of another source of the same length, do not run", async (t) => {
+  const { file, write, start } = setUp(t);
+  await start();
+  for (const damaged of ["", fs.readFileSync(file, "latin1").replace("first", "wrong")]) {
+    fs.writeFileSync(file, damaged, "latin1");
+    assert.equal(await start(), "first");
+  }
+  write('console.log("other");');
+  assert.equal(await start(), "other");
+});
+
+test("a directory that another user controls is not used", async (t) => {
+  const { home, dir, file, start } = setUp(t);
+  fs.mkdirSync(dir, { recursive: true, mode: 0o700 });
+  for (const [path, mode] of [
+    [home, 0o770],
+    [dir, 0o1777],
+  ] as const) {
+    fs.chmodSync(path, mode);
+    assert.equal(await start(), "first");
+    assert(!fs.existsSync(file), path);
+    fs.chmodSync(path, 0o700);
+  }
+  // Only root can give a directory away; anyone else pretends to be another user.
+  const preload = join(home, "preload.cjs");
+  fs.writeFileSync(preload, "process.geteuid = () => 0;");
+  if (process.geteuid?.() === 0) fs.chownSync(home, 1, 1);
+  assert.equal(await start({}, ["--require", preload]), "first");
+  assert(!fs.existsSync(file));
+});
+
+test("nothing is written if the cache is disabled or unusable, or if the command fails", async (t) => {
+  const { home, write, start } = setUp(t);
+  for (const env of [
+    { NODE_DISABLE_COMPILE_CACHE: "1" },
+    { HOME: join(home, "none") },
+    { XDG_CACHE_HOME: "/dev/null" },
+  ]) {
+    assert.equal(await start(env), "first");
+  }
+  write("process.exit(1);");
+  await start();
+  assert.deepEqual(fs.readdirSync(home), []);
+});
+
+test("writing the cache deletes old files", async (t) => {
+  const { dir, start } = setUp(t);
+  fs.mkdirSync(dir, { recursive: true, mode: 0o700 });
+  const [old, recent] = [join(dir, "old"), join(dir, "recent")];
+  for (const file of [old, recent]) fs.writeFileSync(file, "");
+  fs.utimesSync(old, 0, 0);
+  await start();
+  assert.deepEqual([old, recent].filter(fs.existsSync), [recent]);
+});
