@@ -2,6 +2,7 @@
 // etcd dashboards and alerts work. Every metric must be declared in metric-descriptions.ts.
 import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import prometheus from "prom-client";
+import { BucketCounts } from "./bucket-counts.ts";
 import { type Description, descriptions } from "./metric-descriptions.ts";
 import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "./metrics.ts";
 
@@ -11,10 +12,15 @@ const loopDelayResolutionMs = 50;
 /** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const defaultMaxSeries = 1000;
 
-const maxPendingObservations = 64;
-
 type Series = Counter | Gauge | Histogram;
-type AnyMetric = prometheus.Counter | prometheus.Gauge | prometheus.Histogram;
+type AnyMetric = prometheus.Counter | prometheus.Gauge | HistogramMetric;
+
+interface HistogramMetric {
+  readonly name: string;
+  readonly help: string;
+  readonly buckets: readonly number[];
+  readonly series: BucketCounts[];
+}
 
 export interface PrometheusMetricsOptions {
   readonly hasOwnProcess?: boolean;
@@ -24,6 +30,7 @@ export interface PrometheusMetricsOptions {
 export class PrometheusMetrics implements Metrics {
   readonly #registry = new prometheus.Registry();
   readonly #metrics = new Map<string, AnyMetric>();
+  readonly #histograms: HistogramMetric[] = [];
   readonly #known = new Map<string, Series>();
   /** Number of series of each metric. */
   readonly #series = new Map<string, number>();
@@ -31,7 +38,7 @@ export class PrometheusMetrics implements Metrics {
   readonly #refreshers: (() => void)[] = [];
   /**
    * Pass pending values to prom-client. It hashes a series' labels on every update, which took 5 to 10% of the CPU time of a
-   * single put. Counters are therefore updated once per scrape, and histograms in batches.
+   * single put. Counters and gauges are therefore updated once per scrape.
    */
   readonly #flushers: (() => void)[] = [];
   readonly #loopDelay: IntervalHistogram | undefined;
@@ -45,6 +52,8 @@ export class PrometheusMetrics implements Metrics {
     this.#described = described;
     for (const [name, description] of Object.entries(described)) {
       this.#metrics.set(name, this.#create(name, description));
+      // Like a counter or gauge, a histogram without labels is exported before its first use.
+      if (description.kind === "histogram" && !description.labels?.length) this.histogram(name);
     }
     if (!hasOwnProcess) return;
     prometheus.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: loopDelayResolutionMs });
@@ -58,7 +67,9 @@ export class PrometheusMetrics implements Metrics {
     const base = { name, help, labelNames: [...labels], registers: [this.#registry] };
     if (kind === "counter") return new prometheus.Counter(base);
     if (kind === "gauge") return new prometheus.Gauge(base);
-    return new prometheus.Histogram({ ...base, buckets: [...buckets] });
+    const histogram = { name, help, buckets, series: [] };
+    this.#histograms.push(histogram);
+    return histogram;
   }
 
   counter(name: string, labels?: MetricLabels): Counter {
@@ -78,9 +89,14 @@ export class PrometheusMetrics implements Metrics {
   }
 
   gauge(name: string, labels?: MetricLabels): Gauge {
-    return this.#seriesOf(name, labels, (metric: prometheus.Gauge, shown) =>
-      shown === undefined ? metric : metric.labels(shown),
-    );
+    return this.#seriesOf(name, labels, (metric: prometheus.Gauge, shown) => {
+      const child = shown === undefined ? metric : metric.labels(shown);
+      let latest: number | undefined;
+      this.#flushers.push(() => {
+        if (latest !== undefined) child.set(latest);
+      });
+      return { set: (value: number) => void (latest = value) };
+    });
   }
 
   /** Replaces all series of a gauge whose label values come and go. The caller limits their number. */
@@ -113,15 +129,10 @@ export class PrometheusMetrics implements Metrics {
   }
 
   histogram(name: string, labels?: MetricLabels): Histogram {
-    return this.#seriesOf(name, labels, (metric: prometheus.Histogram, shown) => {
-      metric.zero(shown ?? {});
-      const child = shown === undefined ? metric : metric.labels(shown);
-      const pending: number[] = [];
-      const flush = (): void => {
-        for (const value of pending.splice(0)) child.observe(value);
-      };
-      this.#flushers.push(flush);
-      return { observe: (value: number) => void (pending.push(value) === maxPendingObservations && flush()) };
+    return this.#seriesOf(name, labels, ({ buckets, series }: HistogramMetric, shown) => {
+      const counts = new BucketCounts(buckets, shown);
+      series.push(counts);
+      return counts;
     });
   }
 
@@ -151,7 +162,12 @@ export class PrometheusMetrics implements Metrics {
   async scrape(): Promise<string> {
     for (const refresh of this.#refreshers) refresh();
     for (const flush of this.#flushers) flush();
-    return this.#registry.metrics();
+    const histograms = this.#histograms.map(({ name, help, series }) => {
+      const values = series.flatMap((counts) => counts.samples(name));
+      return { name, help, type: "histogram", aggregator: "sum", values };
+    });
+    // `aggregate` is prom-client's interface for values that were collected elsewhere.
+    return prometheus.Registry.merge([this.#registry, prometheus.AggregatorRegistry.aggregate([histograms])]).metrics();
   }
 
   close(): void {

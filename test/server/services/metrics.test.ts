@@ -1,6 +1,7 @@
 // Tests the cardinality limit and the presence of etcd's metric names.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import prometheus from "prom-client";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
@@ -47,6 +48,34 @@ test("a scrape includes every earlier update exactly once", async () => {
       assert(lines.includes(expected), expected);
     }
   }
+});
+
+test("histograms are exported exactly as prom-client's own", async () => {
+  const shape = { help: "Help.", buckets: [0.001, 0.5, 2] };
+  const plain = { kind: "histogram", ...shape } as const;
+  const described = { unused: plain, used: { ...plain, labels: ["type"] } };
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false, described });
+  const registry = new prometheus.Registry();
+  new prometheus.Histogram({ ...shape, name: "unused", registers: [registry] });
+  const reference = new prometheus.Histogram({ ...shape, name: "used", labelNames: ["type"], registers: [registry] });
+  assert.equal(await metrics.scrape(), await registry.metrics());
+  for (const type of ["Put", 'a "quoted" one']) {
+    for (const value of [0, 0.001, 0.0011, 0.5, 2, 3]) {
+      metrics.histogram("used", { type }).observe(value);
+      reference.observe({ type }, value);
+      assert.equal(await metrics.scrape(), await registry.metrics());
+    }
+  }
+});
+
+test("a gauge exports its latest value, also one that is set for the scrape", async () => {
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false });
+  const gauge = metrics.gauge("etcd_server_proposals_pending");
+  gauge.set(7);
+  gauge.set(3);
+  assert.match(await metrics.scrape(), /^etcd_server_proposals_pending 3$/m);
+  metrics.beforeScrape(() => gauge.set(0));
+  assert.match(await metrics.scrape(), /^etcd_server_proposals_pending 0$/m);
 });
 
 test("an invalid amount fails only one scrape", async () => {
