@@ -10,11 +10,13 @@ import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
 import type { SharedResource } from "./connection-account.ts";
 import type { CallObserver } from "./grpc/call-observer.ts";
+import { CallTimers } from "./grpc/call-timers.ts";
 import type { StreamEnvironment } from "./grpc/grpc-call.ts";
 import { type GrpcMethod, methodsOf, type ServiceDefinition, type ServiceImplementation } from "./grpc/grpc-method.ts";
 import { isGrpcContentType } from "./grpc/grpc-request.ts";
 import { encodeGrpcMessage } from "./grpc/grpc-status.ts";
 import { CompressionQueue } from "./grpc/message-compression.ts";
+import { RequestMetadataCache } from "./grpc/metadata.ts";
 import { type PipelineEnvironment, PipelineStream, pipelineDefinition } from "./grpc/pipeline-stream.ts";
 import { SingleRequestCall } from "./grpc/single-request-call.ts";
 import { StreamRequestCall } from "./grpc/stream-request-call.ts";
@@ -77,6 +79,7 @@ export class GrpcServer {
   readonly #bySocket = new WeakMap<ByteSocket, H2Connection>();
   readonly #slabs = new SlabPool();
   readonly #compression = new CompressionQueue();
+  readonly #timers: CallTimers;
   readonly #flushQueue: FlushQueue;
   readonly #inputQueue: InputQueue;
   readonly #pacer: SendPacer;
@@ -94,6 +97,7 @@ export class GrpcServer {
     this.#keepalive = { ...defaultKeepalive, ...options.keepalive };
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
+    this.#timers = new CallTimers(this.#clock);
     this.#flushQueue = new FlushQueue(this.#clock);
     this.#inputQueue = new InputQueue(this.#clock);
     this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
@@ -193,6 +197,8 @@ export class GrpcServer {
       sendQuota,
       limits: this.limits,
       clock: this.#clock,
+      timers: this.#timers,
+      requestMetadata: new RequestMetadataCache(),
       output: h2.session.sender.output,
       receiveBudget: budget(this.limits.maxReceiveBufferBytes, this.#pools.receive, "receive_buffers"),
       requestBudget: budget(this.#pools.requests.maxBytes, this.#pools.requests, "requests"),

@@ -16,13 +16,14 @@ import { ackHeader, grpcRequestOf } from "./grpc-request.ts";
 import { type CallAbortKind, encodeGrpcMessage, type GrpcStatus } from "./grpc-status.ts";
 import { messagePrefixBytes } from "./message-assembler.ts";
 import type { CompressionQueue } from "./message-compression.ts";
-import { metadataOf } from "./metadata.ts";
+import type { RequestMetadataCache } from "./metadata.ts";
 import { ResponsePump } from "./response-pump.ts";
 import { type CallEnvironment, ok, ServerCall } from "./server-call.ts";
 
 /** State shared by all streams on a connection. */
 export interface StreamEnvironment extends CallEnvironment {
   readonly output: OutputBuffer;
+  readonly requestMetadata: RequestMetadataCache;
   readonly receiveBudget: MemoryBudget;
   readonly compression: CompressionQueue;
 }
@@ -46,7 +47,7 @@ export abstract class GrpcCall extends ServerCall<StreamEnvironment> implements 
   }
 
   get metadata(): RequestMetadata {
-    return (this.#metadata ??= metadataOf(this.#head.fields));
+    return (this.#metadata ??= this.environment.requestMetadata.of(this.#head.fields));
   }
 
   // ---- Stream events
@@ -86,8 +87,7 @@ export abstract class GrpcCall extends ServerCall<StreamEnvironment> implements 
       return false;
     }
     if (timeoutMs !== undefined) this.startDeadline(timeoutMs);
-    if (ackAfterMs !== undefined)
-      this.#ackTimer = this.environment.clock.setTimer(Math.ceil(ackAfterMs), () => this.#sendHeaders());
+    if (ackAfterMs !== undefined) this.#ackTimer = this.setTimer(ackAfterMs, () => this.#sendHeaders());
     return true;
   }
 

@@ -45,10 +45,18 @@ export function grpcRequestOf(head: RequestHead): GrpcRequest {
   return { timeoutMs, invalidTimeout, encoding, clientApiVersion, ackAfterMs };
 }
 
-const unitMs: { readonly [unit: string]: number } = { H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
+const unitMs = new Map(Object.entries({ H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }));
 
 /** Parses a `grpc-timeout` value: up to eight digits followed by a unit. */
 function parseTimeoutMs(text: string): number | undefined {
-  const match = /^(\d{1,8})([HMSmun])$/.exec(text);
-  return match === null ? undefined : Number(match[1]) * unitMs[match[2]!]!;
+  const unit = unitMs.get(text.charAt(text.length - 1));
+  if (unit === undefined || text.length < 2 || text.length > 9) return undefined;
+  // A regular expression would take 1% of the CPU time of a get.
+  let amount = 0;
+  for (let at = 0; at < text.length - 1; at++) {
+    const digit = text.charCodeAt(at) - 0x30;
+    if (digit < 0 || digit > 9) return undefined;
+    amount = amount * 10 + digit;
+  }
+  return amount * unit;
 }

@@ -15,6 +15,7 @@ import {
 import type { TransportLimits } from "../limits.ts";
 import type { ClientSendQuota, SendQuota } from "../send-quota.ts";
 import type { CallObserver, ObservedCall } from "./call-observer.ts";
+import type { CallTimers } from "./call-timers.ts";
 import type { EncodedMessage } from "./encoded-message.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import { CallAborted, type CallAbortKind, type GrpcStatus, statusOfError } from "./grpc-status.ts";
@@ -26,6 +27,7 @@ export interface CallEnvironment {
   readonly sendQuota: SendQuota;
   readonly limits: TransportLimits;
   readonly clock: Clock;
+  readonly timers: CallTimers;
   /** Accounts for requests whose handlers are running. */
   readonly requestBudget: MemoryBudget;
   readonly observer: CallObserver | undefined;
@@ -65,7 +67,7 @@ export abstract class ServerCall<Environment extends CallEnvironment = CallEnvir
   constructor(environment: Environment, method: GrpcMethod) {
     this.environment = environment;
     this.method = method;
-    this.#startedAtMs = environment.observer?.afterCall === undefined ? 0 : environment.clock.nowMs();
+    this.#startedAtMs = environment.clock.nowMs();
   }
 
   /** Sends a response message. Returns false if the send quota is exhausted. */
@@ -104,9 +106,13 @@ export abstract class ServerCall<Environment extends CallEnvironment = CallEnvir
   // ---- Running the handler
 
   protected startDeadline(timeoutMs: number): void {
-    const { clock } = this.environment;
-    this.deadlineMs = clock.nowMs() + timeoutMs;
-    this.#deadlineTimer = clock.setTimer(Math.ceil(timeoutMs), () => this.endEarly(deadlineExceeded, "deadline"));
+    this.deadlineMs = this.#startedAtMs + timeoutMs;
+    this.#deadlineTimer = this.setTimer(timeoutMs, () => this.endEarly(deadlineExceeded, "deadline"));
+  }
+
+  /** Sets a timer that counts from the start of the call. */
+  protected setTimer(delayMs: number, callback: () => void): Timer {
+    return this.environment.timers.set(this.#startedAtMs, delayMs, callback);
   }
 
   /** Decodes the call's only request message and runs the handler. */
@@ -182,7 +188,7 @@ export abstract class ServerCall<Environment extends CallEnvironment = CallEnvir
     if (this.isFinished) this.request = undefined;
     this.#isHandling = false;
     this.onHandling(false);
-    this.environment.requestBudget.release(this.#requestBytes);
+    if (this.#requestBytes > 0) this.environment.requestBudget.release(this.#requestBytes);
     this.#requestBytes = 0;
   }
 

@@ -376,6 +376,9 @@ test("protocol: unary requests without exactly one message are rejected with grp
     ],
     [[Buffer.from([0, 0, 0x20, 0, 1])], 8, "grpc: received message larger than max (2097153 vs. 2097152)"],
     [[message], 13, 'malformed grpc-timeout: "soon"', [["grpc-timeout", "soon"]]],
+    [[message], 13, 'malformed grpc-timeout: "S"', [["grpc-timeout", "S"]]],
+    [[message], 13, 'malformed grpc-timeout: "-1S"', [["grpc-timeout", "-1S"]]],
+    [[message], 13, 'malformed grpc-timeout: "1e3S"', [["grpc-timeout", "1e3S"]]],
     [[message], 13, 'malformed grpc-timeout: "123456789S"', [["grpc-timeout", "123456789S"]]],
   ];
   for (const [parts, code, text, more = []] of cases) {

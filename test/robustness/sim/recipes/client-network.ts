@@ -29,6 +29,7 @@ import { createServices, pipelinedPaths } from "../../../../server/services/grpc
 import { LocalCalls } from "../../../../server/services/local-calls.ts";
 import { QuotaMonitor } from "../../../../server/services/quota/quota-monitor.ts";
 import { memberConfigOf } from "../../../../server/testing/member-config.ts";
+import { CallTimers } from "../../../../server/transport/grpc/call-timers.ts";
 import { type GrpcMethod, methodsOf } from "../../../../server/transport/grpc/grpc-method.ts";
 import { abortKindOf, CallAborted, statusOfError } from "../../../../server/transport/grpc/grpc-status.ts";
 import { Pipeline as MemberPipeline } from "../../../../server/transport/grpc/pipeline.ts";
@@ -310,6 +311,7 @@ export class SimConnection implements Transport {
       const opened: MemberPipeline = new MemberPipeline(
         {
           ...{ connection, limits, clock: process.clock, requestBudget: pools.requests, observer: undefined },
+          timers: new CallTimers(process.clock),
           sendQuota: new SendQuota(limits, pools.sendQuota),
           onError: (error, path) => cluster.fail(`${path} threw an internal error`, error),
         },
