@@ -34,6 +34,7 @@ import { keepProcessAlive, systemClock } from "./lib/system/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system/system-descriptors.ts";
 import { preferFamilyOf } from "./lib/system/system-dual-stack.ts";
 import { limitGarbage } from "./lib/system/system-garbage.ts";
+import { prepareForTransfers } from "./lib/system/system-thread.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
@@ -371,6 +372,7 @@ async function openStorage(
 ): Promise<MemberStorage> {
   const store = await env.openStore(dirs.dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
+  if (env.hasOwnProcess) prepareForTransfers();
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
   const { total } = memory;

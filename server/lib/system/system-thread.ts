@@ -14,6 +14,16 @@ export function startThread(from: string, name: string, options: WorkerOptions):
 }
 
 /**
+ * Call at startup in a process that will transfer buffers to a thread. V8 compiles code on the assumption that no
+ * ArrayBuffer has ever been detached, and the first transfer discards all such code. Under load, that would be the
+ * first flush, and recompiling would cost half a second of CPU time.
+ */
+export function prepareForTransfers(): void {
+  const buffer = new ArrayBuffer(1);
+  structuredClone(buffer, { transfer: [buffer] });
+}
+
+/**
  * Lowers the priority of the calling worker thread, so that client requests go first. Does nothing outside Linux, where
  * the priority belongs to the whole process.
  */
