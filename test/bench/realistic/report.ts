@@ -33,17 +33,21 @@ export function formatResults(results: Results): string {
         const { median: value, min, max } = spreadOf(samplesOf(results, cell, "value"));
         const others = ["p99Ms", "rssMib", "anonymousMib", "othersP99Ms"].map((name) => medianOf(results, cell, name));
         if ([value, ...others].every(Number.isNaN)) return [];
-        const ratio = server === "quorate" ? "" : formatShort(ratioOf(results, mode, row.name, server));
+        const ratio = (figure: string): string =>
+          server === "quorate" ? "" : formatShort(ratioOf(results, mode, row.name, server, figure));
+        const cpu = [formatCpu(results, cell), ratio("cpuMs")];
         const values = [value, min, max].map((one) => formatValue(row, one));
-        return [[mode, row.name, server, ...values, ratio, formatCpu(results, cell), ...others.map(formatShort)]];
+        return [[mode, row.name, server, ...values, ratio("value"), ...cpu, ...others.map(formatShort)]];
       }),
     ),
   );
   const columns = [
     ...["mode", "row", "server"].map((title) => ({ title, align: "left" as const })),
-    ...["median", "best", "worst", "ratio", "CPU", "p99 ms", "RSS MiB", "anon MiB", "others' p99 ms"].map((title) => ({
-      title,
-    })),
+    ...["median", "best", "worst", "ratio", "CPU", "CPU ratio", "p99 ms", "RSS MiB", "anon MiB", "others' p99 ms"].map(
+      (title) => ({
+        title,
+      }),
+    ),
   ];
   return `${results.machine}\n${formatTable(columns, lines)}\nA ratio above 1 means that Quorate is better.`;
 }
