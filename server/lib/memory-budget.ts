@@ -47,11 +47,23 @@ export class MemoryBudget {
 
   /** Bytes available in this budget and all its ancestors. Negative while one of them is over its limit. */
   get availableBytes(): number {
-    let available = this.maxBytes - this.#usedBytes;
-    for (const usedBytes of this.#tracked) available -= usedBytes();
+    const available = this.#ownAvailableBytes();
     if (this.#parent === undefined) return available;
     const inherited = this.#parent.availableBytes;
     return Math.min(available, this.#minBytes > 0 ? Math.max(inherited, this.#minBytes - this.#usedBytes) : inherited);
+  }
+
+  #ownAvailableBytes(): number {
+    let available = this.maxBytes - this.#usedBytes;
+    for (const usedBytes of this.#tracked) available -= usedBytes();
+    return available;
+  }
+
+  /** Whether `bytes` are available. Within the minimum it skips the ancestors, whose tracked memory is costly to sum. */
+  #fits(bytes: number): boolean {
+    if (bytes > this.#ownAvailableBytes()) return false;
+    const isWithinMinimum = this.#minBytes > 0 && this.#usedBytes + bytes <= this.#minBytes;
+    return isWithinMinimum || this.#parent === undefined || this.#parent.#fits(bytes);
   }
 
   /**
@@ -105,7 +117,7 @@ export class MemoryBudget {
   /** Reserves `bytes` if they fit, and returns whether they did. */
   tryReserve(bytes: number): boolean {
     if (this.#share?.admit(bytes, this.#usedBytes + bytes <= this.#guaranteedBytes) === false) return false;
-    if (!this.#isGuaranteed(bytes) && bytes > this.availableBytes && !this.#evictFor(bytes)) return false;
+    if (!this.#isGuaranteed(bytes) && !this.#fits(bytes) && !this.#evictFor(bytes)) return false;
     this.reserve(bytes);
     return true;
   }

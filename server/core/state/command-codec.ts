@@ -25,7 +25,7 @@ import {
   SettingChangeCommand,
 } from "../../../proto/gen/quoratepb/command.ts";
 import { assert } from "../../lib/assert.ts";
-import { asBuffer, byteStringFrom, bytesOf, writeByteString } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString, byteStringFrom, bytesOf, writeByteString } from "../../lib/byte-string.ts";
 import { readUint48 } from "../../lib/wire/wire-get.ts";
 import { putUint48 } from "../../lib/wire/wire-put.ts";
 import { WireReader } from "../../lib/wire/wire-reader.ts";
@@ -209,12 +209,31 @@ export function isGrantOrRevoke(data: Uint8Array): boolean {
   return data[1] === kindNumbers["lease-grant"] || data[1] === kindNumbers["lease-revoke"];
 }
 
+/**
+ * Decodes a field that consecutive entries usually share, because they come from one connection. Reusing the last string
+ * saves allocating it, and hashing it for the lookups that follow.
+ */
+class RepeatedText {
+  #last: ByteString = "";
+
+  decode(data: Uint8Array, start: number, end: number): ByteString {
+    const last = this.#last;
+    let isSame = last.length === end - start;
+    for (let at = start; isSame && at < end; at++) isSame = last.charCodeAt(at - start) === data[at];
+    if (!isSame) this.#last = byteStringFrom(data, start, end);
+    return this.#last;
+  }
+}
+
+const principals = new RepeatedText();
+const addresses = new RepeatedText();
+
 /** Returns the principal of a log entry without decoding its command. */
 export function principalOf(data: Uint8Array): Principal {
   if (data[0] === format || data[0] === stampedFormat) return undefined;
   const at = headerBytes + stampBytesOf(data);
   const length = (data[at] as number) | ((data[at + 1] as number) << 8);
-  return byteStringFrom(data, at + 2, at + 2 + length);
+  return principals.decode(data, at + 2, at + 2 + length);
 }
 
 /** Returns the size of a log entry's stamp, or 0 if it has none. */
@@ -227,7 +246,7 @@ export function stampBytesOf(data: Uint8Array): number {
 export function stampOf(data: Uint8Array): ProposalStamp | undefined {
   const end = headerBytes + stampBytesOf(data);
   if (end === headerBytes) return undefined;
-  return { timeMs: readUint48(data, headerBytes), address: byteStringFrom(data, addressLengthAt + 1, end) };
+  return { timeMs: readUint48(data, headerBytes), address: addresses.decode(data, addressLengthAt + 1, end) };
 }
 
 /** Whether a command can create a revision, and therefore gets a stamp. */

@@ -40,7 +40,7 @@ export class WireWriter {
    * Like {@link WireWriter.finish}, but returns chunks and does not copy bytes added by {@link WireWriter.reference}.
    */
   finishChunks(): Uint8Array[] {
-    this.#cut();
+    if (this.#start < this.#bytes.length) this.#finished.push(this.#bytes.subarray(this.#start));
     return this.#finished.reverse();
   }
 

@@ -223,6 +223,7 @@ class PasswordQueue {
   expire(nowMs: number): void {
     const hasLeft = ({ signal, deadlineMs }: PasswordWaiter): boolean => signal.aborted || deadlineMs <= nowMs;
     for (const job of this.#jobs.values()) {
+      if (!job.waiters.some(hasLeft)) continue;
       reject(job.waiters.filter(hasLeft), "timed-out");
       job.waiters = job.waiters.filter((waiter) => !hasLeft(waiter));
       if (job.waiters.length === 0) this.#delete(job);

@@ -152,11 +152,10 @@ export class UserShares implements ConnectionAccounts {
     return this.#options.auth.permissionsOf(name)?.user.passwordHash;
   }
 
-  /** Decides whether a connection may take more of a resource, and makes room for one that has no user yet. */
+  /** Decides whether a connection may take more than fits in its share, and makes room for one that has no user yet. */
   admit(account: Account, resource: SharedResource, amount: number, isSmall: boolean): boolean {
     const share = account.chargedShareOf(resource);
     if (account.owner !== this.#nobody) return share.admit(amount, isSmall);
-    if (share.fits(amount, false)) return true;
     let largest: Account | undefined;
     let largestAmount = isSmall ? 0 : account.usedOf(resource) + amount;
     for (const other of this.#evictable) {
@@ -385,6 +384,7 @@ class ConnectionShare implements WaitableShare {
   }
 
   admit(amount: number, isSmall: boolean): boolean {
+    if (this.#owners.fits(amount, false)) return true;
     return this.#account.users.admit(this.#account, this.#resource, amount, isSmall);
   }
 

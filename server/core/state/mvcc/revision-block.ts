@@ -47,6 +47,9 @@ export class RevisionBlockWriter {
   #length: number;
   #timeMs = 0;
   readonly #strings = new Map<ByteString, number>();
+  /** Consecutive revisions often come from one connection. */
+  #lastAddress = "";
+  #lastAddressParts = splitAddress("");
 
   constructor(firstRevision: number) {
     this.firstRevision = firstRevision;
@@ -76,7 +79,9 @@ export class RevisionBlockWriter {
     this.#timeMs = timeMs;
     this.#bytes[this.#length++] = causes.indexOf(cause);
     this.#putString(user);
-    const { host, port } = splitAddress(address);
+    if (address !== this.#lastAddress) this.#lastAddressParts = splitAddress(address);
+    this.#lastAddress = address;
+    const { host, port } = this.#lastAddressParts;
     this.#putString(host);
     this.#bytes[this.#length++] = port >>> 8;
     this.#bytes[this.#length++] = port;
