@@ -35,7 +35,26 @@ function sizeHintOf(keyValues: KeyValueList): number {
   return headerHintBytes + sizeBytesOf(keyValues) + keyValues.length * 6;
 }
 
+/** A shorter KeyValue is cheaper to copy than to send as a chunk of its own. */
+const minOwnChunkBytes = 512;
+/** A response that waits for its client must not retain a larger buffer, such as a block of the write buffer. */
+const maxRetainedBytes = 8192;
+/** The end of a RangeResponse whose `count` is 1. */
+const countOfOne = Buffer.from([0x20, 1]);
+
+/** Encodes the response to a get around its KeyValue, which saves a buffer and a copy. */
+function toSingleKeyResponse(header: Header, revision: number, keyValue: Uint8Array): EncodedMessage {
+  const writer = new WireWriter(headerHintBytes);
+  writer.header(2, keyValue.length);
+  header.write(writer, revision);
+  return new EncodedMessage([writer.finish(), keyValue, countOfOne]);
+}
+
 export function toRangeResponse(header: Header, result: RangeResult): EncodedMessage {
+  const { keyValues, count, hasMore } = result;
+  const only = count === 1 && !hasMore && !(keyValues instanceof KeyValueBlocks) ? keyValues[0] : undefined;
+  if (only !== undefined && only.length >= minOwnChunkBytes && only.buffer.byteLength <= maxRetainedBytes)
+    return toSingleKeyResponse(header, result.revision, only);
   const writer = new WireWriter(sizeHintOf(result.keyValues));
   writeRangeFields(writer, result);
   header.write(writer, result.revision);

@@ -27,6 +27,7 @@ export class RequestMetadataCache {
   }
 
   #matches(fields: readonly HeaderField[]): boolean {
+    if (fields === this.#fields) return true;
     if (fields.length !== this.#fields.length) return false;
     for (let i = 0; i < fields.length; i++) {
       const field = fields[i]!;

@@ -14,6 +14,8 @@ export interface DecodedHeaders {
   readonly fields: readonly HeaderField[];
   /** The header list exceeds the size limit. The rest was decoded to keep the dynamic table in sync, but discarded. */
   readonly isTooLarge: boolean;
+  /** The block modified the dynamic table, so the same bytes would decode differently next time. */
+  readonly changedTable: boolean;
 }
 
 /** Shared buffer for Huffman decoding. Longer strings are rare and allocate their own. */
@@ -48,7 +50,7 @@ export class HpackDecoder {
     this.#end = end;
     const fields: HeaderField[] = [];
     let listBytes = 0;
-    this.#readSizeUpdates();
+    let changedTable = this.#readSizeUpdates();
     while (this.#position < end) {
       const first = block[this.#position]!;
       let field: HeaderField;
@@ -56,17 +58,18 @@ export class HpackDecoder {
       else if ((first & 0x40) !== 0) {
         field = this.#readLiteral(6);
         this.#table.insert(field);
+        changedTable = true;
       } else if ((first & 0x20) !== 0) throw hpackError("table size update after a header field");
       else field = this.#readLiteral(4);
       listBytes += field.sizeBytes;
       if (listBytes <= this.#maxListBytes) fields.push(field);
     }
     this.#block = scratch;
-    return { fields, isTooLarge: listBytes > this.#maxListBytes };
+    return { fields, isTooLarge: listBytes > this.#maxListBytes, changedTable };
   }
 
   /** Reads the dynamic table size updates at the start of a block. At most two are allowed (section 4.2). */
-  #readSizeUpdates(): void {
+  #readSizeUpdates(): boolean {
     let count = 0;
     while (this.#position < this.#end && (this.#block[this.#position]! & 0xe0) === 0x20) {
       count += 1;
@@ -74,6 +77,7 @@ export class HpackDecoder {
       if (!this.#table.resize(this.#readInteger(5)))
         throw hpackError("table size update exceeds SETTINGS_HEADER_TABLE_SIZE");
     }
+    return count > 0;
   }
 
   #fieldAt(index: number): HeaderField {
