@@ -1,7 +1,7 @@
 // The buffered changes of one table in one layer, with point lookups and ordered iteration. Each row is encoded once,
 // in batch format (batch-codec.ts), in an arena, and is identified by a row number. The key order is a list of sorted
 // chunks of row numbers, so an insertion shifts at most one chunk.
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
 import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
 import { changeHeadBytes, keyLengthAt, putChangeHead, valueLengthAt } from "./batch-codec.ts";
@@ -22,6 +22,9 @@ const minPlaces = 64;
 const putKind = 1;
 const newKind = 2;
 
+/** The key of the current binary search. Comparing bytes is several times faster than reading a concatenated string. */
+let soughtKey = Buffer.alloc(256);
+
 export class Memtable implements RowSpan {
   readonly #tableNumber: number;
   readonly #meter: MemoryMeter;
@@ -40,6 +43,8 @@ export class Memtable implements RowSpan {
   /** The position in `#chunks` where the last ordered search ended, which is the insertion point for its key. */
   #foundChunk = 0;
   #foundAt = 0;
+  /** The length of the common prefix that the last `#compareSought` found. */
+  #commonBytes = 0;
   /** The number of inserted rows minus the number of removed rows. */
   rowsAdded = 0;
   bytes: Buffer = Buffer.alloc(0);
@@ -85,13 +90,24 @@ export class Memtable implements RowSpan {
   /** Sets `#foundChunk` and `#foundAt` to the position of `key`, or to its insertion point. */
   #locate(key: ByteString): void {
     if (this.#isNearLastLookup(key)) return;
+    if (key.length > soughtKey.length) soughtKey = Buffer.alloc(key.length * 2);
+    writeByteString(soughtKey, key, 0);
+    // The bytes that the key has in common with the nearest rows found below and above it. Every row between them
+    // starts with the shorter of these prefixes, so comparisons skip it.
+    let commonBelow = 0;
+    let commonAbove = 0;
     let low = 1;
     let high = this.#chunks.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const first = (this.#chunks[middle] as number[])[0] as number;
-      if (this.#compare(first, key) <= 0) low = middle + 1;
-      else high = middle;
+      if (this.#compareSought(first, key.length, Math.min(commonBelow, commonAbove)) <= 0) {
+        low = middle + 1;
+        commonBelow = this.#commonBytes;
+      } else {
+        high = middle;
+        commonAbove = this.#commonBytes;
+      }
     }
     this.#foundChunk = low - 1;
     const chunk = this.#chunks[low - 1] as number[];
@@ -99,10 +115,30 @@ export class Memtable implements RowSpan {
     high = chunk.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.isBelow(chunk[middle] as number, key)) low = middle + 1;
-      else high = middle;
+      if (this.#compareSought(chunk[middle] as number, key.length, Math.min(commonBelow, commonAbove)) < 0) {
+        low = middle + 1;
+        commonBelow = this.#commonBytes;
+      } else {
+        high = middle;
+        commonAbove = this.#commonBytes;
+      }
     }
     this.#foundAt = low;
+  }
+
+  /** Like `#compare` for `soughtKey`, whose first `equalBytes` are known to match. Sets `#commonBytes`. */
+  #compareSought(row: number, soughtBytes: number, equalBytes: number): number {
+    const place = this.#places[row] as number;
+    const bytes = this.#blocks.blockAt(place);
+    const offset = this.#blocks.offsetAt(place);
+    const length = keyLengthAt(bytes, offset);
+    const end = Math.min(length, soughtBytes);
+    const keyAt = offset + changeHeadBytes;
+    const sought = soughtKey;
+    let at = equalBytes;
+    while (at < end && bytes[keyAt + at] === sought[at]) at++;
+    this.#commonBytes = at;
+    return at < end ? (bytes[keyAt + at] as number) - (sought[at] as number) : length - soughtBytes;
   }
 
   /**
