@@ -64,6 +64,8 @@ export class LmdbStore implements TableStore {
   readonly #commitSeconds: Histogram;
   #environment: LmdbEnvironment;
   #writer: LmdbWriter;
+  /** Chunk buffers for the next flush. New ones would leave a megabyte of garbage after every flush, however small. */
+  #spares: ArrayBuffer[] = [];
   /** Promises that settle when an open dump is closed, and when a superseded generation is removed. */
   readonly #dumps = new Set<Promise<void>>();
   readonly #retiring = new Set<Promise<void>>();
@@ -137,7 +139,8 @@ export class LmdbStore implements TableStore {
 
   async write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void> {
     this.#checkWritable();
-    this.#commitSeconds.observe(await this.#writer.write((spares) => this.#chunks(batch, spares)));
+    this.#commitSeconds.observe(await this.#writer.write((spares) => this.#chunks(batch, spares), this.#spares));
+    this.#spares = this.#spares.filter(({ byteLength }) => byteLength === chunkBytes);
     this.#showNewest();
     onVisible();
   }

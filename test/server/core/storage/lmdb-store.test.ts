@@ -173,3 +173,12 @@ test("consecutive keys inside a table fill most of their pages", async (t) => {
   assert(bytesPerRow < 90, `${bytesPerRow} bytes per row`);
   assert.equal(store.rowCount("events"), 10_001);
 });
+
+test("a small flush reuses the buffer of the previous one", async (t) => {
+  const store = openStore(t);
+  const batch = [...encodeChanges(rowsOf(1, Buffer.from("v")))];
+  await store.write(batch, () => undefined);
+  const { mock } = t.mock.method(globalThis, "ArrayBuffer");
+  await store.write(batch, () => undefined);
+  assert.equal(mock.callCount(), 0);
+});
