@@ -646,7 +646,8 @@ export class Replica {
     this.lessor.onApplied(this.machine.appliedTerm);
     this.#pendingLeaseChanges.onApplied(index);
     this.#linearizable.onApplied(index);
-    if (this.#membership.isSingleMember) this.#options.wal.forget(index);
+    // An entry keeps the whole buffer alive that it arrived in, so it leaves the cache as soon as nobody needs it.
+    this.#options.wal.forget(Math.min(index, this.#node.straggler?.after ?? index));
     this.#flusher.onWrites();
     this.#readyLoop.schedule();
   }

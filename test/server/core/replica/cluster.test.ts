@@ -1,6 +1,7 @@
 // Multi-member clusters: forwarding, leader changes and membership changes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Wal } from "../../../../server/core/wal/wal.ts";
 import { finish } from "../state/finish.ts";
 import { World, type WorldMember } from "./world.ts";
 
@@ -446,5 +447,23 @@ test("repeated leader changes lose no acknowledged writes", async () => {
   for (const member of world.members) {
     for (const key of acknowledged) assert.equal(await world.value(member.read(key)), "x", key);
   }
+  await world.close();
+});
+
+test("applied entries leave the WAL's cache, unless an active follower still needs them", async (t) => {
+  const { world, leader, first, second } = await three();
+  const { mock } = t.mock.method(Wal.prototype, "forget");
+  /** The number of members that have evicted the entry. */
+  const evictionsOf = (index: number): number =>
+    new Set(mock.calls.filter((call) => call.arguments[0] >= index).map((call) => call.this)).size;
+  world.cut(second, leader, first);
+  await world.value(first.put("k", "missed"));
+  const index = first.replica.machine.appliedIndex;
+  assert.equal(leader.local("k"), "missed");
+  assert.equal(evictionsOf(index), 1);
+  world.healAll();
+  assert.equal(await world.value(second.read("k")), "missed");
+  await world.value(leader.put("k", "next"));
+  assert.equal(evictionsOf(index), 3);
   await world.close();
 });
