@@ -43,10 +43,10 @@ export class IncrementalRead<Result> {
    * Does about `maxRows` rows of work, and returns the result once it is complete. An abandoned read must be closed.
    * @throws StateReplacedError, or any error of `work`.
    */
-  step(maxRows: number): Result | undefined {
+  step(maxRows: number, isMemoryScarce = false): Result | undefined {
     if (this.#store.generation !== this.#generation || this.#pin?.isRevoked === true) throw new StateReplacedError();
     if (this.#pin !== undefined) this.#pin.hasProgressed = true;
-    this.#budget.begin(maxRows);
+    this.#budget.begin(maxRows, isMemoryScarce);
     const { done, value } = this.#steps.next();
     if (done !== true) return undefined;
     this.close();

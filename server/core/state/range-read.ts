@@ -68,11 +68,11 @@ export class RangeRead {
    * not affect the result. See {@link IncrementalRead}.
    * @throws StateReplacedError
    */
-  step(maxRows: number): RangeResult | undefined {
+  step(maxRows: number, isMemoryScarce = false): RangeResult | undefined {
     if (this.#store.generation !== this.#generation) throw new StateReplacedError();
     const known = this.#walk === undefined ? this.#tryFastPath() : undefined;
     if (known !== undefined) return known;
-    return this.#walked.step(maxRows);
+    return this.#walked.step(maxRows, isMemoryScarce);
   }
 
   /**

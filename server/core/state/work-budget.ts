@@ -7,11 +7,15 @@ export type Steps<Result> = Generator<undefined, Result, undefined>;
 /** Copying this many bytes is charged as one row. */
 const rowBytes = 1024;
 
+/** Memory counts as scarce once responses hold this fraction of their limit. */
+export const scarceMemoryShare = 1 / 8;
+
 export class WorkBudget {
   #rowsLeft = 0;
   #responseBytes = 0;
   #maxResponseBytes = Number.POSITIVE_INFINITY;
   #isResponseDropped = false;
+  #isMemoryScarce = false;
 
   /** Starts counting a command's response. With a limit of 0, no key-values are collected for it. */
   beginResponse(maxBytes: number): void {
@@ -42,8 +46,17 @@ export class WorkBudget {
     return !this.#isResponseDropped;
   }
 
-  /** Starts a step with a budget of `maxRows` rows. */
-  begin(maxRows: number): void {
+  /** Whether other kinds of load may need the response's memory afterwards, to stay within the member's budget. */
+  get isMemoryScarce(): boolean {
+    return this.#isMemoryScarce || this.#responseBytes > this.#maxResponseBytes * scarceMemoryShare;
+  }
+
+  /**
+   * Starts a step with a budget of `maxRows` rows.
+   * @param isMemoryScarce For a read, whose limit only the caller knows.
+   */
+  begin(maxRows: number, isMemoryScarce = false): void {
+    this.#isMemoryScarce = isMemoryScarce;
     this.#rowsLeft = maxRows;
   }
 

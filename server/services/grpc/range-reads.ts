@@ -15,7 +15,7 @@ import { StateError, StateReplacedError } from "../../core/state/errors.ts";
 import { KeyValueBlocks, sizeBytesOf } from "../../core/state/mvcc/key-value-blocks.ts";
 import type { TxnResult } from "../../core/state/outcome.ts";
 import type { RangeResult } from "../../core/state/range-read.ts";
-import { StepSize } from "../../core/state/work-budget.ts";
+import { StepSize, scarceMemoryShare } from "../../core/state/work-budget.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type Caller, FairQueue } from "./fair-queue.ts";
@@ -58,7 +58,7 @@ export interface Read<Result> {
   /** Memory used by the partial response. */
   readonly responseBytes: number;
   /** Reads up to the given number of rows. Returns the result once the read is complete. */
-  step(maxRows: number): Result | undefined;
+  step(maxRows: number, isMemoryScarce?: boolean): Result | undefined;
   /** Pins the read's revision. Must be called before the read is queued. */
   pin(): void;
   /** Releases the read's resources. Must be called if the read is abandoned. */
@@ -281,7 +281,7 @@ export class RangeReads {
     const startMs = this.#clock.nowMs();
     try {
       const { rows } = this.#stepSize;
-      const result = read.step(rows);
+      const result = read.step(rows, this.#pool.usedBytes > this.#pool.maxBytes * scarceMemoryShare);
       this.#turnRows += result === undefined ? rows : rowsOf(result);
       if (result === undefined) {
         this.#stepSize.note(this.#clock.nowMs() - startMs);

@@ -247,10 +247,8 @@ test("128 concurrent puts of 1.5 MB are applied or rejected", linuxOnly, async (
   await assertFloodWithinBudget(t, member, client);
 });
 
-// With its default threshold, glibc keeps the 1 MB blocks of the response, and whether it can merge them for larger
-// requests depends on timing. See "What the budget does not limit" in docs/operations/memory.md.
-test("with a fixed mmap threshold, large puts stay within the budget after a large list", linuxOnly, async (t) => {
-  const [member] = await startLimited(t, 1, [], { MALLOC_MMAP_THRESHOLD_: "524288" });
+test("large puts stay within the budget after a large list", linuxOnly, async (t) => {
+  const [member] = await startLimited(t);
   await using client = await clientOf(member);
   await fillLarge(client, "large/", 100);
   const { status, message } = await callAlone(

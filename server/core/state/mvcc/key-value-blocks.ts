@@ -22,9 +22,19 @@ const noBytes = Buffer.alloc(0);
  */
 export type KeyValueList = readonly Uint8Array[] | KeyValueBlocks;
 
+type Meter = Pick<WorkBudget, "retain" | "isMemoryScarce">;
+
+/**
+ * Allocates a buffer that returns to the kernel when it is collected: V8 maps a resizable one itself. The C library
+ * would keep it, where neither the heap nor a larger buffer can use it. The price is a fault for every page.
+ */
+function allocateMapped(sizeBytes: number): Buffer<ArrayBuffer> {
+  return Buffer.from(new ArrayBuffer(sizeBytes, { maxByteLength: sizeBytes }), 0, sizeBytes);
+}
+
 export class KeyValueBlocks implements Iterable<Uint8Array> {
   readonly #tag: number;
-  readonly #meter: Pick<WorkBudget, "retain"> | undefined;
+  readonly #meter: Meter | undefined;
   readonly #chunks: Uint8Array[] = [];
   #block = noBytes;
   /** [#start, #end) is the part of the current block that has not been added to `#chunks` yet. */
@@ -38,7 +48,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
    * @param field The field number of the KeyValues in the response message. Must be below 16.
    * @param meter Accounts for allocated memory.
    */
-  constructor(field: number, meter?: Pick<WorkBudget, "retain">) {
+  constructor(field: number, meter?: Meter) {
     this.#meter = meter;
     this.#tag = field * 8 + 2;
   }
@@ -123,7 +133,9 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     this.#endChunk();
     const { first, growth, max } = blockBytes;
     const next = this.#block.length === 0 ? first : Math.min(this.#block.length * growth, max);
-    this.#block = Buffer.allocUnsafe(fieldBytes > Math.min(next, minOwnBlockBytes) ? fieldBytes : next);
+    const sizeBytes = fieldBytes > Math.min(next, minOwnBlockBytes) ? fieldBytes : next;
+    const isMapped = sizeBytes > minOwnBlockBytes && this.#meter?.isMemoryScarce === true;
+    this.#block = isMapped ? allocateMapped(sizeBytes) : Buffer.allocUnsafe(sizeBytes);
     this.#meter?.retain(this.#block.length);
     this.#start = 0;
     this.#end = 0;

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyRangeOf } from "../../../../server/core/state/key-range.ts";
 import { KeyValueBlocks } from "../../../../server/core/state/mvcc/key-value-blocks.ts";
+import { WorkBudget } from "../../../../server/core/state/work-budget.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { StoreBench } from "./store-bench.ts";
@@ -126,4 +127,21 @@ test("the keys of a lease are listed as of one revision, whatever is applied mea
     [...found].map((key) => Buffer.from(key).toString()),
     Array.from({ length: keys }, (_, i) => keyOf(i)),
   );
+});
+
+test("large blocks bypass the C library only while memory is scarce", () => {
+  const bytes = Buffer.alloc(1_000_000, "v");
+  const budget = new WorkBudget();
+  const mappedBlocks = (): boolean[] => {
+    const blocks = new KeyValueBlocks(2, budget);
+    for (let i = 0; i < 2; i++) blocks.add({ bytes, at: 0, length: bytes.length });
+    for (const keyValue of blocks) assert(bytes.equals(keyValue));
+    return blocks.chunks.map(({ buffer }) => (buffer as ArrayBuffer).resizable);
+  };
+  budget.begin(1, true);
+  assert.deepEqual(mappedBlocks(), [true, true]);
+  budget.begin(1);
+  assert.deepEqual(mappedBlocks(), [false, false]);
+  budget.beginResponse(4_000_000);
+  assert.deepEqual(mappedBlocks(), [false, true]);
 });
