@@ -9,6 +9,7 @@ import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { idleUsage, runIdle } from "./idle/idle.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
 import { locksUsage, runLocks } from "./locks/locks.ts";
+import { memoryUsage, runMemory } from "./memory/memory.ts";
 import { UsageError } from "./options.ts";
 import { realisticUsage } from "./realistic/options.ts";
 import { runRealistic } from "./realistic/realistic.ts";
@@ -22,6 +23,7 @@ const benchmarks = new Map([
   ["fleet", { run: runFleet, usage: fleetUsage }],
   ["crash", { run: runCrash, usage: crashUsage }],
   ["idle", { run: runIdle, usage: idleUsage }],
+  ["memory", { run: runMemory, usage: memoryUsage }],
   ["discovery", { run: runDiscovery, usage: discoveryUsage }],
   ["xds", { run: runXds, usage: xdsUsage }],
   ["fetch", { run: runFetch, usage: fetchUsage }],
