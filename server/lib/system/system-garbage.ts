@@ -1,5 +1,6 @@
-// Triggers garbage collection before the process exceeds its memory budget. V8 schedules collections by heap size, and
-// lets well over 100 MiB of unreachable off-heap buffers accumulate.
+// Triggers garbage collection before the process exceeds its memory budget, and sooner while it has time to spare. V8
+// schedules collections by heap size, and lets well over 100 MiB of unreachable off-heap buffers accumulate.
+import { performance } from "node:perf_hooks";
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { systemClock } from "./system-clock.ts";
@@ -28,9 +29,22 @@ const heapGrowthDelayMs = 1000;
  */
 const nativePauseFactor = 4;
 
+/** A member with a light load and a small heap saves memory instead of CPU time. */
+const lightLoad = {
+  /** Of the event loop, during `windowMs`. Unlike CPU time, it also shows that a throttled process is saturated. */
+  maxUtilization: 1 / 2,
+  windowMs: 500,
+  /** A forced collection blocks the event loop, so a larger heap is left to V8's incremental ones. */
+  maxHeapBytes: 64 * 1024 * 1024,
+  youngGenerationBytes: 4 * 1024 * 1024,
+  /** The wait after a heavy load or a full collection. V8 shrinks the young generation only after this long a lull. */
+  delayMs: 5000,
+} as const;
+
 /**
  * Collects garbage when the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when the
- * memory is live, one of them must also have grown since the last full collection.
+ * memory is live, one of them must also have grown since the last full collection. Under a light load, growth of
+ * their sum is enough.
  *
  * They are limited separately, because the C library keeps the most memory that buffers ever took, and the heap cannot
  * use it. A minor collection comes first: with thousands of connections, a full one takes thirty times as long.
@@ -47,15 +61,21 @@ export function limitGarbage(
   nativeGarbageBytes = (): number => 0,
 ): () => void {
   const growth = systemClock.setTimer(heapGrowthDelayMs, () => setFlagsFromString(heapGrowthFlag));
-  const limitYoungGeneration = createYoungGenerationLimit(maxBytes / 8);
+  const limitYoungGeneration = createYoungGenerationLimit();
+  const isBusy = createLoadMonitor();
   let collect: Collector | undefined;
-  let lowest: Usage = { heapBytes: 0, bufferBytes: 0, uncountedBytes: 0 };
   const measure = (): Usage => {
     const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
     return { heapBytes, bufferBytes, uncountedBytes: bufferBytes - countedBytes() };
   };
+  let lowest = measure();
+  let lightDueMs = 0;
+  const limitBytes = (allowance: number): number =>
+    systemClock.nowMs() < lightDueMs
+      ? maxBytes
+      : Math.min(maxBytes, (lowest.heapBytes + lowest.bufferBytes) * (1 + allowance));
   const exceeds = ({ heapBytes, bufferBytes, uncountedBytes }: Usage, allowance: number): boolean =>
-    heapBytes + bufferBytes > maxBytes &&
+    heapBytes + bufferBytes > limitBytes(allowance) &&
     (heapBytes > lowest.heapBytes * (1 + allowance) ||
       bufferBytes > lowest.bufferBytes * (1 + allowance) ||
       (bufferBytes > maxBytes && uncountedBytes > lowest.uncountedBytes + maxBytes * allowance));
@@ -69,8 +89,11 @@ export function limitGarbage(
     return bufferBytes > maxBytes && nowMs - lastChange.atMs < urgency.durationMs;
   };
   const check = (): void => {
-    limitYoungGeneration();
+    const startMs = systemClock.nowMs();
     const used = measure();
+    const isLight = !isBusy() && used.heapBytes <= lightLoad.maxHeapBytes;
+    if (!isLight) lightDueMs = startMs + lightLoad.delayMs;
+    limitYoungGeneration(Math.min(maxBytes / 8, isLight ? lightLoad.youngGenerationBytes : maxBytes));
     const safeMs = Math.min(checkIntervalMs.max, (maxBytes - used.heapBytes - used.bufferBytes) / maxBytesPerMs);
     const delayMs = isUrgent(used) ? checkIntervalMs.urgent : Math.max(checkIntervalMs.normal, safeMs);
     timer = systemClock.setTimer(delayMs, check);
@@ -79,7 +102,6 @@ export function limitGarbage(
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
       uncountedBytes: Math.min(lowest.uncountedBytes, used.uncountedBytes),
     };
-    const startMs = systemClock.nowMs();
     const hasNativeGarbage = startMs >= nativeDueMs && nativeGarbageBytes() - collectedNativeBytes > maxBytes / 16;
     if (!hasNativeGarbage && !exceeds(used, 1 / 4)) return;
     collect ??= exposeCollector();
@@ -94,6 +116,7 @@ export function limitGarbage(
     lowest = measure();
     const endMs = systemClock.nowMs();
     nativeDueMs = endMs + (endMs - startMs) * nativePauseFactor;
+    lightDueMs = endMs + lightLoad.delayMs;
   };
   let timer = systemClock.setTimer(checkIntervalMs.normal, check);
   return () => {
@@ -102,13 +125,27 @@ export function limitGarbage(
   };
 }
 
+/** Returns a function that tells whether the event loop was busy in the last complete window. Startup counts as busy. */
+function createLoadMonitor(): () => boolean {
+  let windowStart = performance.eventLoopUtilization();
+  let isBusy = true;
+  return () => {
+    const { idle, active, utilization } = performance.eventLoopUtilization(windowStart);
+    if (idle + active >= lightLoad.windowMs) {
+      windowStart = performance.eventLoopUtilization();
+      isBusy = utilization > lightLoad.maxUtilization;
+    }
+    return isBusy;
+  };
+}
+
 /**
  * Returns a function, to be called at every check, that keeps V8 from doubling the young generation beyond `maxBytes`.
  * V8 sizes it for the machine, not for the budget, and reads `--max-semi-space-size` only at startup.
  */
-function createYoungGenerationLimit(maxBytes: number): () => void {
+function createYoungGenerationLimit(): (maxBytes: number) => void {
   let factor = 2;
-  return () => {
+  return (maxBytes) => {
     const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === "new_space");
     // There are two semi-spaces, but `space_size` omits the second while it is not committed.
     const bytes = space === undefined ? 0 : 2 * (space.space_used_size + space.space_available_size);

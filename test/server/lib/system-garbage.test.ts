@@ -68,3 +68,38 @@ test("checks return to the normal interval while large buffers do not change", a
   // A busy machine only lengthens the interval.
   assert(Number(stdout) > 15, stdout);
 });
+
+test("far below the budget, garbage is collected and the young generation is limited only under a light load", async () => {
+  // The script controls the clock and the utilization, so the speed of the machine does not matter.
+  const script = `
+    import { getHeapSpaceStatistics } from "node:v8";
+    import { systemClock } from "${new URL("system-clock.js", moduleUrl)}";
+    import { limitGarbage } from "${moduleUrl}";
+    let nowMs = 0, check, utilization;
+    systemClock.nowMs = () => nowMs;
+    systemClock.setTimer = (_, callback) => (check = callback);
+    performance.eventLoopUtilization = () => ({ idle: 1000, active: 0, utilization });
+    limitGarbage(4096 * ${mebibyte}, () => 0);
+    const buffers = [];
+    const run = (load) => {
+      utilization = load;
+      check();
+      const objects = [];
+      for (let round = 0; round < 100; round++, check()) objects.push(Array.from({ length: 2000 }, (_, index) => ({ index })));
+      const youngBytes = getHeapSpaceStatistics().find((space) => space.space_name === "new_space").space_size;
+      const allocate = () => void buffers.push(new ArrayBuffer(20 * ${mebibyte}));
+      allocate();
+      gc();
+      gc();
+      buffers.length = 0;
+      for (let second = 0; second < 6; second++, check()) nowMs += 1000;
+      return { youngBytes, bufferBytes: process.memoryUsage().arrayBuffers };
+    };
+    console.log(JSON.stringify([run(0.1), run(0.9), run(0.1)]));`;
+  const flags = ["--expose-gc", "--predictable", "--input-type=module"];
+  const { stdout } = await mustRun(process.execPath, [...flags, "--eval", script]);
+  const [light, heavy, afterwards] = JSON.parse(stdout);
+  assert(light.youngBytes <= 4 * mebibyte && light.bufferBytes < mebibyte, stdout);
+  assert(heavy.youngBytes > 4 * mebibyte && heavy.bufferBytes >= 20 * mebibyte, stdout);
+  assert(afterwards.bufferBytes < mebibyte, stdout);
+});
