@@ -299,7 +299,7 @@ export class Connection {
           (response) => {
             release();
             this.#aliveMs = Math.max(this.#aliveMs, sentMs);
-            resolve(response);
+            resolve(sent.delay?.then(() => response) ?? response);
           },
           (failure: CallFailure) => {
             release();

@@ -19,6 +19,11 @@ export interface UnaryRequest {
 export interface PendingCall<Response = Uint8Array> {
   readonly response: Promise<Response>;
   /**
+   * May be set when the response arrives: the caller should resume only once it resolves. The call has already ended, so
+   * a timeout or an abort in between does not make its outcome unknown.
+   */
+  readonly delay?: Promise<void> | undefined;
+  /**
    * Returns when the call was sent, while its member has not acknowledged it. Returns undefined if the members are not
    * known to acknowledge slow calls, or are reached directly.
    */

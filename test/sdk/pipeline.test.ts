@@ -1,8 +1,12 @@
 // The SDK's side of a pipeline: against a scripted stream on a manual clock, and against real servers.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ClientMiddleware, ClientError as GrpcError, Metadata } from "nice-grpc";
 import { PipelineRequest, PipelineResponse, type PipelineResult } from "../../proto/gen/quoratepb/pipeline.ts";
+import type { Address } from "../../sdk/connection/address.ts";
+import { Connection } from "../../sdk/connection/connection.ts";
+import type { ConnectionOptions } from "../../sdk/connection/connection-options.ts";
 import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
 import { Pipeline } from "../../sdk/connection/pipeline.ts";
 import { bytesCodec, connect, op, type QuorateError } from "../../sdk/index.ts";
@@ -41,7 +45,7 @@ async function scripted(slotCount = 2) {
   /** By name, the response of each call that has ended, its progress, or "unary". */
   const outcomes: { [name: string]: string } = {};
   return {
-    ...{ pipeline, requests, outcomes, settle, send, opened: () => opened },
+    ...{ clock, pipeline, requests, outcomes, settle, send, opened: () => opened },
     /** The names of the calls in each message. */
     sent: () => requests.map(({ calls }) => calls.map(({ message }) => Buffer.from(message).toString()).join()),
     answer: (...results: Partial<PipelineResult>[]) => send({ results }),
@@ -62,6 +66,28 @@ async function scripted(slotCount = 2) {
 }
 
 const text = (message: string) => ({ message: Buffer.from(message) });
+
+test("half of a full batch of results is delayed, and an abort in between loses none", async () => {
+  const slots = Array.from({ length: 32 }, (_, slot) => ({ slot }));
+  const { clock, pipeline, settle, answer } = await scripted(slots.length);
+  const transport = { bytesRead: 0, unary: (request: UnaryRequest) => pipeline.unary(request, () => assert.fail()) };
+  const options = { clock, dial: () => async () => transport, connectTimeoutMs: 1000, probeAfterMs: 1000 };
+  const connection = await Connection.open({} as Address, options as unknown as ConnectionOptions, () => undefined);
+  const controller = new AbortController();
+  let resumed = 0;
+  const calls = slots.map(async () => {
+    await connection.unary("/put", Buffer.from("a"), { timeoutMs: 1000, signal: controller.signal });
+    resumed++;
+  });
+  await settle();
+  const answered = answer(...slots);
+  await Promise.all(calls.slice(0, 16));
+  assert.equal(resumed, 16);
+  controller.abort();
+  await answered;
+  await settle();
+  await Promise.all(calls);
+});
 
 test("calls of one iteration share a message, and those beyond the slots get their own streams", async () => {
   const { call, settle, sent, answer, outcomes, requests } = await scripted();
