@@ -151,10 +151,29 @@ export async function bundle(entry, isExternal, { splitting = false } = {}) {
   return { scripts: Object.fromEntries(await Promise.all(scripts)), files: Object.keys(metafile.inputs) };
 }
 
+/**
+ * Joins chunks into one file. Its first line is a comment with the size of the index, in eight digits, and the index:
+ * for each chunk, its offset after that line, its size in bytes, and the number of lines before it.
+ */
+export function packChunks(scripts) {
+  const index = {};
+  let offset = 0;
+  let lineOffset = 1;
+  for (const [name, script] of Object.entries(scripts)) {
+    const sizeBytes = Buffer.byteLength(script);
+    index[name] = [offset, sizeBytes, lineOffset];
+    offset += sizeBytes;
+    lineOffset += script.split("\n").length - 1;
+  }
+  const indexLine = `${JSON.stringify(index)}\n`;
+  return `//${String(indexLine.length).padStart(8, "0")}${indexLine}${Object.values(scripts).join("")}`;
+}
+
 /** Like {@link bundle}, for the scripts of dist/bin. */
 export async function bundleProgram(isExternal) {
   const { scripts, files } = await bundle("dist/server/cli/main.js", isExternal, { splitting: true });
-  return { scripts: { ...scripts, "quorate.js": readFileSync(join(root, "scripts", "program-main.cjs")) }, files };
+  const main = readFileSync(join(root, "scripts", "program-main.cjs"));
+  return { scripts: { "quorate.js": main, "chunks.js": packChunks(scripts) }, files };
 }
 
 export async function buildProgram() {

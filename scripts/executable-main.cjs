@@ -82,6 +82,14 @@ const replacements = {
   "node:fs": {
     ...fs,
     existsSync: (file) => isEmbedded(file) || fs.existsSync(file),
+    // The descriptor of an embedded file is its contents.
+    openSync: (file, ...rest) =>
+      isEmbedded(file) ? Buffer.from(getRawAsset(keyOf(file))) : fs.openSync(file, ...rest),
+    readSync(fd, ...rest) {
+      if (typeof fd === "number") return fs.readSync(fd, ...rest);
+      const [target, offset, length, position] = rest;
+      return fd.copy(target, offset, position, position + length);
+    },
     readFileSync(file, options) {
       if (!isEmbedded(file)) return fs.readFileSync(file, options);
       const bytes = Buffer.from(getAsset(keyOf(file)));

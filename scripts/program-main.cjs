@@ -1,11 +1,12 @@
 #!/usr/bin/env node
-// The first script of the program, dist/bin/quorate.js. It runs the chunks beside it, and keeps V8's compiled code for
+// The first script of the program, dist/bin/quorate.js. It runs the chunks in chunks.js, and keeps V8's compiled code for
 // them in the user's cache directory. See "Startup" in server/cli/DESIGN.md.
 const fs = require("node:fs");
-const { basename, dirname, isAbsolute, join } = require("node:path");
+const { dirname, isAbsolute, join } = require("node:path");
 const { Script } = require("node:vm");
 const { crc32 } = require("node:zlib");
 
+const headerBytes = 10;
 const checksumBytes = 4;
 const maxAgeMs = 30 * 24 * 60 * 60 * 1000;
 
@@ -76,14 +77,31 @@ function writeCache() {
   }
 }
 
-function compile(filename) {
-  const name = basename(filename);
+// With --preserve-symlinks-main, this script has the path of the link that npm has created.
+const isLink = fs.lstatSync(__filename, { throwIfNoEntry: false })?.isSymbolicLink();
+const filename = join(dirname(isLink ? fs.realpathSync(__filename) : __filename), "chunks.js");
+/** Stays open, so that a process can still load its own version of a chunk after the package has been replaced. */
+const fd = fs.openSync(filename, "r");
+
+function readText(position, sizeBytes) {
+  const bytes = Buffer.allocUnsafe(sizeBytes);
+  if (fs.readSync(fd, bytes, 0, sizeBytes, position) === sizeBytes) return bytes.toString();
+  throw new Error(`failed to read ${filename}: the file is truncated; install Quorate again`);
+}
+
+// See `packChunks` in build-program.mjs for the format.
+const indexBytes = Number(readText(0, headerBytes).slice("//".length));
+const index = JSON.parse(readText(headerBytes, indexBytes));
+
+function compile(name) {
+  const [offset, sizeBytes, lineOffset] = index[name];
   // A member starts rarely, and should depend on no files but its own.
   if (name.startsWith("serve-")) cacheDir = undefined;
-  const source = `(function (module, require, __filename) {${fs.readFileSync(filename, "utf8")}\n})`;
-  if (cacheDir === undefined) return new Script(source, { filename });
-  const sourceChecksum = crc32(source);
-  const script = new Script(source, { filename, cachedData: readCache(name, sourceChecksum) });
+  const source = `(function (module, require, __filename) {${readText(headerBytes + indexBytes + offset, sizeBytes)}\n})`;
+  if (cacheDir === undefined) return new Script(source, { filename, lineOffset });
+  // Cached code includes the position that stack traces show.
+  const sourceChecksum = crc32(source, lineOffset);
+  const script = new Script(source, { filename, lineOffset, cachedData: readCache(name, sourceChecksum) });
   compiled.push({ name, script, sourceChecksum });
   return script;
 }
@@ -93,9 +111,8 @@ const chunks = new Map();
 function requireFromChunk(name) {
   if (!name.startsWith("./")) return require(name);
   if (!chunks.has(name)) {
-    const filename = join(dirname(__filename), name);
     const chunk = { exports: {} };
-    compile(filename).runInThisContext()(chunk, requireFromChunk, filename);
+    compile(name.slice("./".length)).runInThisContext()(chunk, requireFromChunk, filename);
     chunks.set(name, chunk.exports);
   }
   return chunks.get(name);

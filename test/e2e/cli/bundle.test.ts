@@ -12,8 +12,15 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { longTimeouts } from "./run-program.ts";
 
 const binDir = join(repositoryRoot, "dist", "bin");
-const scripts = readdirSync(binDir).filter((name) => name.endsWith(".js"));
-const sourceOf = (name: string): string => readFileSync(join(binDir, name), "utf8");
+const packed = readFileSync(join(binDir, "chunks.js"));
+const indexEnd = packed.indexOf("\n") + 1;
+const index: { [name: string]: [number, number] } = JSON.parse(packed.toString("utf8", packed.indexOf("{"), indexEnd));
+const scripts = Object.keys(index);
+
+function sourceOf(name: string): string {
+  const [offset, sizeBytes] = index[name]!;
+  return packed.toString("utf8", indexEnd + offset, indexEnd + offset + sizeBytes);
+}
 
 test("a command that never finishes does not exit with status 0", async (t) => {
   const program = join(tempDir(t), "main.mjs");
@@ -36,11 +43,18 @@ test("the bundle requires no ES module, which older releases of Node.js 22 canno
   await mustRun(process.execPath, ["--no-experimental-require-module", "-e", script], { cwd: repositoryRoot });
 });
 
-test("every chunk loads", async () => {
-  const chunks = scripts.filter((name) => !["quorate.js", "main.js"].includes(name));
+test("every chunk loads", async (t) => {
+  const cwd = tempDir(t);
+  const chunks = scripts.filter((name) => name !== "main.js");
+  // A chunk finds its data files relative to this path.
+  const location = `__filename = ${JSON.stringify(join(binDir, "chunks.js"))};`;
+  for (const name of chunks) writeFileSync(join(cwd, name), location + sourceOf(name));
   // The chunk of @peculiar/x509 needs reflect-metadata first.
   const script = ["reflect-metadata", ...chunks.map((name) => `./${name}`)].map((name) => `require("${name}");`);
-  await mustRun(process.execPath, ["-e", script.join("")], { cwd: binDir });
+  await mustRun(process.execPath, ["-e", script.join("")], {
+    cwd,
+    env: { NODE_PATH: join(repositoryRoot, "node_modules") },
+  });
 });
 
 test("a chunk sees changes to a variable of another, and the named exports of a CommonJS module", async (t) => {

@@ -1,17 +1,22 @@
 // The code cache of dist/bin/quorate.js, with a small program in place of the real chunks.
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { pathToFileURL } from "node:url";
 import { repositoryRoot } from "../../support/paths.ts";
 import { run } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+
+const { packChunks } = await import(pathToFileURL(join(repositoryRoot, "scripts", "build-program.mjs")).href);
 
 function setUp(t: TestContext) {
   const [bin, home] = [tempDir(t), tempDir(t)];
   const program = join(bin, "quorate.cjs");
   fs.cpSync(join(repositoryRoot, "dist", "bin", "quorate.js"), program);
-  const write = (source: string): void => fs.writeFileSync(join(bin, "main.js"), source);
+  const write = (source: string, others = {}): void =>
+    fs.writeFileSync(join(bin, "chunks.js"), packChunks({ ...others, "main.js": source }));
   write('console.log("first");');
   const dir = join(home, ".cache", "quorate", "code-cache");
   const file = join(dir, `main.js-${process.version}-${process.arch}`);
@@ -29,7 +34,7 @@ test("the cache is private, and is written again only if V8 rejects it", async (
   assert.equal(fs.statSync(file).ino, ino);
   assert.equal(await start({}, ["--no-lazy"]), "first");
   assert.notEqual(fs.statSync(file).ino, ino);
-  assert.deepEqual(fs.readdirSync(bin).sort(), ["main.js", "quorate.cjs"]);
+  assert.deepEqual(fs.readdirSync(bin).sort(), ["chunks.js", "quorate.cjs"]);
 });
 
 test("damaged code, and the code of another source of the same length, do not run", async (t) => {
@@ -85,4 +90,26 @@ test("writing the cache deletes old files", async (t) => {
   fs.utimesSync(old, 0, 0);
   await start();
   assert.deepEqual([old, recent].filter(fs.existsSync), [recent]);
+});
+
+test("a process loads a chunk after the package has been removed", async (t) => {
+  const { bin, write, start } = setUp(t);
+  const remove = `require("node:fs").rmSync(${JSON.stringify(bin)}, { recursive: true });`;
+  write(`${remove} require("./late.js");`, { "late.js": 'console.log("late");' });
+  assert.equal(await start(), "late");
+});
+
+test("a stack trace names the line in chunks.js, also after a cached chunk has moved", async (t) => {
+  const { write, start } = setUp(t);
+  for (const line of [2, 2, 5]) {
+    write("console.log(new Error().stack);", { "other.js": "\n".repeat(line - 2) });
+    assert.match(await start(), new RegExp(`chunks.js:${line}:`));
+  }
+});
+
+test("the program finds its chunks through a link that Node.js does not resolve", async (t) => {
+  const { bin, home } = setUp(t);
+  const link = join(home, "quorate");
+  fs.symlinkSync(join(bin, "quorate.cjs"), link);
+  assert.equal((await run(process.execPath, ["--preserve-symlinks-main", link], { env: {} })).output.trim(), "first");
 });
