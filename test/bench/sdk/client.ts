@@ -114,6 +114,11 @@ async function measure(operation: Operation, workers: readonly Store[], seconds:
 
 const open = stores[job.library];
 const shared = await open();
+await measure(
+  "lock",
+  Array.from({ length: 50 }, () => shared),
+  job.warmUpSeconds,
+);
 const results: { [row: string]: Figures } = {};
 for (const { name, operation, concurrency, isContended } of rows.filter((row) => job.rows.includes(row.name))) {
   // The lock of etcd3 fails while it is held. That of Redis is not FIFO: its waiters poll, so it rarely changes hands.

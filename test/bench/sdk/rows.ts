@@ -36,6 +36,8 @@ export interface Job {
   readonly rows: readonly string[];
   /** The duration of the warm-up, and that of the measurement. */
   readonly seconds: number;
+  /** The duration of a load of concurrent locks before the first row, in which V8 optimizes the client and the server. */
+  readonly warmUpSeconds: number;
 }
 
 export interface Figures {

@@ -27,6 +27,7 @@ Measures operations per second from one Node.js process. Redis takes part with o
   --secure        with TLS, as a user that is not root
   --runs N        default 5; the contenders take turns, and medians are shown
   --seconds N     the duration of each warm-up and of each measurement; default 1.5
+  --warm-up N     the seconds of load before the first row; default 8
   --help
 `;
 
@@ -57,8 +58,17 @@ export async function runSdk(args: readonly string[]): Promise<number> {
         process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);
         await using server = await contender.start();
         const { library, checkout } = contender;
-        const { rows, seconds } = options;
-        const job: Job = { library, checkout, endpoints: server.endpoints, caFile, credentials, rows, seconds };
+        const { rows, seconds, warmUpSeconds } = options;
+        const job: Job = {
+          library,
+          checkout,
+          endpoints: server.endpoints,
+          caFile,
+          credentials,
+          rows,
+          seconds,
+          warmUpSeconds,
+        };
         const { stdout } = await mustRun(process.execPath, [program, JSON.stringify(job)]);
         samples.get(contender)!.push(JSON.parse(stdout));
       }
@@ -95,6 +105,8 @@ function contendersOf(options: ReturnType<typeof parseSdkOptions>, workDir: stri
   if (options.etcd !== undefined) {
     const start = on(etcdTarget(options.etcd));
     contenders.push({ title: "SDK on etcd", library: "sdk", checkout, start });
+    if (options.baseline !== undefined)
+      contenders.push({ title: "baseline on etcd", library: "sdk", checkout: resolve(options.baseline), start });
     contenders.push({ title: "etcd3 on etcd", library: "etcd3", checkout, start });
   }
   if (options.members === 1 && firstMissing("redis-server") === undefined) {
@@ -154,7 +166,14 @@ async function startRedis(isSecure: boolean, workDir: string): Promise<Server> {
 
 function parseSdkOptions(args: readonly string[]) {
   const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
-  const values = parseFlags(args, { ...targetFlags, rows: text, members: text, seconds: text, secure: flag });
+  const values = parseFlags(args, {
+    ...targetFlags,
+    rows: text,
+    members: text,
+    seconds: text,
+    "warm-up": text,
+    secure: flag,
+  });
   const names = rows.map(({ name }) => name);
   const selected = values.rows === undefined ? names : listOf(values.rows);
   const unknown = selected.find((name) => !names.includes(name));
@@ -166,6 +185,7 @@ function parseSdkOptions(args: readonly string[]) {
     members: numberOf("members", values.members ?? "1", 1),
     runs: numberOf("runs", values.runs ?? "5", 1),
     seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
+    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "8", 0),
     isSecure: values.secure ?? false,
     help: values.help ?? false,
   };
