@@ -3,7 +3,7 @@
 // - The key is created only if absent, under the session's lease. Its create revision is its position in the queue.
 // - The entry is the owner when a single linearizable read shows its key at the original create revision and no
 //   blocking key before it. Existence alone is not enough: the key may have been deleted and recreated behind other
-//   waiters.
+//   waiters. A txn that creates the key only if the queue is empty shows the same.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
 import { compare, type KeyValue, type ListResult, op, QuorateError } from "../../sdk/index.ts";
@@ -25,6 +25,12 @@ interface Position {
 
 /** How the key was removed: we deleted it, it was already gone, or it expires with its lost session. */
 export type RemovalOutcome = "deleted" | "absent" | "session";
+
+/**
+ * After this many consecutive joins of an empty queue, a session expects the next queue to be empty too. A wrong guess
+ * costs a round trip, so this also limits the share of joins that pay for one.
+ */
+export const minEmptyJoins = 32;
 
 export class QueueEntry {
   readonly session: Session;
@@ -65,7 +71,8 @@ export class QueueEntry {
    */
   async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
     try {
-      let position = await this.#join(deadline);
+      const expectsEmpty = this.session.emptyJoins >= minEmptyJoins;
+      let position = await (expectsEmpty ? this.#joinEmpty(deadline) : this.#join(deadline));
       while (position.blockers !== undefined)
         position = await this.#advance(position.blockers, position.revision, deadline);
       await this.session.untilBound(deadline.over);
@@ -117,6 +124,28 @@ export class QueueEntry {
 
   // --- joining ---
 
+  /** Joins without reading the queue if it is empty, and as usual otherwise. */
+  async #joinEmpty(deadline: WaitDeadline): Promise<Position> {
+    const { client, id: leaseId } = this.session;
+    // A reader's key is outside the range that it waits for.
+    const attempt = client
+      .txn()
+      .if(compare(this.key).missing(), compare(this.#place.waiters).missing())
+      .then(op.put(this.key, this.#value, { leaseId }));
+    const { succeeded, revision } = await this.#commitJoin(deadline, (signal) => attempt.commit({ signal }));
+    if (!succeeded) {
+      this.session.emptyJoins = 0;
+      return this.#join(deadline);
+    }
+    this.#token = revision;
+    return { revision, blockers: undefined };
+  }
+
+  /** The caller's signal does not cancel this request: we need the response to know whether there is a key to delete. */
+  #commitJoin<T>(deadline: WaitDeadline, commit: (signal: CancelSignal) => Promise<T>): Promise<T> {
+    return retryInSession(this.session, deadline, commit, () => this.#localLock.markUnknownWrite());
+  }
+
   async #join(deadline: WaitDeadline): Promise<Position>;
   async #join(deadline: WaitDeadline, isOnlyIfFree: true): Promise<Position | undefined>;
   async #join(deadline: WaitDeadline, isOnlyIfFree = false): Promise<Position | undefined> {
@@ -131,17 +160,12 @@ export class QueueEntry {
       .if(compare(condition).missing())
       .then(op.put(this.key, this.#value, { leaseId }), nearest)
       .else(op.get(this.key, { codec: anyValue }), nearest);
-    // The caller's signal does not cancel this request: we need the response to know whether there is a key to delete.
-    const result = await retryInSession(
-      this.session,
-      deadline,
-      (signal) => attempt.commit({ signal }),
-      () => this.#localLock.markUnknownWrite(),
-    );
+    const result = await this.#commitJoin(deadline, (signal) => attempt.commit({ signal }));
     if (result.succeeded) {
       const [, { items: keys }] = result.responses;
       this.#token = result.revision;
       this.#checkOwnKey(keys);
+      this.session.emptyJoins = keys.every(({ key }) => key === this.key) ? this.session.emptyJoins + 1 : 0;
       return { revision: result.revision, blockers: await this.#findBlockers(keys, deadline) };
     }
     const [own, { items: keys }] = result.responses;

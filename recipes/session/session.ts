@@ -71,6 +71,8 @@ export class Session
 
   /** The client that sends the requests. */
   readonly client: Client;
+  /** @internal The number of consecutive acquisitions that found their wait queue empty. */
+  emptyJoins = 0;
   readonly #lease: LeaseHandle;
   readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   #lost: SessionLostError | undefined;

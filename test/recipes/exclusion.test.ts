@@ -1,8 +1,10 @@
 // Exclusion must fail closed: nothing that a server omits, or another client writes, may hide a holder.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { Election, Mutex, Queue, ReadWriteLock, runOnce, Semaphore } from "../../recipes/index.ts";
+import { minEmptyJoins } from "../../recipes/ownership/queue-entry.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { eachTarget } from "../sdk/harness.ts";
@@ -32,6 +34,17 @@ eachTarget((world) => {
       const { a, b, name } = await setUp();
       await using _held = await create(a, name).acquire();
       assert.equal((await create(b, name).tryAcquire())?.key, undefined);
+      await assert.rejects(create(b, name).acquire({ timeout: 100 }), { code: "TIMEOUT" });
+    });
+
+    test(`a ${kind} excludes a session that expects it to be free`, async () => {
+      const { a, b, name } = await setUp();
+      for (let i = 0; i < minEmptyJoins; i++) await create(b, name).runExclusive(() => undefined);
+      const unread = await create(b, name).acquire();
+      assert.equal(unread.session.emptyJoins, minEmptyJoins);
+      assert.equal((await create(a, name).tryAcquire())?.key, undefined);
+      await unread.release();
+      await using _held = await create(a, name).acquire();
       await assert.rejects(create(b, name).acquire({ timeout: 100 }), { code: "TIMEOUT" });
     });
 

@@ -100,6 +100,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["exclusion", "a mutex is not acquired if responses omit leases"],
   },
   {
+    name: "recipes/assumes-empty-wait-queue",
+    description: "A session that expects a free lock takes it without checking.",
+    file: "recipes/ownership/queue-entry.ts",
+    line: ", compare(this.#place.waiters).missing())",
+    broken: ")",
+    killedBy: "handoffs",
+  },
+  {
     name: "recipes/waiting-read-skips-waiters",
     description: "A waiter takes the lock when its predecessor gives up, ahead of the keys before that one.",
     file: "recipes/ownership/queue-entry.ts",

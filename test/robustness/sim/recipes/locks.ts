@@ -1,5 +1,6 @@
 // Mutexes, elections, read-write locks, semaphores and `acquireLocks`. Holders never wait for their signal, so only
 // guards and fencing protect the data.
+
 import assert from "node:assert/strict";
 import {
   acquireLocks,
@@ -10,11 +11,12 @@ import {
   ReadWriteLock,
   Semaphore,
 } from "../../../../recipes/index.ts";
+import { minEmptyJoins } from "../../../../recipes/ownership/queue-entry.ts";
 import { op, type SessionOptions } from "../../../../sdk/index.ts";
 import type { SimCluster } from "../sim-cluster.ts";
 import { type App, changesOf, type Workload } from "./app.ts";
 
-type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "ifOwner" | "commit" | "release">;
+type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "session" | "ifOwner" | "commit" | "release">;
 type Wait = { readonly timeout?: number };
 
 type Contender = Pick<App, "client" | "host" | "pick"> & { readonly options: { readonly session: SessionOptions } };
@@ -88,6 +90,8 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
     // A transaction that is guarded early reaches the server even if the holder learns of its loss in between.
     const early =
       app.random.below(2) === 0 ? owned.reduce((guarded, lock) => guarded.if(lock.ifOwner()), txn) : undefined;
+    // These locks are never free for long enough that a session would expect an empty queue by itself.
+    if (pace !== defaultPace && app.random.below(2) === 0) owned[0]!.session.emptyJoins = minEmptyJoins;
     await app.dwell(pace.holdMs);
     observe();
     if (owned.some(({ signal }) => signal.aborted)) note("lock lost while held");
