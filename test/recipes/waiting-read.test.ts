@@ -1,5 +1,7 @@
 // Handoffs through the read that waits in the member (proto/internal/quoratepb/wait.proto).
+
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { Mutex, ReadWriteLock } from "../../recipes/index.ts";
 import { type ClientOptions, compare, op } from "../../sdk/index.ts";
 import { maxWaitMs } from "../../server/services/concurrency/deletion-waits.ts";
@@ -156,4 +158,14 @@ simulate("a txn of another form is rejected as a waiting read", async (simulatio
   ]) {
     await assert.rejects(txn.commitWaiting({}), /failed to start a waiting read|too many operations/);
   }
+});
+
+simulate("a waiting read is not reported as a slow or failed call", async (simulation) => {
+  const { client } = await contend(simulation);
+  const methods = new Set<string>();
+  const onCall = (message: unknown): void => void methods.add((message as { method: string }).method);
+  subscribe("quorate:call", onCall);
+  await assert.rejects(new Mutex(client, "lock").acquire({ timeout: briefMs }), { code: "TIMEOUT" });
+  unsubscribe("quorate:call", onCall);
+  assert.deepEqual([...methods], ["/etcdserverpb.KV/Txn"]);
 });

@@ -70,9 +70,10 @@ export class DeletionWaits {
     const ended = createDeferred<void>();
     const end = (): void => ended.resolve();
     // Any response but the confirmation ends the wait: the event, a rejection or a cancellation.
-    const stream = hub.openStream(() => {
+    const onResponse = (): void => {
       if (!stream.hasOnlyConfirmations) end();
-    });
+    };
+    const stream = hub.openStream(onResponse, connection.account?.shareOf("watch_events"));
     hub.create(
       stream,
       {

@@ -255,13 +255,13 @@ function samplesOf(page: string): Samples {
   return samples;
 }
 
-/** Sums the series of a histogram whose labels contain `label`. Returns `undefined` if there are none. */
 /** Whether a series is that of a unary call that does not wait for a lock's holder. */
 const isPromptCall = (labels: string): boolean =>
   labelOf(labels, "grpc_type") === "unary" &&
   labelOf(labels, "grpc_service") !== "quoratepb.Wait" &&
   !["Lock", "Campaign"].includes(labelOf(labels, "grpc_method") ?? "");
 
+/** Sums the series of a histogram that `includes` selects. Returns `undefined` if there are none. */
 function histogramOf(samples: Samples, name: string, includes: (labels: string) => boolean): Histogram | undefined {
   const seriesOf = (part: string): readonly Sample[] =>
     (samples.get(`${name}_${part}`) ?? []).filter(({ labels }) => includes(labels));
