@@ -25,8 +25,9 @@ export interface LogReader {
   /**
    * Returns consecutive entries in [low, high), limited to `maxBytes` as measured by `entrySizeBytes`, but always at
    * least one. All unapplied entries must be readable when the node is created.
+   * @param maxReads Also limits the number of disk reads.
    */
-  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap;
+  entries(low: number, high: number, maxBytes: number, maxReads?: number): readonly Entry[] | LogGap;
   /**
    * Returns a snapshot that can be sent now, or undefined if there is none. Its index must be at least `firstIndex() -
    * 1`. It should reflect the latest applied state, because a snapshot that predates a member is not sent to that

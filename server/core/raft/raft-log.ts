@@ -259,7 +259,7 @@ export class RaftLog {
   }
 
   /** Returns durable and unstable entries in [low, high), limited to `maxBytes`, but always at least one. */
-  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap {
+  entries(low: number, high: number, maxBytes: number, maxReads?: number): readonly Entry[] | LogGap {
     assert(
       low < high && high <= this.lastIndex + 1,
       () => `range [${low}, ${high}) is out of bounds (last index ${this.lastIndex})`,
@@ -267,7 +267,7 @@ export class RaftLog {
     const offset = this.#unstable.offset;
     if (low >= offset) return this.#unstable.slice(low, high, maxBytes);
     if (this.#unstable.snapshot !== undefined) return "compacted";
-    const durable = this.#reader.entries(low, Math.min(high, offset), maxBytes);
+    const durable = this.#reader.entries(low, Math.min(high, offset), maxBytes, maxReads);
     if (typeof durable === "string" || high <= offset || low + durable.length < offset) return durable;
     let remainingBytes = maxBytes;
     for (const entry of durable) remainingBytes -= entrySizeBytes(entry);

@@ -10,6 +10,11 @@ import { type Entry, entrySizeBytes, type MemberId } from "./types.ts";
  * slow link the copies would be queued faster than they are delivered.
  */
 const maxProbeBytes = 1024;
+/**
+ * Entries that were written one at a time take a disk read each, and a returning follower's window is filled at once.
+ * With the limit on appends in flight, this bounds how long that blocks the leader.
+ */
+const maxAppendReads = 8;
 
 /** Queues all appends that are due. */
 export function sendAppends(raft: RaftState): void {
@@ -88,6 +93,7 @@ function sendAppend(raft: RaftState, progress: Progress): boolean {
       progress.next,
       log.lastIndex + 1,
       progress.state === "probe" ? 1 : options.maxAppendBytes,
+      maxAppendReads,
     );
     if (typeof found === "string") gap = found;
     else if (progress.state !== "probe" || found.every(({ data }) => data.length <= maxProbeBytes)) entries = found;

@@ -132,7 +132,7 @@ export class Replica {
         firstIndex: () => wal.firstIndex(),
         lastIndex: () => wal.lastIndex(),
         term: (index) => wal.term(index),
-        entries: (low, high, maxBytes) => wal.entries(low, high, maxBytes),
+        entries: (low, high, maxBytes, maxReads) => wal.entries(low, high, maxBytes, maxReads),
         // Snapshots are not stored; the one to send is always the current state.
         snapshot: () => this.#snapshotMeta(),
       },

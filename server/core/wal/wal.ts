@@ -274,12 +274,12 @@ export class Wal implements LogReader {
     return this.#index.term(index) ?? (index < this.#index.base.index ? "compacted" : "unavailable");
   }
 
-  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap {
+  entries(low: number, high: number, maxBytes: number, maxReads = Infinity): readonly Entry[] | LogGap {
     if (low <= this.#index.base.index) return "compacted";
     if (this.#cache.holds(low)) return this.#cache.slice(low, high, maxBytes);
     const found: Entry[] = [];
     let bytes = 0;
-    for (let index = low; index < high; ) {
+    for (let index = low, reads = 0; index < high && reads < maxReads; reads++) {
       const frame = this.#index.frameOf(index);
       if (frame === undefined) break;
       const before = index;

@@ -467,3 +467,18 @@ test("applied entries leave the WAL's cache, unless an active follower still nee
   assert.equal(evictionsOf(index), 3);
   await world.close();
 });
+
+test("the appends to a returning follower take few disk reads each", async (t) => {
+  const { world, leader, first, second } = await three();
+  world.cut(second, leader, first);
+  await world.clock.advance(3000);
+  for (let i = 0; i < 20; i++) await world.value(leader.put("k", String(i)));
+  const { mock } = t.mock.method(Wal.prototype, "entries");
+  world.healAll();
+  await world.clock.advance(3000);
+  assert.equal(second.local("k"), "19");
+  // The leader reads first.
+  const reads = mock.calls.filter((call) => call.this === mock.calls[0]!.this);
+  assert.equal(Math.max(...reads.map(({ result }) => result!.length)), 8);
+  await world.close();
+});
