@@ -25,11 +25,15 @@ export type KeyValueList = readonly Uint8Array[] | KeyValueBlocks;
 type Meter = Pick<WorkBudget, "retain" | "isMemoryScarce">;
 
 /**
- * Allocates a buffer that returns to the kernel when it is collected: V8 maps a resizable one itself. The C library
+ * Makes a copy that returns to the kernel when it is collected: V8 maps a resizable one itself. The C library
  * would keep it, where neither the heap nor a larger buffer can use it. The price is a fault for every page.
+ * Fields are not encoded into it directly, because code that has once indexed a resizable buffer stays several times slower.
  */
-function allocateMapped(sizeBytes: number): Buffer<ArrayBuffer> {
-  return Buffer.from(new ArrayBuffer(sizeBytes, { maxByteLength: sizeBytes }), 0, sizeBytes);
+function toMapped(bytes: Uint8Array): Buffer {
+  const { length } = bytes;
+  const copy = Buffer.from(new ArrayBuffer(length, { maxByteLength: length }), 0, length);
+  copy.set(bytes);
+  return copy;
 }
 
 export class KeyValueBlocks implements Iterable<Uint8Array> {
@@ -68,7 +72,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     return this.#length === 0 || this.#sizeBytes + length + maxFieldHeadBytes <= maxBytes;
   }
 
-  /** A view of the last KeyValue. The list must not be empty. */
+  /** A view of the last KeyValue, valid until the next is added. The list must not be empty. */
   get last(): Uint8Array {
     return this.#block.subarray(this.#lastAt, this.#end);
   }
@@ -130,12 +134,21 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   }
 
   #nextBlock(fieldBytes: number): void {
+    // The block can be reused only if no chunk refers to it.
+    if (this.#meter?.isMemoryScarce && this.#start === 0 && this.#end > minOwnBlockBytes) {
+      const copy = toMapped(this.#block.subarray(0, this.#end));
+      this.#chunks.push(copy);
+      this.#end = 0;
+      if (fieldBytes <= this.#block.length) {
+        this.#meter.retain(copy.length);
+        return;
+      }
+    }
     this.#endChunk();
     const { first, growth, max } = blockBytes;
     const next = this.#block.length === 0 ? first : Math.min(this.#block.length * growth, max);
     const sizeBytes = fieldBytes > Math.min(next, minOwnBlockBytes) ? fieldBytes : next;
-    const isMapped = sizeBytes > minOwnBlockBytes && this.#meter?.isMemoryScarce === true;
-    this.#block = isMapped ? allocateMapped(sizeBytes) : Buffer.allocUnsafe(sizeBytes);
+    this.#block = Buffer.allocUnsafe(sizeBytes);
     this.#meter?.retain(this.#block.length);
     this.#start = 0;
     this.#end = 0;

@@ -130,18 +130,18 @@ test("the keys of a lease are listed as of one revision, whatever is applied mea
 });
 
 test("large blocks bypass the C library only while memory is scarce", () => {
-  const bytes = Buffer.alloc(1_000_000, "v");
+  const values = [1_000_000, 900_000, 1_100_000].map((length, index) => Buffer.alloc(length, index));
   const budget = new WorkBudget();
   const mappedBlocks = (): boolean[] => {
     const blocks = new KeyValueBlocks(2, budget);
-    for (let i = 0; i < 2; i++) blocks.add({ bytes, at: 0, length: bytes.length });
-    for (const keyValue of blocks) assert(bytes.equals(keyValue));
+    for (const bytes of values) blocks.add({ bytes, at: 0, length: bytes.length });
+    assert.deepEqual([...blocks], values);
     return blocks.chunks.map(({ buffer }) => (buffer as ArrayBuffer).resizable);
   };
   budget.begin(1, true);
-  assert.deepEqual(mappedBlocks(), [true, true]);
+  assert.deepEqual(mappedBlocks(), [true, true, false]);
   budget.begin(1);
-  assert.deepEqual(mappedBlocks(), [false, false]);
-  budget.beginResponse(4_000_000);
-  assert.deepEqual(mappedBlocks(), [false, true]);
+  assert.deepEqual(mappedBlocks(), [false, false, false]);
+  budget.beginResponse(12_000_000);
+  assert.deepEqual(mappedBlocks(), [false, true, false]);
 });
