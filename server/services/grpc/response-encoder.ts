@@ -38,7 +38,7 @@ function sizeHintOf(keyValues: KeyValueList): number {
 /** A shorter KeyValue is cheaper to copy than to send as a chunk of its own. */
 const minOwnChunkBytes = 512;
 /** A response that waits for its client must not retain a larger buffer, such as a block of the write buffer. */
-const maxRetainedBytes = Buffer.poolSize;
+const maxRetainedBytes = 8192;
 /** The end of a RangeResponse whose `count` is 1. */
 const countOfOne = Buffer.from([0x20, 1]);
 

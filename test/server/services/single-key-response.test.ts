@@ -7,7 +7,7 @@ const header = new Header({ clusterId: 1n, memberId: 2n, raftTerm: () => 3, revi
 
 test("a get references its KeyValue unless that retains a large block, and has the same bytes either way", () => {
   const own = Buffer.alloc(1000, 7);
-  const view = Buffer.alloc(2 * Buffer.poolSize, 7).subarray(0, 1000);
+  const view = Buffer.alloc(64 * 1024, 7).subarray(0, 1000);
   for (const count of [1, 2]) {
     for (const hasMore of [false, true]) {
       const encode = (keyValue: Buffer) =>
