@@ -13,6 +13,8 @@ const target = join(root, "dist", "bin");
 const bundled = [
   // Most starts load these.
   /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
+  // A member may first need this one after the package has been replaced.
+  /^reflect-metadata$/,
   // Node.js 22 before 22.12 cannot require these ES modules.
   /^(@inquirer\/password|@peculiar\/x509|agent-base|https?-proxy-agent|jose)($|\/)/,
 ];

@@ -11,20 +11,23 @@ const checksumBytes = 4;
 const maxAgeMs = 30 * 24 * 60 * 60 * 1000;
 
 /**
- * Returns the real path of `dir`, which need not exist yet, or undefined if another user could put a file there. Whoever
- * writes the cache chooses the code that runs, and `sudo` may keep the HOME of its caller.
+ * Whether only this user and root control `dir`, which need not exist yet. Whoever writes the cache chooses the code that
+ * runs, and `sudo` may keep the HOME of its caller. Links are refused, because they could redirect our own writes.
  */
-function resolveIfPrivate(dir) {
-  let existing = dir;
-  while (fs.lstatSync(existing, { throwIfNoEntry: false }) === undefined) existing = dirname(existing);
-  const real = fs.realpathSync.native(existing);
-  for (let path = real; ; path = dirname(path)) {
-    const { uid, mode } = fs.lstatSync(path);
-    // In a sticky directory such as /tmp, others can add entries, but cannot replace the one that we came from.
-    const isShared = (mode & 0o022) !== 0 && (path === real || (mode & 0o1000) === 0);
-    if (isShared || (uid !== 0 && uid !== process.geteuid())) return undefined;
-    if (path === "/") return join(real, dir.slice(existing.length));
+function isPrivate(dir) {
+  let path = "/";
+  let isShared = false;
+  // From the root down, so that nobody else can replace a directory after its check.
+  for (const name of dir.split("/")) {
+    path = join(path, name);
+    const stats = fs.lstatSync(path, { throwIfNoEntry: false });
+    if (stats === undefined) break;
+    if (!stats.isDirectory() || (stats.uid !== 0 && stats.uid !== process.geteuid())) return false;
+    isShared = (stats.mode & 0o022) !== 0;
+    // In a sticky directory such as /tmp, others can add entries, but cannot replace ours.
+    if (isShared && (stats.mode & 0o1000) === 0) return false;
   }
+  return !isShared;
 }
 
 function findCacheDir() {
@@ -33,7 +36,8 @@ function findCacheDir() {
   if (NODE_DISABLE_COMPILE_CACHE || NODE_V8_COVERAGE || !process.geteuid || !crc32) return undefined;
   try {
     const base = NODE_COMPILE_CACHE || XDG_CACHE_HOME || (fs.existsSync(HOME) ? join(HOME, ".cache") : "");
-    return isAbsolute(base) ? resolveIfPrivate(join(base, "quorate", "code-cache")) : undefined;
+    const dir = join(base, "quorate", "code-cache");
+    return isAbsolute(dir) && isPrivate(dir) ? dir : undefined;
   } catch {
     return undefined;
   }

@@ -1,6 +1,6 @@
 // The program's bundle.
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { dirname, join, relative } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -75,7 +75,7 @@ test("a chunk sees changes to a variable of another, and the named exports of a 
 
 /** Runs the program with an empty code cache, which then has a file for each chunk that was loaded. */
 async function cachedBy(t: TestContext, command: string, endpoint = "") {
-  const home = tempDir(t);
+  const home = realpathSync(tempDir(t));
   // With a relative path, the launcher never starts the single executable instead.
   await mustRun(process.execPath, ["quorate.js", ...command.split(" ")], {
     cwd: binDir,

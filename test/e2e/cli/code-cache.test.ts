@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -12,7 +12,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 const { packChunks } = await import(pathToFileURL(join(repositoryRoot, "scripts", "build-program.mjs")).href);
 
 function setUp(t: TestContext) {
-  const [bin, home] = [tempDir(t), tempDir(t)];
+  const [bin, home] = [tempDir(t), fs.realpathSync(tempDir(t))];
   const program = join(bin, "quorate.cjs");
   fs.cpSync(join(repositoryRoot, "dist", "bin", "quorate.js"), program);
   const write = (source: string, others = {}): void =>
@@ -112,4 +112,18 @@ test("the program finds its chunks through a link that Node.js does not resolve"
   const link = join(home, "quorate");
   fs.symlinkSync(join(bin, "quorate.cjs"), link);
   assert.equal((await run(process.execPath, ["--preserve-symlinks-main", link], { env: {} })).output.trim(), "first");
+});
+
+test("a link does not redirect the cache's writes and deletions", async (t) => {
+  const { dir, start } = setUp(t);
+  const target = tempDir(t);
+  fs.writeFileSync(join(target, "old"), "");
+  fs.utimesSync(join(target, "old"), 0, 0);
+  for (const link of [dirname(dir), dir]) {
+    fs.mkdirSync(dirname(link), { mode: 0o700 });
+    fs.symlinkSync(target, link);
+    assert.equal(await start(), "first");
+    assert.deepEqual(fs.readdirSync(target), ["old"]);
+    fs.unlinkSync(link);
+  }
 });
