@@ -1,6 +1,6 @@
 // Triggers garbage collection before the process exceeds its memory budget, and sooner while it has time to spare. V8
 // schedules collections by heap size, and lets well over 100 MiB of unreachable off-heap buffers accumulate.
-import { performance } from "node:perf_hooks";
+import { type EventLoopUtilization, performance } from "node:perf_hooks";
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { systemClock } from "./system-clock.ts";
@@ -15,11 +15,10 @@ const maxBytesPerMs = 4 * 1024 * 1024;
 const urgency = { minChangeBytes: 1024 * 1024, durationMs: 250 } as const;
 
 /**
- * V8 collects when the heap and new buffers have grown by a factor of 1.1 to 4, and picks a small one for a heap of a
- * member's size. That means a collection every 3,000 puts of 1 KiB, and a fifth of the CPU time. This flag selects the
- * largest factor; `limitGarbage` still enforces the memory budget.
+ * V8 collects when the heap and new buffers have grown by this much. Under a heavy load, a small value means a collection
+ * every 3,000 puts of 1 KiB, and a fifth of the CPU time. `limitGarbage` still enforces the memory budget.
  */
-const heapGrowthFlag = "--heap-growing-percent=300";
+const heapGrowthPercent = { busy: 300, light: 20 } as const;
 /** Node.js loads its own modules more slowly once a V8 flag has changed, so the flag is set after startup. */
 const heapGrowthDelayMs = 1000;
 
@@ -29,22 +28,18 @@ const heapGrowthDelayMs = 1000;
  */
 const nativePauseFactor = 4;
 
-/** A member with a light load and a small heap saves memory instead of CPU time. */
-const lightLoad = {
-  /** Of the event loop, during `windowMs`. Unlike CPU time, it also shows that a throttled process is saturated. */
-  maxUtilization: 1 / 2,
-  windowMs: 500,
-  /** A forced collection blocks the event loop, so a larger heap is left to V8's incremental ones. */
-  maxHeapBytes: 64 * 1024 * 1024,
-  youngGenerationBytes: 4 * 1024 * 1024,
-  /** The wait after a heavy load or a full collection. V8 shrinks the young generation only after this long a lull. */
-  delayMs: 5000,
-} as const;
+/**
+ * A member becomes and stays busy while its event loop utilization exceeds these values. Unlike CPU time, that also shows
+ * that a throttled process is saturated. The longer window spans the pauses between bursts.
+ */
+const becomesBusy = { utilization: 1 / 2, windowMs: 500 } as const;
+const staysBusy = { utilization: 1 / 4, windowMs: 3000 } as const;
+/** A member that is not busy saves memory instead of CPU time. */
+const lightYoungGenerationBytes = 4 * 1024 * 1024;
 
 /**
  * Collects garbage when the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when the
- * memory is live, one of them must also have grown since the last full collection. Under a light load, growth of
- * their sum is enough.
+ * memory is live, one of them must also have grown since the last full collection.
  *
  * They are limited separately, because the C library keeps the most memory that buffers ever took, and the heap cannot
  * use it. A minor collection comes first: with thousands of connections, a full one takes thirty times as long.
@@ -60,7 +55,7 @@ export function limitGarbage(
   countedBytes: () => number,
   nativeGarbageBytes = (): number => 0,
 ): () => void {
-  const growth = systemClock.setTimer(heapGrowthDelayMs, () => setFlagsFromString(heapGrowthFlag));
+  const heapGrowthFromMs = systemClock.nowMs() + heapGrowthDelayMs;
   const limitYoungGeneration = createYoungGenerationLimit();
   const isBusy = createLoadMonitor();
   let collect: Collector | undefined;
@@ -69,13 +64,8 @@ export function limitGarbage(
     return { heapBytes, bufferBytes, uncountedBytes: bufferBytes - countedBytes() };
   };
   let lowest = measure();
-  let lightDueMs = 0;
-  const limitBytes = (allowance: number): number =>
-    systemClock.nowMs() < lightDueMs
-      ? maxBytes
-      : Math.min(maxBytes, (lowest.heapBytes + lowest.bufferBytes) * (1 + allowance));
   const exceeds = ({ heapBytes, bufferBytes, uncountedBytes }: Usage, allowance: number): boolean =>
-    heapBytes + bufferBytes > limitBytes(allowance) &&
+    heapBytes + bufferBytes > maxBytes &&
     (heapBytes > lowest.heapBytes * (1 + allowance) ||
       bufferBytes > lowest.bufferBytes * (1 + allowance) ||
       (bufferBytes > maxBytes && uncountedBytes > lowest.uncountedBytes + maxBytes * allowance));
@@ -91,9 +81,11 @@ export function limitGarbage(
   const check = (): void => {
     const startMs = systemClock.nowMs();
     const used = measure();
-    const isLight = !isBusy() && used.heapBytes <= lightLoad.maxHeapBytes;
-    if (!isLight) lightDueMs = startMs + lightLoad.delayMs;
-    limitYoungGeneration(Math.min(maxBytes / 8, isLight ? lightLoad.youngGenerationBytes : maxBytes));
+    const hasStarted = startMs >= heapGrowthFromMs;
+    const isLight = hasStarted && !isBusy();
+    if (hasStarted)
+      setFlagsFromString(`--heap-growing-percent=${isLight ? heapGrowthPercent.light : heapGrowthPercent.busy}`);
+    limitYoungGeneration(Math.min(maxBytes / 8, isLight ? lightYoungGenerationBytes : maxBytes));
     const safeMs = Math.min(checkIntervalMs.max, (maxBytes - used.heapBytes - used.bufferBytes) / maxBytesPerMs);
     const delayMs = isUrgent(used) ? checkIntervalMs.urgent : Math.max(checkIntervalMs.normal, safeMs);
     timer = systemClock.setTimer(delayMs, check);
@@ -116,24 +108,22 @@ export function limitGarbage(
     lowest = measure();
     const endMs = systemClock.nowMs();
     nativeDueMs = endMs + (endMs - startMs) * nativePauseFactor;
-    lightDueMs = endMs + lightLoad.delayMs;
   };
   let timer = systemClock.setTimer(checkIntervalMs.normal, check);
-  return () => {
-    growth.cancel();
-    timer.cancel();
-  };
+  return () => timer.cancel();
 }
 
-/** Returns a function that tells whether the event loop was busy in the last complete window. Startup counts as busy. */
+/** Returns a function that tells whether the event loop was busy in the last complete window. Its first call starts one. */
 function createLoadMonitor(): () => boolean {
-  let windowStart = performance.eventLoopUtilization();
-  let isBusy = true;
+  let windowStart: EventLoopUtilization | undefined;
+  let isBusy = false;
   return () => {
+    windowStart ??= performance.eventLoopUtilization();
+    const threshold = isBusy ? staysBusy : becomesBusy;
     const { idle, active, utilization } = performance.eventLoopUtilization(windowStart);
-    if (idle + active >= lightLoad.windowMs) {
+    if (idle + active >= threshold.windowMs) {
       windowStart = performance.eventLoopUtilization();
-      isBusy = utilization > lightLoad.maxUtilization;
+      isBusy = utilization > threshold.utilization;
     }
     return isBusy;
   };

@@ -69,7 +69,7 @@ test("checks return to the normal interval while large buffers do not change", a
   assert(Number(stdout) > 15, stdout);
 });
 
-test("far below the budget, garbage is collected and the young generation is limited only under a light load", async () => {
+test("far below the budget, the heap is kept small only under a light load", async () => {
   // The script controls the clock and the utilization, so the speed of the machine does not matter.
   const script = `
     import { getHeapSpaceStatistics } from "node:v8";
@@ -78,28 +78,31 @@ test("far below the budget, garbage is collected and the young generation is lim
     let nowMs = 0, check, utilization;
     systemClock.nowMs = () => nowMs;
     systemClock.setTimer = (_, callback) => (check = callback);
-    performance.eventLoopUtilization = () => ({ idle: 1000, active: 0, utilization });
+    performance.eventLoopUtilization = () => ({ idle: 3000, active: 0, utilization });
     limitGarbage(4096 * ${mebibyte}, () => 0);
-    const buffers = [];
+    nowMs += 1000;
     const run = (load) => {
       utilization = load;
       check();
-      const objects = [];
-      for (let round = 0; round < 100; round++, check()) objects.push(Array.from({ length: 2000 }, (_, index) => ({ index })));
-      const youngBytes = getHeapSpaceStatistics().find((space) => space.space_name === "new_space").space_size;
-      const allocate = () => void buffers.push(new ArrayBuffer(20 * ${mebibyte}));
-      allocate();
-      gc();
-      gc();
-      buffers.length = 0;
-      for (let second = 0; second < 6; second++, check()) nowMs += 1000;
-      return { youngBytes, bufferBytes: process.memoryUsage().arrayBuffers };
+      const recent = [];
+      let oldBytes = 0;
+      const spaceOf = (name) => getHeapSpaceStatistics().find((space) => space.space_name === name);
+      for (let round = 0; round < 2000; round++, check()) {
+        recent[round % 400] = Array.from({ length: 2000 }, (_, index) => ({ index }));
+        oldBytes = Math.max(oldBytes, spaceOf("old_space").space_used_size);
+      }
+      return { youngBytes: spaceOf("new_space").space_size, oldBytes };
     };
-    console.log(JSON.stringify([run(0.1), run(0.9), run(0.1)]));`;
+    const [light, heavy] = [run(0.1), run(0.9)];
+    utilization = 0.1;
+    check();
+    // V8 reads the growth factor at the end of a collection.
+    gc();
+    console.log(JSON.stringify([light, heavy, run(0.1)]));`;
   const flags = ["--expose-gc", "--predictable", "--input-type=module"];
   const { stdout } = await mustRun(process.execPath, [...flags, "--eval", script]);
   const [light, heavy, afterwards] = JSON.parse(stdout);
-  assert(light.youngBytes <= 4 * mebibyte && light.bufferBytes < mebibyte, stdout);
-  assert(heavy.youngBytes > 4 * mebibyte && heavy.bufferBytes >= 20 * mebibyte, stdout);
-  assert(afterwards.bufferBytes < mebibyte, stdout);
+  assert(light.youngBytes <= 4 * mebibyte, stdout);
+  assert(heavy.youngBytes > 4 * mebibyte && heavy.oldBytes > 1.5 * light.oldBytes, stdout);
+  assert(heavy.oldBytes > 1.25 * afterwards.oldBytes, stdout);
 });
