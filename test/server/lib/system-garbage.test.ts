@@ -72,7 +72,8 @@ test("checks return to the normal interval while large buffers do not change", a
 test("far below the budget, the heap is kept small only under a light load", async () => {
   // The script controls the clock and the utilization, so the speed of the machine does not matter.
   const script = `
-    import { getHeapSpaceStatistics } from "node:v8";
+    import { syncBuiltinESMExports } from "node:module";
+    import v8, { getHeapSpaceStatistics } from "node:v8";
     import { systemClock } from "${new URL("system-clock.js", moduleUrl)}";
     import { limitGarbage } from "${moduleUrl}";
     let nowMs = 0, check, utilization;
@@ -94,15 +95,19 @@ test("far below the budget, the heap is kept small only under a light load", asy
       return { youngBytes: spaceOf("new_space").space_size, oldBytes };
     };
     const [light, heavy] = [run(0.1), run(0.9)];
-    utilization = 0.1;
-    check();
-    // V8 reads the growth factor at the end of a collection.
-    gc();
-    console.log(JSON.stringify([light, heavy, run(0.1)]));`;
+    let percent;
+    v8.setFlagsFromString = (flag) => (percent = /percent=(.*)/.exec(flag)?.[1] ?? percent);
+    syncBuiltinESMExports();
+    const percents = [];
+    for (utilization of [0.3, 0.2, 0.3, 0.6]) {
+      check();
+      percents.push(Number(percent));
+    }
+    console.log(JSON.stringify([light, heavy, percents]));`;
   const flags = ["--expose-gc", "--predictable", "--input-type=module"];
   const { stdout } = await mustRun(process.execPath, [...flags, "--eval", script]);
-  const [light, heavy, afterwards] = JSON.parse(stdout);
+  const [light, heavy, percents] = JSON.parse(stdout);
   assert(light.youngBytes <= 4 * mebibyte, stdout);
   assert(heavy.youngBytes > 4 * mebibyte && heavy.oldBytes > 1.5 * light.oldBytes, stdout);
-  assert(heavy.oldBytes > 1.25 * afterwards.oldBytes, stdout);
+  assert.deepEqual(percents, [300, 20, 20, 300]);
 });
