@@ -50,17 +50,27 @@ const compiled = [];
 
 /** V8 checks neither the code nor more than the length of its source, so a file starts with a checksum of both. */
 function readCache(name, sourceChecksum) {
+  let cacheFd;
   try {
-    const file = fs.readFileSync(cacheFileOf(name));
+    const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = fs.constants;
+    cacheFd = fs.openSync(cacheFileOf(name), O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+    // The file may date from a time when others could write to the directory.
+    const { uid, mode } = fs.fstatSync(cacheFd);
+    if (uid !== process.geteuid() || (mode & 0o022) !== 0) return undefined;
+    const file = fs.readFileSync(cacheFd);
     const code = file.subarray(checksumBytes);
     return file.readUInt32BE() === crc32(code, sourceChecksum) ? code : undefined;
   } catch {
     return undefined;
+  } finally {
+    if (cacheFd !== undefined) fs.closeSync(cacheFd);
   }
 }
 
 /** Saves the chunks that were cached already too, because a new command has compiled more of their functions. */
 function writeCache() {
+  // The directory may have been replaced during a long command.
+  if (!isPrivate(cacheDir)) return;
   fs.mkdirSync(cacheDir, { recursive: true, mode: 0o700 });
   // Files of other versions are not deleted sooner, because those may be in use too.
   for (const name of fs.readdirSync(cacheDir)) {
@@ -73,7 +83,7 @@ function writeCache() {
       const code = script.createCachedData();
       const checksum = Buffer.alloc(checksumBytes);
       checksum.writeUInt32BE(crc32(code, sourceChecksum));
-      fs.writeFileSync(temporary, Buffer.concat([checksum, code]), { mode: 0o600 });
+      fs.writeFileSync(temporary, Buffer.concat([checksum, code]), { mode: 0o600, flag: "wx" });
       fs.renameSync(temporary, cacheFileOf(name));
     }
   } finally {

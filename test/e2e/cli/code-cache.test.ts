@@ -127,3 +127,18 @@ test("a link does not redirect the cache's writes and deletions", async (t) => {
     fs.unlinkSync(link);
   }
 });
+
+test("a file that others could have written is replaced", async (t) => {
+  const { file, start } = setUp(t);
+  await start();
+  fs.chmodSync(file, 0o666);
+  await start();
+  assert.equal(fs.statSync(file).mode & 0o777, 0o600);
+});
+
+test("nothing is written if the directory stops being private during the command", async (t) => {
+  const { home, write, start } = setUp(t);
+  write('require("node:fs").chmodSync(process.env.HOME, 0o777);');
+  assert.equal(await start(), "");
+  assert.deepEqual(fs.readdirSync(home), []);
+});
