@@ -48,7 +48,7 @@ const lightYoungGenerationBytes = 4 * 1024 * 1024;
  * While buffers alone exceed `maxBytes`, growth of the part that the pools do not count triggers a collection too.
  * @param countedBytes Returns the memory that the pools count as in use.
  * @param nativeGarbageBytes Returns the total of native memory, which V8 does not see, that has become garbage so far.
- * @returns A function that stops the checks.
+ * @returns A function that stops the checks and restores V8's defaults.
  */
 export function limitGarbage(
   maxBytes: number,
@@ -110,7 +110,12 @@ export function limitGarbage(
     nativeDueMs = endMs + (endMs - startMs) * nativePauseFactor;
   };
   let timer = systemClock.setTimer(checkIntervalMs.normal, check);
-  return () => timer.cancel();
+  return () => {
+    timer.cancel();
+    // The application that embeds a member outlives it.
+    limitYoungGeneration(Number.POSITIVE_INFINITY);
+    if (systemClock.nowMs() >= heapGrowthFromMs) setFlagsFromString("--heap-growing-percent=0");
+  };
 }
 
 /** Returns a function that tells whether the event loop was busy in the last complete window. Its first call starts one. */

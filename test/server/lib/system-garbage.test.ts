@@ -78,9 +78,12 @@ test("far below the budget, the heap is kept small only under a light load", asy
     import { limitGarbage } from "${moduleUrl}";
     let nowMs = 0, check, utilization;
     systemClock.nowMs = () => nowMs;
-    systemClock.setTimer = (_, callback) => (check = callback);
+    systemClock.setTimer = (_, callback) => {
+      check = callback;
+      return { cancel() {} };
+    };
     performance.eventLoopUtilization = () => ({ idle: 3000, active: 0, utilization });
-    limitGarbage(4096 * ${mebibyte}, () => 0);
+    const stop = limitGarbage(4096 * ${mebibyte}, () => 0);
     nowMs += 1000;
     const run = (load) => {
       utilization = load;
@@ -103,11 +106,13 @@ test("far below the budget, the heap is kept small only under a light load", asy
       check();
       percents.push(Number(percent));
     }
+    stop();
+    percents.push(Number(percent));
     console.log(JSON.stringify([light, heavy, percents]));`;
   const flags = ["--expose-gc", "--predictable", "--input-type=module"];
   const { stdout } = await mustRun(process.execPath, [...flags, "--eval", script]);
   const [light, heavy, percents] = JSON.parse(stdout);
   assert(light.youngBytes <= 4 * mebibyte, stdout);
   assert(heavy.youngBytes > 4 * mebibyte && heavy.oldBytes > 1.5 * light.oldBytes, stdout);
-  assert.deepEqual(percents, [300, 20, 20, 300]);
+  assert.deepEqual(percents, [300, 20, 20, 300, 0]);
 });
