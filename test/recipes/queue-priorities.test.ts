@@ -63,7 +63,10 @@ eachTarget((world) => {
     const scans = async (): Promise<boolean> => {
       reads.mock.resetCalls();
       const item = await queue.take({ timeout: "60s" });
-      const [onIdle] = timers.mock.calls.findLast(({ arguments: [, ms] }) => ms === 5000)!.arguments;
+      const idleTimer = timers.mock.calls.findLast(({ arguments: [, ms] }) => ms === 5000)!;
+      // Otherwise it would fire a second time, when the queue can no longer cancel it, and stop a later take.
+      clearTimeout(idleTimer.result);
+      const [onIdle] = idleTimer.arguments;
       onIdle();
       await item.done();
       return reads.mock.calls.some(({ arguments: [, options] }) => options?.limit === 10_000);
