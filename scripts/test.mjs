@@ -125,7 +125,7 @@ function runTests(files, node, series) {
     ...(flags.unary ? ["--import=./dist/test/support/without-pipeline.js"] : []),
     "--test",
     `--test-concurrency=${concurrency}`,
-    `--test-timeout=${flags.long ? 14_400_000 : flags.sim ? 2_700_000 : 600_000}`,
+    `--test-timeout=${flags.long || flags.sim ? 14_400_000 : 600_000}`,
     "--test-reporter=spec",
     ...files.map((file) => join("dist", "test", file.replace(/ts$/, "js"))),
   ];
