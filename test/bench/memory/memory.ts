@@ -3,7 +3,9 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Client, connect } from "../../../sdk/index.ts";
+import { pathToFileURL } from "node:url";
+import type * as Sdk from "../../../sdk/index.ts";
+import { repositoryRoot } from "../../support/paths.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { anonymousMemoryBytes } from "../lib/process-usage.ts";
 import { median } from "../lib/statistics.ts";
@@ -17,7 +19,7 @@ export const memoryUsage = `Usage: npm run bench -- memory [options]
 Measures the anonymous memory of the largest of three members, with puts of 200 bytes to 1,000 keys. Needs Linux.
 A run takes three minutes. The load is paced, so all servers run at the same time.
   --etcd DIR      adds the etcd in DIR
-  --baseline DIR  adds another built checkout
+  --baseline DIR  adds the server and SDK of another built checkout
   --secure        uses TLS and auth
   --runs N        default 5; medians are shown
   --help
@@ -49,7 +51,12 @@ export async function runMemory(args: readonly string[]): Promise<number> {
     const samples: number[][][] = [];
     for (let run = 1; run <= runs; run++) {
       process.stderr.write(`run ${run} of ${runs}\n`);
-      samples.push(await Promise.all(targets.map((target) => measure({ target, mode, workDir, driverProgram: "" }))));
+      const measurements = targets.map((target) => {
+        // This checkout's SDK may not use the pipeline with another build, which would change the load on that server.
+        const checkout = target.name === "baseline" ? flags.baseline! : repositoryRoot;
+        return measure({ target, mode, workDir, driverProgram: "" }, checkout);
+      });
+      samples.push(await Promise.all(measurements));
     }
     const table = formatTable(
       [{ title: "MiB, largest of three members", align: "left" }, ...targets.map(({ name }) => ({ title: name }))],
@@ -66,10 +73,10 @@ export async function runMemory(args: readonly string[]): Promise<number> {
 }
 
 /** Returns the MiB of the largest member at the end of each phase. */
-async function measure(setup: Setup): Promise<number[]> {
+async function measure(setup: Setup, sdkCheckout: string): Promise<number[]> {
   await using cluster = await Cluster.plan(setup, 3);
   await Promise.all(cluster.members.map((member) => member.start()));
-  await using client = await connectAsUser(cluster);
+  await using client = await connectAsUser(cluster, sdkCheckout);
   const mebibytes: number[] = [];
   let count = 0;
   const put = () => client.kv.put(`bench/${count++ % keyCount}`, value);
@@ -85,7 +92,8 @@ async function measure(setup: Setup): Promise<number[]> {
 }
 
 /** Enables auth first if the cluster has TLS. */
-async function connectAsUser({ members, caFile }: Cluster): Promise<Client> {
+async function connectAsUser({ members, caFile }: Cluster, sdkCheckout: string): Promise<Sdk.Client> {
+  const { connect } = (await import(pathToFileURL(join(sdkCheckout, "dist/sdk/index.js")).href)) as typeof Sdk;
   const endpoints = members.map(({ endpoint }) => endpoint);
   if (caFile === undefined) return await connect({ endpoints, requestTimeout });
   const tls = { ca: readFileSync(caFile) };

@@ -27,7 +27,7 @@ Measures through etcd's Go client, on 200,000 keys with 1 KiB random values. Req
                              and regenerate the tables and the chart of docs/benchmarks.md
   --help
 
-Other benchmarks, each with its own --help: discovery, fetch, growth, leases, locks, releases.
+test/bench/README.md lists the other benchmarks. Each has its own --help.
 
 Rows:
 ${rows.map(({ name, title }) => `  ${name.padEnd(17)}${title}`).join("\n")}
