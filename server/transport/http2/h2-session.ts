@@ -328,9 +328,11 @@ export class H2Session implements FrameSink {
   #onPing(flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
     if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "PING with non-zero stream ID");
     if (end - start !== 8) throw new ConnectionError(errorCode.frameSizeError, "invalid PING frame length");
-    this.#requests.charge();
+    const isAck = (flags & frameFlag.ack) !== 0;
+    // grpc-go pings once per round trip while it receives data, which is thousands of times a second on a fast link.
+    if (isAck || !this.sender.hasSent) this.#requests.charge();
     const opaque = bytes.subarray(start, end);
-    if ((flags & frameFlag.ack) !== 0) {
+    if (isAck) {
       if (this.#drain !== undefined && opaque.equals(drainPing)) this.#endDrain();
       return;
     }

@@ -83,6 +83,8 @@ export class H2Stream implements WaitingStream {
   /** The server has not half-closed the stream. */
   isSending = true;
   isClosed = false;
+  /** The server has sent a DATA frame on the stream. */
+  hasSentData = false;
   /** The value of `StreamTable.sweepCount` when the stream was opened. */
   openedAtSweep = 0;
   /** The stream's handler is running. It can outlive the stream. */
@@ -345,6 +347,7 @@ export class H2Stream implements WaitingStream {
 
   #onDataWritten(bytes: number): void {
     const { sender } = this.#host;
+    this.hasSentData = true;
     this.sendWindow -= bytes;
     sender.window -= bytes;
     sender.hasSent = true;

@@ -26,7 +26,7 @@ export interface RequestFramesOptions {
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
 }
 
-const expectedResetWeight = 0.1;
+const longLivedResetWeight = 0.1;
 
 export class RequestFrames {
   readonly #limits: TransportLimits;
@@ -145,18 +145,22 @@ export class RequestFrames {
     if (end - start !== 4) throw new ConnectionError(errorCode.frameSizeError, "invalid RST_STREAM frame length");
     if (id > this.#streams.lastId) throw new ConnectionError(errorCode.protocolError, "RST_STREAM on an idle stream");
     const stream = this.#streams.get(id);
-    this.charge(this.#isExpectedReset(stream) ? expectedResetWeight : 1);
+    this.charge(this.#resetWeightOf(stream));
     if (stream !== undefined) this.#streams.cancel(stream);
   }
 
   /**
    * Distinguishes ordinary cancellation from a rapid reset attack. When deadlines expire, a client can reset thousands
-   * of long-running calls at once, including some whose response is already in flight.
+   * of long-running calls at once. A reset that follows a response costs no more than a complete call, and etcd's Go
+   * client ends every `KeepAliveOnce` and every watch stream with one.
    */
-  #isExpectedReset(stream: H2Stream | undefined): boolean {
-    if (stream !== undefined) return this.#streams.isLongLived(stream);
-    this.#lateResets += 1;
-    return this.#lateResets <= this.#streams.openedCount;
+  #resetWeightOf(stream: H2Stream | undefined): number {
+    if (stream === undefined) {
+      this.#lateResets += 1;
+      return this.#lateResets <= this.#streams.openedCount ? 0 : 1;
+    }
+    if (stream.hasSentData) return 0;
+    return this.#streams.isLongLived(stream) ? longLivedResetWeight : 1;
   }
 
   /** Charges the AbuseGuard. Throws {@link ConnectionError} ENHANCE_YOUR_CALM if the limit is exceeded. */

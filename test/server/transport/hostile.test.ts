@@ -202,7 +202,7 @@ test("hostile: control frames below the rate limit are tolerated", () => {
 test("hostile: thousands of concurrent calls are not treated as an attack", async () => {
   const { link } = openLink({ maxStreams: 10_000 });
   const calls = 5_000;
-  const hanging = grpcMessage(Buffer.from('{"waitForAbort":true}'));
+  const hanging = grpcMessage(Buffer.from('{"waitForAbort":true,"count":0}'));
   const ids = Array.from({ length: calls }, (_, index) => 1 + 2 * index);
   const each = (make: (id: number) => Buffer): Buffer => Buffer.concat(ids.map(make));
   // gRPC's C core widens the window of each stream as soon as it has opened it.
@@ -234,6 +234,24 @@ test("hostile: thousands of concurrent calls are not treated as an attack", asyn
   link.send(...Array.from({ length: 2_000 }, () => frame(frameType.rstStream, 0, 1, uint32(errorCode.cancel))));
   assert.equal(link.goawayCode, errorCode.enhanceYourCalm);
 });
+
+for (const [state, method] of [
+  ["open", "Chat"],
+  ["closed", "Unary"],
+]) {
+  test(`hostile: resetting ${state} streams after their response is not treated as an attack`, async () => {
+    const { link } = openLink({ abuseBurst: 5 });
+    for (let id = 1; id < 200; id += 2) {
+      link.send(
+        headersFrame(id, grpcHeaders(`/test.Echo/${method}`), false),
+        dataFrame(id, message, state === "closed"),
+      );
+      await link.settle();
+      link.send(frame(frameType.rstStream, 0, id, uint32(errorCode.cancel)));
+    }
+    assert.equal(link.goawayCode, undefined);
+  });
+}
 
 /** Sends attacks over a real connection until the server closes it, or the test ends. */
 function attackOver(port: number, attack: Attack, isOver: () => boolean): Promise<number> {

@@ -83,6 +83,19 @@ test("keepalive: sending data resets the ping strikes", async () => {
   }
 });
 
+test("only pings that follow no response count against the limit of control frames", async () => {
+  const link = open(createJournal(), { limits: { abuseBurst: 20 }, keepalive: { clientPingIntervalMinMs: 0 } });
+  link.send(request(1, waiting));
+  for (let id = 3; id < 100; id += 2) {
+    link.send(request(id));
+    await link.settle();
+    link.send(ping);
+  }
+  assert.equal(link.goawayCode, undefined);
+  link.send(...Array.from({ length: 21 }, () => ping));
+  assert.equal(link.goawayText(), "too many control or invalid frames");
+});
+
 test("a ping after one small response is acknowledged with the next response, or after 10 ms", async () => {
   const link = open();
   const call = async (id: number): Promise<void> => {
