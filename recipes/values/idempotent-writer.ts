@@ -75,7 +75,7 @@ export class IdempotentWriter {
       .txn()
       .if(...wanted.conditions, compare(key).modRevision("==", idempotencyKey.revision))
       .then(op.put(key, id, { leaseId: session.id }), ...wanted.writes)
-      .else(op.keys(key), ...wanted.otherwise);
+      .else(op.get(key, { codec: lenientText }), ...wanted.otherwise);
     try {
       const result = await txn.commit({ signal: deadline.cleanupSignal });
       if (result.succeeded) {
@@ -83,7 +83,9 @@ export class IdempotentWriter {
         return { kind: "written", revision: result.revision };
       }
       const [receipt, ...responses] = result.responses;
-      idempotencyKey.revision = receipt[0]?.modRevision ?? 0n;
+      idempotencyKey.revision = receipt?.modRevision ?? 0n;
+      // A proxy or middleware has sent the request twice, and this is the response to the second copy.
+      if (receipt?.value === id) return { kind: "written", revision: receipt.modRevision };
       return { kind: "rejected", responses: responses as unknown as OpResults<Else> };
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;

@@ -26,6 +26,7 @@ import { explainConnectFailure, explainGoaway, parseConnectError } from "./conne
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
 import {
   adjustRequests,
+  onAmbiguousRefusal,
   onGoaway,
   onPeerKnown,
   onSession,
@@ -103,6 +104,8 @@ export interface Dialed {
   readonly maxStreams: () => number;
   /** Whether the HTTP/2 connection ends at a member or at Quorate's gRPC proxy, which rejects what it cannot forward. */
   readonly isDirect: boolean;
+  /** Whether every stream that was refused so far is known not to have been processed. grpc-js does not identify a call's stream. */
+  readonly areRefusalsDefinite: () => boolean;
   /** Undefined if the HTTP/2 session is not accessible. */
   readonly responses: Readonly<ResponseCounts> | undefined;
 }
@@ -128,6 +131,7 @@ export function dial(
   let socketError: Error | undefined;
   let goaway: string | undefined;
   let isDirect = false;
+  let areRefusalsDefinite = false;
   let maxStreams = Number.POSITIVE_INFINITY;
   let isAtProxy = proxy !== undefined;
 
@@ -152,6 +156,11 @@ export function dial(
         adjustRequests(session, responses);
         onPeerKnown(session, (isMember) => {
           isDirect = isMember;
+        });
+        areRefusalsDefinite = true;
+        onAmbiguousRefusal(session, () => {
+          // A member refuses a stream only before it starts the call.
+          areRefusalsDefinite = isDirect;
         });
         onStreamLimit(session, (limit) => {
           maxStreams = limit;
@@ -193,7 +202,14 @@ export function dial(
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();
       else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
-      resolve({ channel, socket: ready, maxStreams: () => maxStreams, isDirect, responses });
+      resolve({
+        channel,
+        socket: ready,
+        maxStreams: () => maxStreams,
+        isDirect,
+        areRefusalsDefinite: () => areRefusalsDefinite,
+        responses,
+      });
     };
     const onState = (): void => {
       const state = channel.getConnectivityState(false);

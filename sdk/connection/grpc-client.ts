@@ -39,6 +39,7 @@ export async function connect(
 /** What happened to one call below the middleware, which may call `next` any number of times and replace errors. */
 interface CallRecord {
   readonly url: string;
+  readonly areRefusalsDefinite: Dialed["areRefusalsDefinite"];
   attempts: number;
   failure: CallFailure | undefined;
   /** Offers an attempt to the pipeline. Resolves to the response, or to `undefined` if it needs a stream of its own. */
@@ -48,7 +49,7 @@ interface CallRecord {
   /** The latest attempt that was offered to the pipeline. */
   pipelined?: PendingCall<unknown>;
   /** Called when an attempt gets a stream of its own, and with the response headers and trailers of that stream. */
-  readonly observer?: { onSent(): void; onMetadata(metadata: GrpcMetadata): void };
+  readonly observer?: { onSent(): void; onMetadata(metadata: GrpcMetadata): void } | undefined;
 }
 
 const recordOption = "quorateCallRecord";
@@ -104,7 +105,9 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
     if (error instanceof GrpcError) {
       const hasServerTrailers = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
       const { code, details } = error;
-      record.failure = classifyStatus({ code, details, hasServerTrailers, isStream: call.responseStream }, record.url);
+      const isRefusalDefinite = record.areRefusalsDefinite();
+      const status = { code, details, hasServerTrailers, isRefusalDefinite, isStream: call.responseStream };
+      record.failure = classifyStatus(status, record.url);
     }
     throw error;
   }
@@ -170,6 +173,7 @@ class GrpcClient implements Transport {
   readonly #channel: Channel;
   readonly #socket: Dialed["socket"];
   readonly #maxStreams: Dialed["maxStreams"];
+  readonly #areRefusalsDefinite: Dialed["areRefusalsDefinite"];
   readonly #clock: Clock;
   readonly #responses: Dialed["responses"];
   readonly #url: string;
@@ -181,11 +185,13 @@ class GrpcClient implements Transport {
   readonly #ackMetadata: Headers;
   #hasAcks = false;
 
-  constructor({ channel, socket, isDirect, maxStreams, responses }: Dialed, url: string, options: ConnectionOptions) {
+  constructor(dialed: Dialed, url: string, options: ConnectionOptions) {
+    const { channel, socket, isDirect, maxStreams, areRefusalsDefinite, responses } = dialed;
     const { clock, middleware = [], messageTypes } = options;
     this.#channel = channel;
     this.#socket = socket;
     this.#maxStreams = maxStreams;
+    this.#areRefusalsDefinite = areRefusalsDefinite;
     this.#clock = clock;
     this.#responses = responses;
     this.#url = url;
@@ -269,7 +275,7 @@ class GrpcClient implements Transport {
         this.#hasAcks ||= metadata.has(ackHeader);
       },
     };
-    const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined, observer };
+    const record = this.#createRecord(observer);
     const cancel = (): "sent" | "unsent" => {
       controller.abort();
       const progress = record.attempts === 1 ? (record.pipelined?.cancel() ?? "sent") : "sent";
@@ -326,7 +332,7 @@ class GrpcClient implements Transport {
     callOptions: CallOptions,
     headers: Headers = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
+    const record = this.#createRecord();
     try {
       const options = { ...callOptions, metadata: GrpcMetadata(headers), [recordOption]: record };
       const responses = invoke(types === rawTypes ? messages : decodeEach(messages, types), options);
@@ -334,6 +340,16 @@ class GrpcClient implements Transport {
     } catch (error) {
       throw failureOf(record, error, true);
     }
+  }
+
+  #createRecord(observer?: CallRecord["observer"]): CallRecord {
+    return {
+      url: this.#url,
+      areRefusalsDefinite: this.#areRefusalsDefinite,
+      attempts: 0,
+      failure: undefined,
+      observer,
+    };
   }
 
   #stub(path: string, isStream: boolean): Stub {

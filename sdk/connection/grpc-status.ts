@@ -22,7 +22,7 @@ export const grpcStatus = {
 
 /**
  * How far a failed call got.
- * - `unsent`: the server did not process it. It was never sent, or the server rejected it with `REFUSED_STREAM`.
+ * - `unsent`: the server did not process it. It was never sent, a GOAWAY excluded it, or a member refused its stream.
  * - `sent`: it may have reached the server, and no status was received.
  * - `answered`: the server returned this status.
  */
@@ -76,7 +76,8 @@ export const streamEnded = (): CallFailure =>
 // grpc-js reports its own errors as gRPC statuses, with codes that a server also uses: an oversized response is
 // RESOURCE_EXHAUSTED, although the request was applied. Only the text and the trailers show where a status came from.
 // The texts below are those of the pinned grpc-js version.
-const unsentText = /^(No connection established|Channel closed before call started|Stream refused by server$)/;
+const unsentText = /^(No connection established|Channel closed before call started)/;
+const refusedText = "Stream refused by server";
 const sizeLimitText = /^(Received message (larger than|that decompresses)|Attempted to send message with a size)/;
 const malformedText =
   /^(No message received|Too many responses received|No status information|Response message parsing|Response uses an)/;
@@ -90,6 +91,8 @@ export interface ReceivedStatus {
   readonly details: string;
   /** The trailers have a gRPC `content-type`, which shows that the server sent them. See http2-session.ts. */
   readonly hasServerTrailers: boolean;
+  /** Whether REFUSED_STREAM proves that the call was not processed. From a proxy, it may not. */
+  readonly isRefusalDefinite: boolean;
   readonly isStream: boolean;
 }
 
@@ -99,7 +102,7 @@ export interface ReceivedStatus {
  * unrecognized status is taken to be the server's.
  */
 export function classifyStatus(
-  { code, details, hasServerTrailers, isStream }: ReceivedStatus,
+  { code, details, hasServerTrailers, isRefusalDefinite, isStream }: ReceivedStatus,
   url: string,
 ): CallFailure {
   const local = (status: number, progress: Progress): CallFailure =>
@@ -109,6 +112,7 @@ export function classifyStatus(
   if (httpStatusText.test(details)) return local(code, "sent");
   if (hasServerTrailers || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");
   if (unsentText.test(details)) return local(grpcStatus.unavailable, "unsent");
+  if (details === refusedText) return local(grpcStatus.unavailable, isRefusalDefinite ? "unsent" : "sent");
   if (sizeLimitText.test(details)) return local(grpcStatus.resourceExhausted, "sent");
   if (isStream && !brokenText.test(details)) return new CallFailure(code, details, "answered");
   return local(grpcStatus.unavailable, "sent");

@@ -1,6 +1,6 @@
 // Adjustments to the HTTP/2 session that grpc-js creates and does not expose.
 import { EventEmitter } from "node:events";
-import type { ClientHttp2Session, Settings } from "node:http2";
+import { type ClientHttp2Session, constants, type Settings } from "node:http2";
 import type { Socket } from "node:net";
 
 /** Calls `listener` once a session has been created on `socket`. Node stores it there under an internal key. */
@@ -17,6 +17,8 @@ export function onSession(socket: Socket, listener: (session: ClientHttp2Session
 }
 
 const watchPath = "/etcdserverpb.Watch/Watch";
+/** RFC 9113 section 6.2. */
+const headersFrameType = 1;
 
 let hasWarned = false;
 
@@ -53,6 +55,33 @@ export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams
     onSettings(settings);
     session.on("remoteSettings", onSettings);
   });
+}
+
+/**
+ * Reports each stream that ends with REFUSED_STREAM although it was sent, and no GOAWAY excludes it. HAProxy resets a
+ * stream like that when its server disconnects, also after the server has processed the request; see
+ * findings/haproxy-refuses-stream-after-forwarding.sh. The listener runs before grpc-js reports the call's status.
+ */
+export function onAmbiguousRefusal(session: ClientHttp2Session, listener: () => void): void {
+  let lastStreamId = Number.POSITIVE_INFINITY;
+  const onFrame = (_code: number, id: number): void => {
+    lastStreamId = id;
+  };
+  // As in `onGoaway`, a lasting listener can be added only after the first SETTINGS.
+  session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
+  const request = session.request.bind(session);
+  session.request = (headers, options) => {
+    const stream = request(headers, options);
+    let wasSent = true;
+    // After any GOAWAY, Node.js itself refuses the streams whose headers it has not written yet.
+    stream.once("frameError", (frameType) => {
+      if (frameType === headersFrameType) wasSent = false;
+    });
+    return stream.once("close", () => {
+      const isExcluded = (stream.id ?? 0) > lastStreamId;
+      if (stream.rstCode === constants.NGHTTP2_REFUSED_STREAM && wasSent && !isExcluded) listener();
+    });
+  };
 }
 
 /** Counts responses as they arrive. On a slow link, one message may outlast any timeout. */

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { ClientMiddleware } from "nice-grpc";
 import { z } from "zod";
 import { Counter, SharedValue } from "../../recipes/index.ts";
 import { CodecError, jsonCodec } from "../../sdk/index.ts";
@@ -13,6 +14,22 @@ import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
 const schema = z.object({ megabytes: z.number() });
 
 eachTarget((world) => {
+  test("an addition whose request is sent twice counts once", async () => {
+    let isArmed = false;
+    const repeatOnce: ClientMiddleware = async function* (call, options) {
+      if (isArmed && call.method.path === "/etcdserverpb.KV/Txn") {
+        isArmed = false;
+        yield* call.next(call.request, options);
+      }
+      return yield* call.next(call.request, options);
+    };
+    const counter = new Counter(await world.connect({ middleware: [repeatOnce] }), `${world.prefix()}orders`);
+    await counter.add();
+    isArmed = true;
+    assert.equal(await counter.add(), 2n);
+    assert.equal(isArmed, false);
+  });
+
   test("concurrent additions return distinct, consecutive values", async () => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const name = `${world.prefix()}orders`;

@@ -129,12 +129,37 @@ const putAnswer = (server: ScriptedServer): Uint8Array =>
 const rangeAnswer = (server: ScriptedServer): Uint8Array =>
   RangeResponse.encode(RangeResponse.fromPartial({ header: server.header })).finish();
 
-test("a write rejected with REFUSED_STREAM is resent", () =>
+test("a write that a member rejects with REFUSED_STREAM is resent", async () => {
+  await using server = await ScriptedServer.start();
+  server.identifyAsMember();
+  await using client = await connect({ endpoints: server.endpoint, connectTimeout: "10s" });
+  let refusals = 2;
+  server.on(putPath, (call) => (refusals-- > 0 ? call.reset(refusedStream) : call.answer(putAnswer(server))));
+  await client.kv.put("a", "1");
+  assert.equal(server.calls.filter((path) => path === putPath).length, 3);
+});
+
+for (const isDraining of [false, true]) {
+  test(`a write that a ${isDraining ? "draining " : ""}proxy resets with REFUSED_STREAM is not resent`, () =>
+    scripted(async (server, client) => {
+      server.on(putPath, (call) => {
+        if (isDraining) server.goaway(0, call.stream.id!);
+        call.reset(refusedStream);
+      });
+      await assert.rejects(client.kv.put("a", "1"), {
+        outcome: "unknown",
+        message: isDraining ? /GOAWAY/ : /Stream refused/,
+      });
+      assert.equal(server.calls.filter((path) => path === putPath).length, 1);
+    }));
+}
+
+test("a read that a proxy resets with REFUSED_STREAM is retried", () =>
   scripted(async (server, client) => {
     let refusals = 2;
-    server.on(putPath, (call) => (refusals-- > 0 ? call.reset(refusedStream) : call.answer(putAnswer(server))));
-    await client.kv.put("a", "1");
-    assert.equal(server.calls.filter((path) => path === putPath).length, 3);
+    server.on(rangePath, (call) => (refusals-- > 0 ? call.reset(refusedStream) : call.answer(rangeAnswer(server))));
+    await client.kv.get("a");
+    assert.equal(server.calls.filter((path) => path === rangePath).length, 3);
   }));
 
 test("a write above the last stream of a GOAWAY is sent again, one below is not", () =>

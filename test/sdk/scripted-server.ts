@@ -144,6 +144,11 @@ export class ScriptedServer implements AsyncDisposable {
     this.#scripts.set(path, script);
   }
 
+  /** Sends the HTTP/2 settings of a member on later connections. Otherwise, clients take this server for etcd or a proxy. */
+  identifyAsMember(): void {
+    this.#server.updateSettings({ maxHeaderListSize: 65_537 });
+  }
+
   /** Sends GOAWAY on every connection, promising to process nothing above `lastStreamId`. */
   goaway(code: number, lastStreamId: number): void {
     for (const session of this.#sessions) session.goaway(code, lastStreamId);
