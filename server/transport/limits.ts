@@ -72,7 +72,7 @@ export interface TransportLimits {
   /**
    * Rate limit for frames that a well-behaved client rarely sends: resets, malformed requests, SETTINGS, PRIORITY,
    * PING, empty DATA and unsolicited WINDOW_UPDATE. A reset of a long-lived stream counts as 0.1. One PING after each
-   * response is free, and so is the reset of a stream that has had a response or is closed. The token bucket holds
+   * response is free, and so is the reset of a stream that has a deadline or a response, or is closed. The bucket holds
    * `abuseBurst` tokens and refills at `abusePerSecond`. Exceeding it closes the connection with ENHANCE_YOUR_CALM.
    */
   readonly abuseBurst: number;

@@ -86,6 +86,7 @@ export abstract class GrpcCall extends ServerCall<StreamEnvironment> implements 
       this.reject({ code: Status.INTERNAL, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
       return false;
     }
+    this.stream.hasDeadline = timeoutMs !== undefined;
     if (timeoutMs !== undefined) this.startDeadline(timeoutMs);
     if (ackAfterMs !== undefined) this.#ackTimer = this.setTimer(ackAfterMs, () => this.#sendHeaders());
     return true;

@@ -85,6 +85,8 @@ export class H2Stream implements WaitingStream {
   isClosed = false;
   /** The server has sent a DATA frame on the stream. */
   hasSentData = false;
+  /** The request has a gRPC deadline. */
+  hasDeadline = false;
   /** The value of `StreamTable.sweepCount` when the stream was opened. */
   openedAtSweep = 0;
   /** The stream's handler is running. It can outlive the stream. */

@@ -43,6 +43,7 @@ export class RequestFrames {
   #receivedBytes = 0;
   /** Number of RST_STREAM frames received for streams that were already closed. */
   #lateResets = 0;
+  #lateDataFrames = 0;
   /** The last stream ID of the final GOAWAY. Requests with a higher ID are ignored. */
   ignoreAboveId = Number.POSITIVE_INFINITY;
 
@@ -150,7 +151,7 @@ export class RequestFrames {
   }
 
   /**
-   * Distinguishes ordinary cancellation from a rapid reset attack. When deadlines expire, a client can reset thousands
+   * Distinguishes ordinary cancellation from a rapid reset attack. A client that shuts down can reset thousands
    * of long-running calls at once. A reset that follows a response costs no more than a complete call, and etcd's Go
    * client ends every `KeepAliveOnce` and every watch stream with one.
    */
@@ -160,6 +161,9 @@ export class RequestFrames {
       return this.#lateResets <= this.#streams.openedCount ? 0 : 1;
     }
     if (stream.hasSentData) return 0;
+    // Clients reset every call that times out, so an overload would close their connections. A short deadline cancels a
+    // handler without any reset, so only the stream limit, which counts orphaned handlers, can bound that work.
+    if (stream.hasDeadline) return 0;
     return this.#streams.isLongLived(stream) ? longLivedResetWeight : 1;
   }
 
@@ -186,8 +190,11 @@ export class RequestFrames {
   #onStrayData(id: number): void {
     if (id > this.#streams.lastId) throw new ConnectionError(errorCode.protocolError, "DATA on an idle stream");
     if (id > this.ignoreAboveId) return;
-    // DATA may have been in flight when the server closed the stream. Ignore it, but still charge for it.
-    if (this.#streams.closeReasonOf(id) !== "by-us") this.#streams.sendReset(id, errorCode.streamClosed);
+    if (this.#streams.closeReasonOf(id) === "by-us") {
+      // The message of a call that is rejected at its headers is already in flight.
+      this.#lateDataFrames += 1;
+      if (this.#lateDataFrames <= this.#streams.openedCount) return;
+    } else this.#streams.sendReset(id, errorCode.streamClosed);
     this.charge();
   }
 

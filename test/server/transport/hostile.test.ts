@@ -253,6 +253,29 @@ for (const [state, method] of [
   });
 }
 
+test("hostile: resets of calls with a deadline are tolerated, but their handlers count as streams", async () => {
+  const { link, maxConcurrent } = openLink({ abuseBurst: 5, maxStreams: 50 });
+  const headers = grpcHeaders("/test.Echo/Unary", [["grpc-timeout", "100m"]]);
+  const hanging = grpcMessage(Buffer.from('{"waitForAbort":true}'));
+  let calls = 0;
+  while (link.goawayCode === undefined && calls < 1_000) {
+    const id = 1 + 2 * calls++;
+    link.send(headersFrame(id, headers, false), dataFrame(id, hanging, true));
+    link.send(frame(frameType.rstStream, 0, id, uint32(errorCode.cancel)));
+  }
+  assert.equal(link.goawayCode, errorCode.enhanceYourCalm);
+  assert.equal(maxConcurrent(), 50);
+  await link.server.close();
+});
+
+test("hostile: the messages of calls that are rejected at their headers are not treated as an attack", () => {
+  const { link } = openLink({ abuseBurst: 5 });
+  for (let id = 1; id < 200; id += 2) {
+    link.send(headersFrame(id, grpcHeaders("/test.Echo/Nothing"), false), dataFrame(id, message, true));
+  }
+  assert.equal(link.goawayCode, undefined);
+});
+
 /** Sends attacks over a real connection until the server closes it, or the test ends. */
 function attackOver(port: number, attack: Attack, isOver: () => boolean): Promise<number> {
   return new Promise((resolve) => {
