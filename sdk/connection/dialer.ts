@@ -26,12 +26,12 @@ import { explainConnectFailure, explainGoaway, parseConnectError } from "./conne
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
 import {
   adjustRequests,
-  onAmbiguousRefusal,
   onGoaway,
   onPeerKnown,
   onSession,
   onStreamLimit,
   type ResponseCounts,
+  trackAmbiguousRefusals,
   warnOfMissingSession,
 } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
@@ -131,7 +131,7 @@ export function dial(
   let socketError: Error | undefined;
   let goaway: string | undefined;
   let isDirect = false;
-  let areRefusalsDefinite = false;
+  let areRefusalsDefinite = (): boolean => false;
   let maxStreams = Number.POSITIVE_INFINITY;
   let isAtProxy = proxy !== undefined;
 
@@ -157,11 +157,9 @@ export function dial(
         onPeerKnown(session, (isMember) => {
           isDirect = isMember;
         });
-        areRefusalsDefinite = true;
-        onAmbiguousRefusal(session, () => {
-          // A member refuses a stream only before it starts the call.
-          areRefusalsDefinite = isDirect;
-        });
+        const hasAmbiguousRefusal = trackAmbiguousRefusals(session);
+        // A member refuses a stream only before it starts the call.
+        areRefusalsDefinite = () => isDirect || !hasAmbiguousRefusal();
         onStreamLimit(session, (limit) => {
           maxStreams = limit;
         });
@@ -202,14 +200,7 @@ export function dial(
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();
       else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
-      resolve({
-        channel,
-        socket: ready,
-        maxStreams: () => maxStreams,
-        isDirect,
-        areRefusalsDefinite: () => areRefusalsDefinite,
-        responses,
-      });
+      resolve({ channel, socket: ready, maxStreams: () => maxStreams, isDirect, areRefusalsDefinite, responses });
     };
     const onState = (): void => {
       const state = channel.getConnectivityState(false);

@@ -77,13 +77,16 @@ export const streamEnded = (): CallFailure =>
 // RESOURCE_EXHAUSTED, although the request was applied. Only the text and the trailers show where a status came from.
 // The texts below are those of the pinned grpc-js version.
 const unsentText = /^(No connection established|Channel closed before call started)/;
-const refusedText = "Stream refused by server";
+/** On Node.js 24, a refusal fails the write of the request first. */
+const refusedText = /^(Stream refused by server|Write error: Stream closed with error code NGHTTP2_REFUSED_STREAM)$/;
 const sizeLimitText = /^(Received message (larger than|that decompresses)|Attempted to send message with a size)/;
 const malformedText =
   /^(No message received|Too many responses received|No status information|Response message parsing|Response uses an)/;
 const httpStatusText = /^Received HTTP status code/;
 const brokenText =
   /^(Received RST_STREAM|Call cancelled|Connection dropped|Bandwidth exhausted|Protocol not secure|Write (error|failed)|Failed to start HTTP|(read|write) E)/;
+
+const proxyHint = "; a proxy may have lost its connection to a member, so check the health of the members";
 
 /** A non-OK status as reported by grpc-js. */
 export interface ReceivedStatus {
@@ -105,14 +108,18 @@ export function classifyStatus(
   { code, details, hasServerTrailers, isRefusalDefinite, isStream }: ReceivedStatus,
   url: string,
 ): CallFailure {
-  const local = (status: number, progress: Progress): CallFailure =>
-    new CallFailure(status, `call to ${url} failed: ${details}`, progress);
+  const local = (status: number, progress: Progress, hint = ""): CallFailure =>
+    new CallFailure(status, `call to ${url} failed: ${details}${hint}`, progress);
   // grpc-js passes the server's trailers along with these two.
   if (malformedText.test(details)) return local(grpcStatus.internal, "sent");
-  if (httpStatusText.test(details)) return local(code, "sent");
+  if (httpStatusText.test(details)) return local(code, "sent", code === grpcStatus.unavailable ? proxyHint : "");
   if (hasServerTrailers || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");
   if (unsentText.test(details)) return local(grpcStatus.unavailable, "unsent");
-  if (details === refusedText) return local(grpcStatus.unavailable, isRefusalDefinite ? "unsent" : "sent");
+  if (refusedText.test(details)) {
+    return isRefusalDefinite
+      ? local(grpcStatus.unavailable, "unsent")
+      : local(grpcStatus.unavailable, "sent", proxyHint);
+  }
   if (sizeLimitText.test(details)) return local(grpcStatus.resourceExhausted, "sent");
   if (isStream && !brokenText.test(details)) return new CallFailure(code, details, "answered");
   return local(grpcStatus.unavailable, "sent");

@@ -1,6 +1,6 @@
 // Adjustments to the HTTP/2 session that grpc-js creates and does not expose.
 import { EventEmitter } from "node:events";
-import { type ClientHttp2Session, constants, type Settings } from "node:http2";
+import { type ClientHttp2Session, type ClientHttp2Stream, constants, type Settings } from "node:http2";
 import type { Socket } from "node:net";
 
 /** Calls `listener` once a session has been created on `socket`. Node stores it there under an internal key. */
@@ -58,30 +58,35 @@ export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams
 }
 
 /**
- * Reports each stream that ends with REFUSED_STREAM although it was sent, and no GOAWAY excludes it. HAProxy resets a
- * stream like that when its server disconnects, also after the server has processed the request; see
- * findings/haproxy-refuses-stream-after-forwarding.sh. The listener runs before grpc-js reports the call's status.
+ * Returns a function that tells whether any stream has ended with REFUSED_STREAM although it was sent, and no GOAWAY
+ * excludes it. HAProxy resets a stream like that when its server disconnects, also after the server has processed the
+ * request; see findings/haproxy-refuses-stream-after-forwarding.sh.
  */
-export function onAmbiguousRefusal(session: ClientHttp2Session, listener: () => void): void {
+export function trackAmbiguousRefusals(session: ClientHttp2Session): () => boolean {
   let lastStreamId = Number.POSITIVE_INFINITY;
   const onFrame = (_code: number, id: number): void => {
     lastStreamId = id;
   };
   // As in `onGoaway`, a lasting listener can be added only after the first SETTINGS.
   session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
+  const isAmbiguous = ({ id = 0, rstCode }: ClientHttp2Stream): boolean =>
+    rstCode === constants.NGHTTP2_REFUSED_STREAM && id <= lastStreamId;
+  const openStreams = new Set<ClientHttp2Stream>();
+  let wasAmbiguous = false;
   const request = session.request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);
-    let wasSent = true;
+    openStreams.add(stream);
     // After any GOAWAY, Node.js itself refuses the streams whose headers it has not written yet.
     stream.once("frameError", (frameType) => {
-      if (frameType === headersFrameType) wasSent = false;
+      if (frameType === headersFrameType) openStreams.delete(stream);
     });
     return stream.once("close", () => {
-      const isExcluded = (stream.id ?? 0) > lastStreamId;
-      if (stream.rstCode === constants.NGHTTP2_REFUSED_STREAM && wasSent && !isExcluded) listener();
+      if (openStreams.delete(stream) && isAmbiguous(stream)) wasAmbiguous = true;
     });
   };
+  // A failed write can end a call before its stream emits `close`.
+  return () => wasAmbiguous || [...openStreams].some(isAmbiguous);
 }
 
 /** Counts responses as they arrive. On a slow link, one message may outlast any timeout. */

@@ -154,6 +154,21 @@ for (const isDraining of [false, true]) {
     }));
 }
 
+for (const isExcluded of [true, false]) {
+  test(`a partly written request is ${isExcluded ? "resent after a GOAWAY" : "not resent after a proxy's reset"}`, () =>
+    scripted(async (server, client) => {
+      server.on(putPath, (call) => call.answer(putAnswer(server)));
+      server.onNextHeaders(putPath, (call) => {
+        if (isExcluded) server.goaway(0, call.stream.id! - 2);
+        else call.reset(refusedStream);
+      });
+      // The value exceeds the flow-control window.
+      const put = client.kv.put("a", "v".repeat(1_000_000));
+      await (isExcluded ? put : assert.rejects(put, { outcome: "unknown" }));
+      assert.equal(server.calls.filter((path) => path === putPath).length, isExcluded ? 2 : 1);
+    }));
+}
+
 test("a read that a proxy resets with REFUSED_STREAM is retried", () =>
   scripted(async (server, client) => {
     let refusals = 2;

@@ -86,6 +86,7 @@ export class ScriptedServer implements AsyncDisposable {
   readonly #server: Http2Server;
   readonly #sessions = new Set<ServerHttp2Session>();
   readonly #scripts = new Map<string, Script>();
+  readonly #headerScripts = new Map<string, (call: ScriptedCall) => void>();
   /** Paths of the received calls in order, excluding health checks. */
   readonly calls: string[] = [];
   clusterId = 7n;
@@ -107,6 +108,8 @@ export class ScriptedServer implements AsyncDisposable {
       const path = String(headers[":path"]);
       const call = new ScriptedCall(path, stream, headers);
       if (!path.startsWith("/grpc.health")) this.calls.push(path);
+      this.#headerScripts.get(path)?.(call);
+      this.#headerScripts.delete(path);
       const script = this.#scripts.get(path);
       call.receive((message) => (script === undefined ? call.end(12, `no script for ${path}`) : script(call, message)));
     });
@@ -142,6 +145,11 @@ export class ScriptedServer implements AsyncDisposable {
   /** Sets the handler that runs for each request message on `path`. */
   on(path: string, script: Script): void {
     this.#scripts.set(path, script);
+  }
+
+  /** Sets a handler for the next call on `path`, which runs before its message has arrived. */
+  onNextHeaders(path: string, script: (call: ScriptedCall) => void): void {
+    this.#headerScripts.set(path, script);
   }
 
   /** Sends the HTTP/2 settings of a member on later connections. Otherwise, clients take this server for etcd or a proxy. */
