@@ -71,9 +71,10 @@ export interface TransportLimits {
 
   /**
    * Rate limit for frames that a well-behaved client rarely sends: resets, malformed requests, SETTINGS, PRIORITY,
-   * PING, empty DATA and unsolicited WINDOW_UPDATE. A reset of a long-lived stream counts as 0.1. One PING after each
-   * response is free, and so is the reset of a stream that has a deadline or a response, or is closed. The bucket holds
-   * `abuseBurst` tokens and refills at `abusePerSecond`. Exceeding it closes the connection with ENHANCE_YOUR_CALM.
+   * PING, empty DATA and unsolicited WINDOW_UPDATE. A reset of a long-lived stream counts as 0.1. These are free: one PING
+   * after each response; the reset of a stream that has a deadline or a response; and, for each opened stream, one reset
+   * and one DATA frame that arrive after the server has closed it. The token bucket holds `abuseBurst` tokens and refills
+   * at `abusePerSecond`. Exceeding it closes the connection with ENHANCE_YOUR_CALM.
    */
   readonly abuseBurst: number;
   readonly abusePerSecond: number;
