@@ -14,6 +14,7 @@ import {
   LivenessFailure,
   LocalFailure,
   type Progress,
+  ProxyFailure,
   UnacknowledgedFailure,
 } from "./grpc-status.ts";
 import { CallbackStream, firstResponse, type StreamCall, type StreamHandlers } from "./stream-call.ts";
@@ -65,6 +66,13 @@ const probeMetadata: Metadata = { hasleader: "true" };
 const slowMs = 500;
 /** The share of the liveness timeout that a delivered call gets at least. */
 const minAckWaitShare = 2 * ackDelayShare;
+/**
+ * A proxy that fails this many calls in a row is assumed to have no member. One failure is not enough: with round robin
+ * over a live and a dead member, the live one would get every health check, and the dead one every call.
+ */
+const minProxyFailures = 2;
+/** How long a health check that a proxy has failed is reused. This bounds the load of any number of waiting calls. */
+const proxyRecheckMs = 100;
 const noMetadata: Metadata = {};
 const emptyMessage = new Uint8Array(0);
 
@@ -91,6 +99,9 @@ export class Connection {
   readonly #queues: { readonly [L in Lane]: CallQueue };
   readonly #activity: Activity;
   #healthCheck: HealthCheck | undefined;
+  /** The number of calls that a proxy has failed since the last response of a member. */
+  #proxyFailures = 0;
+  #failedProxyCheck: { readonly atMs: number; readonly failure: ProxyFailure } | undefined;
   #closeCause: CallFailure | undefined;
   #watchdog: Timer | undefined;
   #lastActivity = 0;
@@ -212,16 +223,19 @@ export class Connection {
    * Sends a health check, which updates {@link isLeaderless}. It is a call instead of an HTTP/2 ping, because etcd closes
    * connections that ping more often than every 5 s.
    *
+   * @returns The error status, if a proxy has sent one instead of a member's response.
    * @throws {CallFailure} If there is no response. An error status is a response.
    */
-  async sendHealthCheck(timeoutMs: number, signal?: CancelSignal): Promise<void> {
+  async sendHealthCheck(timeoutMs: number, signal?: CancelSignal): Promise<ProxyFailure | undefined> {
     try {
       await this.unary(probePath, emptyMessage, { metadata: probeMetadata, timeoutMs, signal });
     } catch (error) {
       if ((error as CallFailure).progress !== "answered") throw error;
-      if (isNoLeader(error as CallFailure)) return;
+      if (error instanceof ProxyFailure) return error;
+      if (isNoLeader(error as CallFailure)) return undefined;
     }
     this.#setLeaderless(false);
+    return undefined;
   }
 
   /** Sends a health check unless a recent one is in flight. Resolves with whether the member responded and has a leader. */
@@ -299,6 +313,7 @@ export class Connection {
           (response) => {
             release();
             this.#aliveMs = Math.max(this.#aliveMs, sentMs);
+            this.#proxyFailures = 0;
             resolve(sent.delay?.then(() => response) ?? response);
           },
           (failure: CallFailure) => {
@@ -306,6 +321,8 @@ export class Connection {
             // Middleware that has failed may still have an attempt running, or start one.
             sent.cancel();
             if (isNoLeader(failure)) this.#setLeaderless(true);
+            if (failure instanceof ProxyFailure) this.#proxyFailures += 1;
+            else if (failure.progress === "answered") this.#proxyFailures = 0;
             reject(this.#withCloseCause(failure));
           },
         );
@@ -356,6 +373,11 @@ export class Connection {
     return call;
   }
 
+  /** True while an HTTP/2 proxy seems to have no member. Calls should then wait until {@link verifyAlive} succeeds. */
+  get isProxyFailing(): boolean {
+    return this.#proxyFailures >= minProxyFailures;
+  }
+
   /** True if the member has not been heard from for `probeAfterMs`, so the connection may be half-open. */
   get needsProbe(): boolean {
     return this.clock.nowMs() - this.#aliveMs >= this.#options.probeAfterMs;
@@ -370,6 +392,8 @@ export class Connection {
    */
   async verifyAlive(timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     const nowMs = this.clock.nowMs();
+    const failed = this.#failedProxyCheck;
+    if (this.isProxyFailing && failed !== undefined && nowMs - failed.atMs < proxyRecheckMs) throw failed.failure;
     let check = this.#healthCheck;
     // An older check proves too little: its response may have been in the socket buffer while this process was paused.
     if (check === undefined || nowMs - check.sentMs >= this.#options.probeAfterMs) {
@@ -392,6 +416,7 @@ export class Connection {
     let result = await this.#probe();
     // Data of other calls counts only the second time. The first data may have been in the socket buffer for long.
     if (result === "otherData") result = await this.#probe();
+    if (result instanceof ProxyFailure) this.#failedProxyCheck = { atMs: this.clock.nowMs(), failure: result };
     return result instanceof CallFailure ? result : undefined;
   }
 
@@ -409,11 +434,13 @@ export class Connection {
       over.abort();
     });
     try {
-      await this.sendHealthCheck(Number.POSITIVE_INFINITY, over.signal);
+      const proxyFailure = await this.sendHealthCheck(Number.POSITIVE_INFINITY, over.signal);
+      if (proxyFailure !== undefined) throw proxyFailure;
       return "response";
     } catch (error) {
       const { status, message, cause } = error as CallFailure;
       if (error instanceof LocalFailure) return new LocalFailure(cause, "unsent");
+      if (error instanceof ProxyFailure) return new ProxyFailure(message, "unsent", error);
       if (!over.signal.aborted) return new CallFailure(status, message, "unsent", error);
       if (this.#activity.poll() !== activityBefore) return "otherData";
       const waitedMs = Math.round(this.clock.nowMs() - sentMs);

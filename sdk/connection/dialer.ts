@@ -31,7 +31,7 @@ import {
   onSession,
   onStreamLimit,
   type ResponseCounts,
-  trackAmbiguousRefusals,
+  trackRefusals,
   warnOfMissingSession,
 } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
@@ -153,17 +153,19 @@ export function dial(
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
       onSession(ready, (session) => {
         responses = { bytes: 0, watchBytes: 0 };
-        adjustRequests(session, responses);
         onPeerKnown(session, (isMember) => {
           isDirect = isMember;
         });
-        const hasAmbiguousRefusal = trackAmbiguousRefusals(session);
-        // A member refuses a stream only before it starts the call.
-        areRefusalsDefinite = () => isDirect || !hasAmbiguousRefusal();
+        const refusals = trackRefusals(session);
+        areRefusalsDefinite = () => !refusals.hasAmbiguousRefusal();
+        adjustRequests(session, responses, (stream) => {
+          // A member refuses a stream only before it starts the call.
+          if (!isDirect) refusals.add(stream);
+        });
         onStreamLimit(session, (limit) => {
           maxStreams = limit;
         });
-        onGoaway(session, (code, debugData) => {
+        onGoaway(session, (code, _lastStreamId, debugData) => {
           goaway = explainGoaway(code, debugData, tls, options.clock.wallMs());
         });
       });

@@ -105,7 +105,7 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
     if (error instanceof GrpcError) {
       const hasServerTrailers = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
       const { code, details } = error;
-      const isRefusalDefinite = record.areRefusalsDefinite();
+      const isRefusalDefinite = record.areRefusalsDefinite;
       const status = { code, details, hasServerTrailers, isRefusalDefinite, isStream: call.responseStream };
       record.failure = classifyStatus(status, record.url);
     }

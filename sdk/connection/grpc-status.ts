@@ -57,6 +57,16 @@ export class UnacknowledgedFailure extends CallFailure {
   }
 }
 
+/**
+ * An HTTP/2 proxy failed the call itself, because it could not reach a member. The progress is `unsent` if it failed the
+ * health check before the call.
+ */
+export class ProxyFailure extends CallFailure {
+  constructor(message: string, progress: Progress, cause?: unknown) {
+    super(grpcStatus.unavailable, message, progress, cause);
+  }
+}
+
 /** The call failed in this process, in middleware or on invalid metadata. Retrying on another member would not help. */
 export class LocalFailure extends CallFailure {
   constructor(cause: unknown, progress: Progress) {
@@ -86,6 +96,9 @@ const httpStatusText = /^Received HTTP status code/;
 const brokenText =
   /^(Received RST_STREAM|Call cancelled|Connection dropped|Bandwidth exhausted|Protocol not secure|Write (error|failed)|Failed to start HTTP|(read|write) E)/;
 
+/** Unlike other proxies, Envoy reports its own errors as gRPC statuses. */
+const envoyText = /^(no healthy upstream|upstream connect error)/;
+
 const proxyHint = "; a proxy may have lost its connection to a member, so check the health of the members";
 
 /** A non-OK status as reported by grpc-js. */
@@ -95,7 +108,7 @@ export interface ReceivedStatus {
   /** The trailers have a gRPC `content-type`, which shows that the server sent them. See http2-session.ts. */
   readonly hasServerTrailers: boolean;
   /** Whether REFUSED_STREAM proves that the call was not processed. From a proxy, it may not. */
-  readonly isRefusalDefinite: boolean;
+  readonly isRefusalDefinite: () => boolean;
   readonly isStream: boolean;
 }
 
@@ -108,18 +121,17 @@ export function classifyStatus(
   { code, details, hasServerTrailers, isRefusalDefinite, isStream }: ReceivedStatus,
   url: string,
 ): CallFailure {
-  const local = (status: number, progress: Progress, hint = ""): CallFailure =>
-    new CallFailure(status, `call to ${url} failed: ${details}${hint}`, progress);
+  const text = `call to ${url} failed: ${details}`;
+  const local = (status: number, progress: Progress): CallFailure => new CallFailure(status, text, progress);
+  const fromProxy = (progress: Progress): CallFailure => new ProxyFailure(text + proxyHint, progress);
   // grpc-js passes the server's trailers along with these two.
   if (malformedText.test(details)) return local(grpcStatus.internal, "sent");
-  if (httpStatusText.test(details)) return local(code, "sent", code === grpcStatus.unavailable ? proxyHint : "");
+  if (httpStatusText.test(details)) return code === grpcStatus.unavailable ? fromProxy("sent") : local(code, "sent");
+  if (code === grpcStatus.unavailable && envoyText.test(details)) return fromProxy("answered");
   if (hasServerTrailers || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");
   if (unsentText.test(details)) return local(grpcStatus.unavailable, "unsent");
-  if (refusedText.test(details)) {
-    return isRefusalDefinite
-      ? local(grpcStatus.unavailable, "unsent")
-      : local(grpcStatus.unavailable, "sent", proxyHint);
-  }
+  if (refusedText.test(details))
+    return isRefusalDefinite() ? local(grpcStatus.unavailable, "unsent") : fromProxy("sent");
   if (sizeLimitText.test(details)) return local(grpcStatus.resourceExhausted, "sent");
   if (isStream && !brokenText.test(details)) return new CallFailure(code, details, "answered");
   return local(grpcStatus.unavailable, "sent");

@@ -24,16 +24,19 @@ let hasWarned = false;
 
 /** Warns once that {@link onSession} found nothing, which another runtime or a later Node.js may cause. */
 export function warnOfMissingSession(): void {
-  const effect = "keepalives of many leases may be late, and some errors are less specific";
+  const effect =
+    "keepalives of many leases may be late, refused writes have an unknown outcome, and some errors are less specific";
   if (!hasWarned) process.emitWarning(`The HTTP/2 session is not accessible: ${effect}.`, "QuorateRuntimeWarning");
   hasWarned = true;
 }
 
 /** Reports the reason of a GOAWAY frame, which grpc-js discards. Quorate uses it to explain a rejected certificate. */
-export function onGoaway(session: ClientHttp2Session, listener: (code: number, debugData?: Buffer) => void): void {
-  const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void => listener(code, debugData);
+export function onGoaway(
+  session: ClientHttp2Session,
+  listener: (code: number, lastStreamId: number, debugData?: Buffer) => void,
+): void {
   // grpc-js removes all listeners when SETTINGS arrives, so this one has to be added after that.
-  session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
+  session.once("remoteSettings", () => session.prependListener("goaway", listener));
 }
 
 /** A member's SETTINGS_MAX_HEADER_LIST_SIZE (`server/transport/limits.ts`), which is no other server's default. */
@@ -57,36 +60,40 @@ export function onStreamLimit(session: ClientHttp2Session, listener: (maxStreams
   });
 }
 
+export interface RefusalTracker {
+  /** Observes a new stream until it closes. */
+  add(stream: ClientHttp2Stream): void;
+  /** Whether any stream has ended with REFUSED_STREAM although it was sent, and no GOAWAY excludes it. */
+  hasAmbiguousRefusal(): boolean;
+}
+
 /**
- * Returns a function that tells whether any stream has ended with REFUSED_STREAM although it was sent, and no GOAWAY
- * excludes it. HAProxy resets a stream like that when its server disconnects, also after the server has processed the
- * request; see findings/haproxy-refuses-stream-after-forwarding.sh.
+ * HAProxy refuses a stream when its server disconnects, also after the server has processed the request; see
+ * findings/haproxy-refuses-stream-after-forwarding.sh.
  */
-export function trackAmbiguousRefusals(session: ClientHttp2Session): () => boolean {
+export function trackRefusals(session: ClientHttp2Session): RefusalTracker {
   let lastStreamId = Number.POSITIVE_INFINITY;
-  const onFrame = (_code: number, id: number): void => {
+  onGoaway(session, (_code, id) => {
     lastStreamId = id;
-  };
-  // As in `onGoaway`, a lasting listener can be added only after the first SETTINGS.
-  session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
+  });
   const isAmbiguous = ({ id = 0, rstCode }: ClientHttp2Stream): boolean =>
     rstCode === constants.NGHTTP2_REFUSED_STREAM && id <= lastStreamId;
   const openStreams = new Set<ClientHttp2Stream>();
   let wasAmbiguous = false;
-  const request = session.request.bind(session);
-  session.request = (headers, options) => {
-    const stream = request(headers, options);
-    openStreams.add(stream);
-    // After any GOAWAY, Node.js itself refuses the streams whose headers it has not written yet.
-    stream.once("frameError", (frameType) => {
-      if (frameType === headersFrameType) openStreams.delete(stream);
-    });
-    return stream.once("close", () => {
-      if (openStreams.delete(stream) && isAmbiguous(stream)) wasAmbiguous = true;
-    });
+  return {
+    add(stream) {
+      openStreams.add(stream);
+      // After any GOAWAY, Node.js itself refuses the streams whose headers it has not written yet.
+      stream.on("frameError", (frameType) => {
+        if (frameType === headersFrameType) openStreams.delete(stream);
+      });
+      stream.on("close", () => {
+        if (openStreams.delete(stream) && isAmbiguous(stream)) wasAmbiguous = true;
+      });
+    },
+    // A failed write can end a call before its stream emits `close`.
+    hasAmbiguousRefusal: () => wasAmbiguous || [...openStreams].some(isAmbiguous),
   };
-  // A failed write can end a call before its stream emits `close`.
-  return () => wasAmbiguous || [...openStreams].some(isAmbiguous);
 }
 
 /** Counts responses as they arrive. On a slow link, one message may outlast any timeout. */
@@ -105,10 +112,15 @@ export interface ResponseCounts {
  * Also adds a gRPC `content-type` to the trailers of unary calls. Without it, a status that follows response headers
  * cannot be told from one that grpc-js generates.
  */
-export function adjustRequests(session: ClientHttp2Session, counts: ResponseCounts): void {
+export function adjustRequests(
+  session: ClientHttp2Session,
+  counts: ResponseCounts,
+  onStream: (stream: ClientHttp2Stream) => void,
+): void {
   const request = session.request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);
+    onStream(stream);
     const isWatch = headers?.[":path"] === watchPath;
     stream.once("response", () => counts.bytes++);
     stream.on("data", ({ length }: Buffer) => {

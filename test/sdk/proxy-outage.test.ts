@@ -1,0 +1,89 @@
+// An HTTP/2 proxy that has no member fails calls itself. Calls then wait as they would for a connection.
+
+import assert from "node:assert/strict";
+import { constants } from "node:http2";
+import { describe, test } from "node:test";
+import { MemberListResponse, PutResponse, RangeResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { AbortError, type Client, connect } from "../../sdk/index.ts";
+import { waitFor } from "../support/wait.ts";
+import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
+
+const putPath = "/etcdserverpb.KV/Put";
+const rangePath = "/etcdserverpb.KV/Range";
+const memberListPath = "/etcdserverpb.Cluster/MemberList";
+const healthPath = "/grpc.health.v1.Health/Check";
+
+type Reject = (call: ScriptedCall) => void;
+
+const rejections: { readonly [name: string]: Reject } = {
+  "HTTP status 503": (call) => call.stream.respond({ ":status": 503 }, { endStream: true }),
+  REFUSED_STREAM: (call) => call.reset(constants.NGHTTP2_REFUSED_STREAM),
+  "a gRPC status": (call) => call.end(14, "no healthy upstream"),
+};
+
+/** Makes `server` reject each call for which `isDown` returns true. */
+function actAsProxy(server: ScriptedServer, reject: Reject, isDown: (path: string) => boolean): void {
+  const { header } = server;
+  const responses = {
+    [putPath]: PutResponse.encode(PutResponse.fromPartial({ header })).finish(),
+    [rangePath]: RangeResponse.encode(RangeResponse.fromPartial({ header })).finish(),
+    [memberListPath]: MemberListResponse.encode(MemberListResponse.fromPartial({ header })).finish(),
+    [healthPath]: Buffer.of(8, 1),
+  };
+  for (const [path, response] of Object.entries(responses))
+    server.on(path, (call) => (isDown(path) ? reject(call) : call.answer(response)));
+}
+
+/** The liveness settings rule out the health checks of an idle connection. */
+const connectTo = ({ endpoint }: ScriptedServer, connectTimeout = 30_000): Promise<Client> =>
+  connect({
+    endpoints: endpoint,
+    connectTimeout,
+    requestTimeout: "60s",
+    liveness: { probeAfter: "60s", deadAfter: "120s" },
+  });
+
+for (const [name, reject] of Object.entries(rejections)) {
+  describe(`a proxy that fails calls with ${name}`, () => {
+    test("more calls than the retry budget allows wait for a member, and writes are sent once", async () => {
+      await using server = await ScriptedServer.start();
+      await using client = await connectTo(server);
+      let checks = 0;
+      actAsProxy(server, reject, (path) => {
+        if (path === healthPath) checks += 1;
+        return checks <= 6;
+      });
+      const reads = Promise.all(Array.from({ length: 50 }, () => client.kv.get("a")));
+      await waitFor("a health check arrives", () => checks > 0);
+      const writes = Promise.all(Array.from({ length: 50 }, () => client.kv.put("a", "1")));
+      await Promise.all([reads, writes]);
+      assert.equal(server.calls.filter((path) => path === putPath).length, 50);
+    });
+
+    test("the wait ends at connectTimeout, the call's timeout, an abort or close", async () => {
+      await using server = await ScriptedServer.start();
+      await using client = await connectTo(server, 2000);
+      actAsProxy(server, reject, () => true);
+      const outcome = "notApplied";
+      const message = /no member could be reached within 2000 ms: .*a proxy may have lost/;
+      await assert.rejects(client.kv.get("a"), { code: "UNAVAILABLE", message });
+      await Promise.all([
+        assert.rejects(client.kv.put("a", "1"), { code: "UNAVAILABLE", outcome, message }),
+        assert.rejects(client.kv.put("a", "1", { timeout: 200 }), { code: "TIMEOUT", outcome }),
+      ]);
+      const controller = new AbortController();
+      const aborted = client.kv.put("a", "1", { signal: controller.signal });
+      controller.abort();
+      await assert.rejects(aborted, AbortError);
+      await Promise.all([assert.rejects(client.kv.put("a", "1"), { code: "CLOSED", outcome }), client.close()]);
+    });
+
+    test("reads succeed if it alternates between a live and a dead member", async () => {
+      await using server = await ScriptedServer.start();
+      await using client = await connectTo(server);
+      let calls = 0;
+      actAsProxy(server, reject, (path) => path !== memberListPath && calls++ % 2 === 0);
+      for (let count = 0; count < 3; count++) assert.equal(await client.kv.get("a"), undefined);
+    });
+  });
+}
