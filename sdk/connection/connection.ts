@@ -67,10 +67,10 @@ const slowMs = 500;
 /** The share of the liveness timeout that a delivered call gets at least. */
 const minAckWaitShare = 2 * ackDelayShare;
 /**
- * A proxy that fails this many calls in a row is assumed to have no member. One failure is not enough: with round robin
- * over a live and a dead member, the live one would get every health check, and the dead one every call.
+ * A proxy that fails this many calls in a row is assumed to have no member. It covers a whole round over the largest usual
+ * cluster. Otherwise, round robin could give every health check to the only live member, and every call to a dead one.
  */
-const minProxyFailures = 2;
+const minProxyFailures = 7;
 /** How long a health check that a proxy has failed is reused. This bounds the load of any number of waiting calls. */
 const proxyRecheckMs = 100;
 const noMetadata: Metadata = {};
@@ -101,6 +101,7 @@ export class Connection {
   #healthCheck: HealthCheck | undefined;
   /** The number of calls that a proxy has failed since the last response of a member. */
   #proxyFailures = 0;
+  #lastSuccessMs = Number.NEGATIVE_INFINITY;
   #failedProxyCheck: { readonly atMs: number; readonly failure: ProxyFailure } | undefined;
   #closeCause: CallFailure | undefined;
   #watchdog: Timer | undefined;
@@ -313,6 +314,7 @@ export class Connection {
           (response) => {
             release();
             this.#aliveMs = Math.max(this.#aliveMs, sentMs);
+            this.#lastSuccessMs = Math.max(this.#lastSuccessMs, sentMs);
             this.#proxyFailures = 0;
             resolve(sent.delay?.then(() => response) ?? response);
           },
@@ -321,7 +323,7 @@ export class Connection {
             // Middleware that has failed may still have an attempt running, or start one.
             sent.cancel();
             if (isNoLeader(failure)) this.#setLeaderless(true);
-            if (failure instanceof ProxyFailure) this.#proxyFailures += 1;
+            if (failure instanceof ProxyFailure) this.#onProxyFailure(failure);
             else if (failure.progress === "answered") this.#proxyFailures = 0;
             reject(this.#withCloseCause(failure));
           },
@@ -371,6 +373,19 @@ export class Connection {
     );
     this.#add(call);
     return call;
+  }
+
+  #onProxyFailure(failure: ProxyFailure): void {
+    this.#proxyFailures += 1;
+    if (this.#proxyFailures !== minProxyFailures) return;
+    // Queued writes would otherwise be sent one after another, and each would have an unknown outcome.
+    const notSent = new ProxyFailure(failure.message, "unsent", failure);
+    for (const call of [...this.#calls]) if (call.isWaiting) call.end(notSent);
+  }
+
+  /** When the latest successful unary call was sent. */
+  get lastSuccessMs(): number {
+    return this.#lastSuccessMs;
   }
 
   /** True while an HTTP/2 proxy seems to have no member. Calls should then wait until {@link verifyAlive} succeeds. */

@@ -58,8 +58,8 @@ export class UnacknowledgedFailure extends CallFailure {
 }
 
 /**
- * An HTTP/2 proxy failed the call itself, because it could not reach a member. The progress is `unsent` if it failed the
- * health check before the call.
+ * An HTTP/2 proxy failed the call itself, because it could not reach a member. The progress is `unsent` for a call
+ * that was held back because of such a failure.
  */
 export class ProxyFailure extends CallFailure {
   constructor(message: string, progress: Progress, cause?: unknown) {

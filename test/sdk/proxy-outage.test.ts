@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { constants } from "node:http2";
 import { describe, test } from "node:test";
 import { MemberListResponse, PutResponse, RangeResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { AbortError, type Client, connect } from "../../sdk/index.ts";
+import { AbortError, type Client, connect, type QuorateError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
 
@@ -66,7 +66,8 @@ for (const [name, reject] of Object.entries(rejections)) {
       actAsProxy(server, reject, () => true);
       const outcome = "notApplied";
       const message = /no member could be reached within 2000 ms: .*a proxy may have lost/;
-      await assert.rejects(client.kv.get("a"), { code: "UNAVAILABLE", message });
+      const failRead = () => assert.rejects(client.kv.get("a"), { code: "UNAVAILABLE", message });
+      await Promise.all(Array.from({ length: 7 }, failRead));
       await Promise.all([
         assert.rejects(client.kv.put("a", "1"), { code: "UNAVAILABLE", outcome, message }),
         assert.rejects(client.kv.put("a", "1", { timeout: 200 }), { code: "TIMEOUT", outcome }),
@@ -78,12 +79,29 @@ for (const [name, reject] of Object.entries(rejections)) {
       await Promise.all([assert.rejects(client.kv.put("a", "1"), { code: "CLOSED", outcome }), client.close()]);
     });
 
-    test("reads succeed if it alternates between a live and a dead member", async () => {
+    test("the queued writes of a burst are held", async () => {
       await using server = await ScriptedServer.start();
-      await using client = await connectTo(server);
-      let calls = 0;
-      actAsProxy(server, reject, (path) => path !== memberListPath && calls++ % 2 === 0);
-      for (let count = 0; count < 3; count++) assert.equal(await client.kv.get("a"), undefined);
+      await using client = await connectTo(server, 2000);
+      actAsProxy(server, reject, () => true);
+      const put = () => client.kv.put("a", "1").catch(({ outcome }: QuorateError) => outcome);
+      const outcomes = await Promise.all(Array.from({ length: 1000 }, put));
+      const sent = server.calls.filter((path) => path === putPath).length;
+      assert.ok(sent < 600, `${sent} writes were sent`);
+      assert.equal(outcomes.filter((outcome) => outcome === "notApplied").length, 1000 - sent);
     });
+
+    for (const members of [2, 3, 7]) {
+      test(`with round robin, the only live member of ${members} gets its share of the writes`, async () => {
+        await using server = await ScriptedServer.start();
+        await using client = await connectTo(server);
+        let calls = 0;
+        actAsProxy(server, reject, (path) => path !== memberListPath && ++calls % members !== 0);
+        for (let round = 0; round < 3; round++) {
+          for (let dead = 1; dead < members; dead++)
+            await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown" });
+          await client.kv.put("a", "1");
+        }
+      });
+    }
   });
 }
