@@ -40,7 +40,7 @@ const laneLimits: { readonly [L in Lane]: LaneLimits } = {
 /** The calls of one lane, first in, first out. */
 export class CallQueue {
   readonly #limits: LaneLimits;
-  readonly #server: { readonly maxStreams: number };
+  readonly #maxStreams: () => number;
   /** New calls, oldest first. */
   #incoming: QueuedCall[] = [];
   /** Calls that are older than those in `#incoming`, oldest last. */
@@ -49,9 +49,13 @@ export class CallQueue {
   #inFlightBytes = 0;
   #isScheduled = false;
 
-  constructor(lane: Lane, server: { readonly maxStreams: number }) {
+  constructor(lane: Lane, maxStreams: () => number) {
     this.#limits = laneLimits[lane];
-    this.#server = server;
+    this.#maxStreams = maxStreams;
+  }
+
+  get inFlightCalls(): number {
+    return this.#inFlightCalls;
   }
 
   get inFlightBytes(): number {
@@ -103,7 +107,7 @@ export class CallQueue {
 
   get #hasCapacity(): boolean {
     const { calls, streamShare, bytes } = this.#limits;
-    const maxCalls = Math.max(1, Math.min(calls, this.#server.maxStreams * streamShare));
+    const maxCalls = Math.max(1, Math.min(calls, this.#maxStreams() * streamShare));
     return this.#inFlightCalls < maxCalls && this.#inFlightBytes < bytes;
   }
 }

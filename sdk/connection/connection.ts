@@ -135,11 +135,13 @@ export class Connection {
     this.#transport = transport;
     this.#options = options;
     this.#onClose = onClose;
+    // A proxy fails calls faster than members answer them, so a queue pauses until its calls in flight show if one is left.
+    const maxStreams = (): number => (this.isProxyFailing ? 1 : transport.maxStreams);
     this.#queues = {
-      urgent: new CallQueue("urgent", transport),
-      small: new CallQueue("small", transport),
-      large: new CallQueue("large", transport),
-      waiting: new CallQueue("waiting", transport),
+      urgent: new CallQueue("urgent", maxStreams),
+      small: new CallQueue("small", maxStreams),
+      large: new CallQueue("large", maxStreams),
+      waiting: new CallQueue("waiting", maxStreams),
     };
     const { urgent, small, large } = this.#queues;
     const inFlightBytes = (): number => urgent.inFlightBytes + small.inFlightBytes + large.inFlightBytes;
@@ -323,7 +325,7 @@ export class Connection {
             // Middleware that has failed may still have an attempt running, or start one.
             sent.cancel();
             if (isNoLeader(failure)) this.#setLeaderless(true);
-            if (failure instanceof ProxyFailure) this.#onProxyFailure(failure);
+            if (failure instanceof ProxyFailure) this.#onProxyFailure(failure, queue);
             else if (failure.progress === "answered") this.#proxyFailures = 0;
             reject(this.#withCloseCause(failure));
           },
@@ -375,9 +377,9 @@ export class Connection {
     return call;
   }
 
-  #onProxyFailure(failure: ProxyFailure): void {
+  #onProxyFailure(failure: ProxyFailure, queue: CallQueue | undefined): void {
     this.#proxyFailures += 1;
-    if (this.#proxyFailures !== minProxyFailures) return;
+    if (!this.isProxyFailing || queue?.inFlightCalls !== 0) return;
     // Queued writes would otherwise be sent one after another, and each would have an unknown outcome.
     const notSent = new ProxyFailure(failure.message, "unsent", failure);
     for (const call of [...this.#calls]) if (call.isWaiting) call.end(notSent);
@@ -450,7 +452,8 @@ export class Connection {
     });
     try {
       const proxyFailure = await this.sendHealthCheck(Number.POSITIVE_INFINITY, over.signal);
-      if (proxyFailure !== undefined) throw proxyFailure;
+      // Repeating the check until it reaches a live member would make round robin give the write to the next, dead one.
+      if (proxyFailure !== undefined && this.isProxyFailing) throw proxyFailure;
       return "response";
     } catch (error) {
       const { status, message, cause } = error as CallFailure;

@@ -23,7 +23,7 @@ import {
 import type { Address } from "./address.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
 import { type Dialed, dial } from "./dialer.ts";
-import { CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
+import { CallFailure, classifyStatus, grpcStatus, LocalFailure, ProxyFailure } from "./grpc-status.ts";
 import { maxPipelineMessageBytes, Pipeline, pipelinePath } from "./pipeline.ts";
 import { readTls } from "./tls-source.ts";
 
@@ -141,6 +141,8 @@ const unsupportedEncoding = {
 };
 
 function failureOf({ attempts, failure }: CallRecord, error: unknown, isStream: boolean): CallFailure {
+  // A proxy's error never claims that the call was not applied.
+  if (failure instanceof ProxyFailure) return failure;
   // If middleware retried a unary call, the last status does not show whether an earlier attempt was applied.
   if (failure !== undefined && (attempts === 1 || isStream || failure.progress === "sent")) return failure;
   return new LocalFailure(error, attempts === 0 ? "unsent" : "sent");

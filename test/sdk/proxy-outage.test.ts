@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { constants } from "node:http2";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { ClientMiddleware } from "nice-grpc";
 import { MemberListResponse, PutResponse, RangeResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { AbortError, type Client, connect, type QuorateError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
@@ -74,9 +76,10 @@ for (const [name, reject] of Object.entries(rejections)) {
       ]);
       const controller = new AbortController();
       const aborted = client.kv.put("a", "1", { signal: controller.signal });
+      const closed = assert.rejects(client.kv.put("a", "1"), { code: "CLOSED", outcome });
+      await new Promise((resolve) => server.onNextHeaders(healthPath, resolve));
       controller.abort();
-      await assert.rejects(aborted, AbortError);
-      await Promise.all([assert.rejects(client.kv.put("a", "1"), { code: "CLOSED", outcome }), client.close()]);
+      await Promise.all([assert.rejects(aborted, AbortError), closed, aborted.catch(() => client.close())]);
     });
 
     test("the queued writes of a burst are held", async () => {
@@ -88,6 +91,21 @@ for (const [name, reject] of Object.entries(rejections)) {
       const sent = server.calls.filter((path) => path === putPath).length;
       assert.ok(sent < 600, `${sent} writes were sent`);
       assert.equal(outcomes.filter((outcome) => outcome === "notApplied").length, 1000 - sent);
+    });
+
+    test("a read also waits if middleware has repeated it", async () => {
+      const retryOnce: ClientMiddleware = async function* (call, options) {
+        try {
+          return yield* call.next(call.request, options);
+        } catch {
+          return yield* call.next(call.request, options);
+        }
+      };
+      await using server = await ScriptedServer.start();
+      await using client = await connect({ endpoints: server.endpoint, middleware: [retryOnce] });
+      let reads = 0;
+      actAsProxy(server, reject, (path) => path === rangePath && ++reads <= 2);
+      assert.equal(await client.kv.get("a"), undefined);
     });
 
     for (const members of [2, 3, 7]) {
@@ -105,3 +123,12 @@ for (const [name, reject] of Object.entries(rejections)) {
     }
   });
 }
+
+test("a proxy's gRPC status for the health check of an idle connection does not hold a write", async () => {
+  await using server = await ScriptedServer.start();
+  const liveness = { probeAfter: 100, deadAfter: 60_000 };
+  await using client = await connect({ endpoints: server.endpoint, liveness });
+  actAsProxy(server, rejections["a gRPC status"]!, (path) => path === healthPath);
+  await sleep(2 * liveness.probeAfter);
+  await client.kv.put("a", "1");
+});
