@@ -76,9 +76,14 @@ export class CallQueue {
   finish(call: QueuedCall): void {
     this.#inFlightCalls--;
     this.#inFlightBytes -= call.sizeBytes;
+    this.resume();
+  }
+
+  /** Starts the waiting calls for which there is capacity. */
+  resume(): void {
     if (this.#isEmpty || this.#isScheduled) return;
     this.#isScheduled = true;
-    // Deferred, because whatever ended this call, such as a shared signal, may be about to end the waiting ones.
+    // Deferred, because whatever ended a call, such as a shared signal, may be about to end the waiting ones.
     queueMicrotask(() => {
       this.#isScheduled = false;
       this.#startWaiting();

@@ -101,6 +101,7 @@ export class Connection {
   #healthCheck: HealthCheck | undefined;
   /** The number of calls that a proxy has failed since the last response of a member. */
   #proxyFailures = 0;
+  #proxyOutage: { readonly sinceMs: number; readonly cause: ProxyFailure } | undefined;
   #lastSuccessMs = Number.NEGATIVE_INFINITY;
   #failedProxyCheck: { readonly atMs: number; readonly failure: ProxyFailure } | undefined;
   #closeCause: CallFailure | undefined;
@@ -317,7 +318,7 @@ export class Connection {
             release();
             this.#aliveMs = Math.max(this.#aliveMs, sentMs);
             this.#lastSuccessMs = Math.max(this.#lastSuccessMs, sentMs);
-            this.#proxyFailures = 0;
+            this.#onMemberResponse();
             resolve(sent.delay?.then(() => response) ?? response);
           },
           (failure: CallFailure) => {
@@ -326,7 +327,7 @@ export class Connection {
             sent.cancel();
             if (isNoLeader(failure)) this.#setLeaderless(true);
             if (failure instanceof ProxyFailure) this.#onProxyFailure(failure, queue);
-            else if (failure.progress === "answered") this.#proxyFailures = 0;
+            else if (failure.progress === "answered") this.#onMemberResponse();
             reject(this.#withCloseCause(failure));
           },
         );
@@ -379,8 +380,20 @@ export class Connection {
 
   #onProxyFailure(failure: ProxyFailure, queue: CallQueue | undefined): void {
     this.#proxyFailures += 1;
-    if (!this.isProxyFailing || queue?.inFlightCalls !== 0) return;
-    // Queued writes would otherwise be sent one after another, and each would have an unknown outcome.
+    if (this.#proxyFailures < minProxyFailures) return;
+    this.#proxyOutage ??= { sinceMs: this.clock.nowMs(), cause: failure };
+    if (queue?.inFlightCalls === 0) this.#returnQueuedCalls(failure);
+  }
+
+  #onMemberResponse(): void {
+    this.#proxyFailures = 0;
+    if (this.#proxyOutage === undefined) return;
+    this.#proxyOutage = undefined;
+    for (const queue of Object.values(this.#queues)) queue.resume();
+  }
+
+  /** Ends the queued calls as unsent. If they were sent to a proxy without a member, writes would have an unknown outcome. */
+  #returnQueuedCalls(failure: ProxyFailure): void {
     const notSent = new ProxyFailure(failure.message, "unsent", failure);
     for (const call of [...this.#calls]) if (call.isWaiting) call.end(notSent);
   }
@@ -392,7 +405,7 @@ export class Connection {
 
   /** True while an HTTP/2 proxy seems to have no member. Calls should then wait until {@link verifyAlive} succeeds. */
   get isProxyFailing(): boolean {
-    return this.#proxyFailures >= minProxyFailures;
+    return this.#proxyOutage !== undefined;
   }
 
   /** True if the member has not been heard from for `probeAfterMs`, so the connection may be half-open. */
@@ -579,6 +592,9 @@ export class Connection {
     if (activity !== this.#lastActivity) this.#aliveMs = Math.max(this.#aliveMs, this.#previousTickMs);
     this.#previousTickMs = this.#tickMs;
     this.#tickMs = now;
+    // A slow call in flight must not keep its queue paused.
+    const outage = this.#proxyOutage;
+    if (outage !== undefined && now - outage.sinceMs >= slowMs) this.#returnQueuedCalls(outage.cause);
     // A partitioned member keeps its connections alive, and lets calls wait until they time out.
     if (this.#hasCallSentBefore(now - slowMs)) void this.checkLeader();
     // After an event loop stall, responses may be waiting unread in the socket, so the stall does not count.

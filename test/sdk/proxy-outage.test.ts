@@ -93,8 +93,24 @@ for (const [name, reject] of Object.entries(rejections)) {
       assert.equal(outcomes.filter((outcome) => outcome === "notApplied").length, 1000 - sent);
     });
 
+    test("a hung call delays neither the end of the wait nor the recovery", async () => {
+      await using server = await ScriptedServer.start();
+      await using client = await connectTo(server, 2000);
+      let isDown = true;
+      actAsProxy(server, reject, () => isDown);
+      server.on(rangePath, () => undefined);
+      const hung = assert.rejects(client.kv.get("a"), { code: "CLOSED" });
+      const put = () => client.kv.put("a", "1").catch(({ code }: QuorateError) => code);
+      const codes = await Promise.all(Array.from({ length: 400 }, put));
+      assert.deepEqual(new Set(codes), new Set(["INDETERMINATE", "UNAVAILABLE"]));
+      isDown = false;
+      await client.kv.put("a", "2");
+      await Promise.all([hung, client.close()]);
+    });
+
     test("a read also waits if middleware has repeated it", async () => {
       const retryOnce: ClientMiddleware = async function* (call, options) {
+        if (call.method.path !== rangePath) return yield* call.next(call.request, options);
         try {
           return yield* call.next(call.request, options);
         } catch {
