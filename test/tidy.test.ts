@@ -655,6 +655,7 @@ const classesPerCopy = [
   "CallbackStream",
   "LivenessFailure",
   "LocalFailure",
+  "ProxyFailure",
   "StreamedBody",
   "UnacknowledgedFailure",
 ];
