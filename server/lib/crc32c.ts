@@ -5,9 +5,30 @@ const polynomial = 0x82f63b78;
 
 const tables = crcTablesFor(polynomial);
 
+/** For shorter inputs, creating a `DataView` costs more than it saves. */
+const viewFromBytes = 256;
+
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
-  return crcWith(tables, bytes, start, end, seed);
+  if (end - start < viewFromBytes) return crcWith(tables, bytes, start, end, seed);
+  // In a process that has transferred a buffer, V8 checks at every read whether the buffer is detached. Words need fewer reads.
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  let c = ~seed;
+  let at = start;
+  for (; at + 8 <= end; at += 8) {
+    const low = c ^ view.getInt32(at, true);
+    const high = view.getInt32(at + 4, true);
+    c =
+      (tables[0x700 + (low & 0xff)] as number) ^
+      (tables[0x600 + ((low >>> 8) & 0xff)] as number) ^
+      (tables[0x500 + ((low >>> 16) & 0xff)] as number) ^
+      (tables[0x400 + (low >>> 24)] as number) ^
+      (tables[0x300 + (high & 0xff)] as number) ^
+      (tables[0x200 + ((high >>> 8) & 0xff)] as number) ^
+      (tables[0x100 + ((high >>> 16) & 0xff)] as number) ^
+      (tables[high >>> 24] as number);
+  }
+  return crcWith(tables, bytes, at, end, ~c);
 }
 
 /** Returns the checksum of two concatenated byte sequences, given their checksums and the length of the second. */

@@ -17,14 +17,14 @@ import { putOf } from "./store-bench.ts";
 
 test("CRC-32C matches the standard for any length and when computed in chunks", () => {
   assert.equal(crc32c(Buffer.from("123456789")), 0xe3069283);
-  const bytes = Buffer.from(Array.from({ length: 100 }, (_, index) => (index * 37) & 0xff));
+  const bytes = Buffer.from(Array.from({ length: 403 }, (_, index) => (index * 37) % 251)).subarray(3);
   for (let start = 0; start < 9; start++) {
     for (let end = start; end <= bytes.length; end++) {
       assert.equal(crc32c(bytes, start, end), plainCrc32c(bytes.subarray(start, end)));
     }
   }
-  assert.equal(crc32c(bytes, 41, 100, crc32c(bytes, 0, 41)), crc32c(bytes));
-  for (const cut of [0, 1, 41, 100]) {
+  assert.equal(crc32c(bytes, 41, 400, crc32c(bytes, 0, 41)), crc32c(bytes));
+  for (const cut of [0, 1, 41, 400]) {
     assert.equal(joinCrc32c(crc32c(bytes, 0, cut), crc32c(bytes, cut), bytes.length - cut), crc32c(bytes));
   }
 });
