@@ -1,30 +1,13 @@
 // Fails when a private API changes whose absence no other test would notice. See "Private APIs" in docs/architecture.md.
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { connect as connectHttp2, createServer } from "node:http2";
-import { type AddressInfo, connect, Socket } from "node:net";
+import { Socket } from "node:net";
 import { test } from "node:test";
 import { TLSSocket } from "node:tls";
 import * as lmdb from "lmdb";
-import { onSession } from "../sdk/connection/http2-session.ts";
 import { closeLmdbEnvironment, openLmdbEnvironment } from "../server/core/storage/lmdb-environment.ts";
 import { byteStringFrom, writeByteString } from "../server/lib/byte-string.ts";
 import { mustRun } from "./support/process.ts";
 import { tempDir } from "./support/temp-dir.ts";
-
-test("Node.js stores an HTTP/2 session on its socket", async (t) => {
-  const server = createServer().listen(0, "127.0.0.1");
-  t.after(() => server.close());
-  await once(server, "listening");
-  const socket = connect((server.address() as AddressInfo).port, "127.0.0.1");
-  await once(socket, "connect");
-  const found: unknown[] = [];
-  onSession(socket, (session) => found.push(session));
-  const session = connectHttp2("http://localhost", { createConnection: () => socket });
-  await once(session, "remoteSettings");
-  session.destroy();
-  assert(found.length === 1 && found[0] === session);
-});
 
 test("a TLS socket refers to the socket that it wraps", () => {
   const inner = new Socket();

@@ -151,7 +151,7 @@ export function dial(
       isAtProxy = false;
       const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
-      onSession(ready, (session) => {
+      onSession(channel, ready, (session) => {
         responses = { bytes: 0, watchBytes: 0 };
         onPeerKnown(session, (isMember) => {
           isDirect = isMember;

@@ -1,19 +1,34 @@
 // Adjustments to the HTTP/2 session that grpc-js creates and does not expose.
-import { EventEmitter } from "node:events";
 import { type ClientHttp2Session, type ClientHttp2Stream, constants, type Settings } from "node:http2";
 import type { Socket } from "node:net";
+import type { Channel } from "@grpc/grpc-js";
 
-/** Calls `listener` once a session has been created on `socket`. Node stores it there under an internal key. */
-export function onSession(socket: Socket, listener: (session: ClientHttp2Session) => void): void {
-  // The session's constructor adds listeners to the socket.
-  socket.on("newListener", function findSession() {
-    const session = Reflect.ownKeys(socket)
-      .map((key): unknown => Reflect.get(socket, key))
-      .find((value): value is ClientHttp2Session => value instanceof EventEmitter && "goaway" in value);
-    if (session === undefined) return;
-    socket.off("newListener", findSession);
-    queueMicrotask(() => listener(session));
-  });
+/** The private fields in which grpc-js keeps a session until its first SETTINGS frame. */
+interface ChannelInternals {
+  readonly internalChannel?: {
+    readonly wrappedSubchannels?: Iterable<{
+      readonly child?: { readonly connector?: { readonly session?: ClientHttp2Session | null } };
+    }>;
+  };
+}
+
+/**
+ * Calls `listener` once `channel` has created its session on `socket`, before any frame is read. The session is taken from
+ * grpc-js, which is pinned, because runtimes differ: Bun's sockets do not refer to their session.
+ */
+export function onSession(channel: Channel, socket: Socket, listener: (session: ClientHttp2Session) => void): void {
+  let isFound = false;
+  const findSession = (): void => {
+    const [subchannel] = (channel as unknown as ChannelInternals).internalChannel?.wrappedSubchannels ?? [];
+    const session = subchannel?.child?.connector?.session;
+    if (isFound || !session) return;
+    isFound = true;
+    socket.off("newListener", onNewListener);
+    listener(session);
+  };
+  // The session's constructor adds listeners to the socket, and grpc-js stores the session when the constructor returns.
+  const onNewListener = (): void => queueMicrotask(findSession);
+  socket.on("newListener", onNewListener);
 }
 
 const watchPath = "/etcdserverpb.Watch/Watch";
@@ -22,7 +37,7 @@ const headersFrameType = 1;
 
 let hasWarned = false;
 
-/** Warns once that {@link onSession} found nothing, which another runtime or a later Node.js may cause. */
+/** Warns once that {@link onSession} found nothing, which another runtime or an overridden version of grpc-js may cause. */
 export function warnOfMissingSession(): void {
   const effect =
     "keepalives of many leases may be late, refused writes have an unknown outcome, and some errors are less specific";
