@@ -158,10 +158,12 @@ function writeNotice() {
 }
 
 async function buildClient() {
-  // The configuration recipe finds the script of its thread next to its own file.
+  // The configuration recipe finds the script of its thread next to its own file. An application's ES module bundle has
+  // neither that script nor `__filename`, and the recipe then works without the thread.
+  const url = 'typeof __filename === "string" ? require("node:url").pathToFileURL(__filename).href : undefined';
   const ownUrl = {
     define: { "import.meta.url": "bundleUrl" },
-    banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
+    banner: { js: `"use strict"; const bundleUrl = ${url};` },
   };
   await bundle(mainEntry, join(clientDir, "index.js"), { external, ...ownUrl });
   await bundle("recipes/config/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});

@@ -1,6 +1,6 @@
 // `npm run tool -- package`: tests both packed packages with common runtimes, test runners and compilers. It downloads
 // about 400 MB, so it is not part of `npm test`. Arguments select projects: `package deno jest`.
-// `package installed` only installs, uses and lints the packages, which CI does.
+// `package installed` is what CI runs: it installs, uses and lints the packages, and tries Bun, Deno, esbuild and Vite.
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
@@ -8,7 +8,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { launch } from "../../support/process.ts";
 import { quorateTarget, targets } from "../../support/server-under-test.ts";
 import { endpointVariable, importLine, program, requireLine } from "./programs.ts";
-import { type Project, projects } from "./projects.ts";
+import { ciProjects, type Project, projects } from "./projects.ts";
 
 const maxRunMs = 600_000;
 
@@ -103,9 +103,9 @@ async function tryProject(dir: string, project: Project, installed: string, endp
 }
 
 const words = process.argv.slice(2).map((word) => word.toLowerCase());
-const chosen = projects.filter(
-  ({ name }) => words.length === 0 || words.some((word) => name.toLowerCase().includes(word)),
-);
+const matches = (project: Project, word: string): boolean =>
+  word === "installed" ? ciProjects.includes(project) : project.name.toLowerCase().includes(word);
+const chosen = projects.filter((project) => words.length === 0 || words.some((word) => matches(project, word)));
 const scratch = mkdtempSync(join(tmpdir(), "quorate-package-"));
 const server = await targets()[0]!.start();
 try {
@@ -138,7 +138,9 @@ try {
     const dir = join(scratch, `packages-${++number}`);
     mkdirSync(dir);
     writeFileSync(join(dir, "package.json"), `{ "private": true }`);
-    const own = archives.map((archive) => join(scratch, archive));
+    // These projects use only the client, and the server takes long to install.
+    const needed = ciProjects.includes(members[0]!) ? [clientArchive] : archives;
+    const own = needed.map((archive) => join(scratch, archive));
     await install(dir, [...own, ...members[0]!.packages]);
     for (const [index, project] of members.entries()) {
       await tryProject(join(dir, `project-${index + 1}`), project, dir, server.endpoint);

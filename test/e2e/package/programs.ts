@@ -33,6 +33,29 @@ export const mainFunction = `async function main() {${work}}\n`;
 export const program = `${mainFunction}main().then(() => console.log("done"), (error) => { console.error(error); process.exitCode = 1; });
 `;
 
+/**
+ * An ES module that also fails on a warning, and validates a release. That uses a worker thread, whose script a bundle lacks.
+ */
+export const portabilityProgram = `${importLine}
+import assert ${from("node:assert")};
+import { ConfigReleases, loadConfig, releaseSource } ${from("quorate-client")};
+import { z } ${from("zod")};
+process.on("warning", (warning) => { throw warning; });
+${mainFunction}
+await main();
+
+const client = await connect(process.env.${endpointVariable});
+const name = "releases/" + process.pid;
+const releases = new ConfigReleases(client, name);
+await releases.publish({ retries: 1 });
+const config = await loadConfig({ schema: z.object({ retries: z.number().max(5) }), sources: [releaseSource(client, name)] });
+// The instance registers its schema with its first report.
+while ((await releases.status()).instances.length === 0) await new Promise((resolve) => setTimeout(resolve, 20));
+await assert.rejects(releases.publish({ retries: 6 }), /6 is greater than 5/);
+await config.close();
+await client.close();
+`;
+
 /** Checks that `import` and `require` return the same classes. */
 export const identities = `
 const assert = require("node:assert");

@@ -4,6 +4,7 @@ import {
   identities,
   importLine,
   nestProgram,
+  portabilityProgram,
   program,
   requireLine,
   typedProgram,
@@ -22,10 +23,6 @@ const json = JSON.stringify;
 const nodeTypes = "@types/node@20.19.0";
 const jest = "jest@30.5.2";
 
-const bun = "bun@1.5.0";
-const deno = "deno@2.9.6";
-const runDeno = ["deno", "run", "--no-prompt", "--allow-all", "--node-modules-dir=manual"];
-const esbuild = "esbuild@0.28.2";
 const webpack = "webpack@5.114.1";
 
 /** A program of which one part imports the package and another requires it. */
@@ -85,48 +82,6 @@ const runners: readonly Project[] = [
     command: ["jest"],
   },
   {
-    name: "Bun, import",
-    packages: [bun],
-    files: { "works.ts": importLine + program },
-    command: ["bun", "works.ts"],
-  },
-  {
-    name: "Bun, require",
-    packages: [bun],
-    files: { "works.cjs": requireLine + program },
-    command: ["bun", "works.cjs"],
-  },
-  {
-    name: "Bun, each class once",
-    packages: [bun],
-    files: { "identities.cjs": identities },
-    command: ["bun", "identities.cjs"],
-  },
-  {
-    name: "Deno",
-    packages: [deno],
-    files: { "works.mjs": `import process from "node:process";\n${importLine}${program}` },
-    command: [...runDeno, "works.mjs"],
-  },
-  {
-    name: "Deno, each class once",
-    packages: [deno],
-    files: { "identities.cjs": identities },
-    command: [...runDeno, "identities.cjs"],
-  },
-  {
-    name: "bundled by esbuild, each class once",
-    packages: [esbuild],
-    files: {
-      ...mixed,
-      "build.mjs": `import { build } ${"from"} "esbuild";
-        await build({ entryPoints: ["entry.mjs"], bundle: true, platform: "node", format: "cjs", outfile: "out/bundle.cjs" });
-        const bundle = "./out/bundle.cjs";
-        await import(bundle);`,
-    },
-    command: ["node", "build.mjs"],
-  },
-  {
     name: "bundled by webpack, each class once",
     packages: [webpack],
     files: {
@@ -140,6 +95,83 @@ const runners: readonly Project[] = [
     },
     command: ["node", "build.cjs"],
   },
+];
+
+/** One set of packages, so that CI installs only once. */
+const tools = ["bun@1.5.0", "deno@2.9.6", "esbuild@0.28.2", "vite@8.4.6", "zod@4.6.7"];
+
+/** The permissions that docs/guide/installation.md lists. */
+const runDeno = ["deno", "run", "--no-prompt", "--allow-net", "--allow-env", "--allow-sys"];
+
+/** Outside the installation, so that a bundle cannot load anything from its `node_modules`. */
+const bundleDir = "../../bundles";
+
+const bundled = (bundler: "esbuild" | "vite", options: object): Project => ({
+  name: `bundled by ${bundler}, ES module`,
+  packages: tools,
+  files: {
+    "app.mjs": portabilityProgram,
+    "build.mjs": `import { build } ${"from"} "${bundler}";
+      await build(${json(options)});
+      const bundle = "${bundleDir}/${bundler}/app.mjs";
+      await import(bundle);`,
+  },
+  command: ["node", "build.mjs"],
+});
+
+/** The runtimes and bundlers that CI tests. */
+export const ciProjects: readonly Project[] = [
+  {
+    name: "Bun, import",
+    packages: tools,
+    files: { "works.ts": portabilityProgram },
+    command: ["bun", "works.ts"],
+  },
+  {
+    name: "Bun, require",
+    packages: tools,
+    files: { "works.cjs": requireLine + program },
+    command: ["bun", "works.cjs"],
+  },
+  {
+    name: "Bun, each class once",
+    packages: tools,
+    files: { "identities.cjs": identities },
+    command: ["bun", "identities.cjs"],
+  },
+  {
+    name: "Deno",
+    packages: tools,
+    files: { "works.mjs": portabilityProgram },
+    command: [...runDeno, "works.mjs"],
+  },
+  {
+    name: "Deno, each class once",
+    packages: tools,
+    files: { "identities.cjs": identities },
+    command: [...runDeno, "--allow-read", "identities.cjs"],
+  },
+  {
+    name: "bundled by esbuild, each class once",
+    packages: tools,
+    files: {
+      ...mixed,
+      "build.mjs": `import { build } ${"from"} "esbuild";
+        await build({ entryPoints: ["entry.mjs"], bundle: true, platform: "node", format: "cjs", outfile: "out/bundle.cjs" });
+        const bundle = "./out/bundle.cjs";
+        await import(bundle);`,
+    },
+    command: ["node", "build.mjs"],
+  },
+  bundled("esbuild", {
+    entryPoints: ["app.mjs"],
+    bundle: true,
+    platform: "node",
+    format: "esm",
+    banner: { js: `import { createRequire } ${"from"} "node:module"; const require = createRequire(import.meta.url);` },
+    outfile: `${bundleDir}/esbuild/app.mjs`,
+  }),
+  bundled("vite", { build: { ssr: "app.mjs", outDir: `${bundleDir}/vite` }, ssr: { noExternal: true } }),
 ];
 
 const compilers = ["5.4.5", "5.6.3", "5.9.3", "7.0.2"];
@@ -227,4 +259,9 @@ function frameworks(): readonly Project[] {
   ];
 }
 
-export const projects: readonly Project[] = [...runners, ...frameworks(), ...compilers.flatMap(typescript)];
+export const projects: readonly Project[] = [
+  ...ciProjects,
+  ...runners,
+  ...frameworks(),
+  ...compilers.flatMap(typescript),
+];
