@@ -6,7 +6,8 @@
  * @returns The exit status, or undefined once a member has started.
  */
 export async function dispatch(args: readonly string[]): Promise<number | undefined> {
-  const [first] = args;
+  const [first, second] = args;
+  if (first === "help" && (second === "serve" || second === "init")) return dispatch([second, "--help"]);
   const isServe = first === "serve" || first === undefined || (first.startsWith("-") && !(await hasCommandWord(args)));
   if (isServe || first === "init") {
     const { serve } = await import("./serve/serve.ts");

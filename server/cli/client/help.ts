@@ -1,22 +1,44 @@
-// Renders help for client commands from their declarations.
+// Renders `quorate --help` and the help for client commands from their declarations.
 import type { Argv } from "yargs";
 import { addFlagHelp, createYargs } from "../yargs.ts";
 import { type CommandDescription, loadCommands, summaryOf } from "./command-description.ts";
-import { commandTable } from "./commands-table.ts";
+import { commandSections, commandTable } from "./commands-table.ts";
 import { globalFlags } from "./global-flags.ts";
 
 /** Returns help for the command named by `words`, or else a list of the commands that start with them. */
 export async function helpText(words: readonly string[]): Promise<string> {
+  if (words.length === 0) return overview();
   const name = words.join(" ");
   const commands = await loadCommands(commandTable, words[0]);
   const command = commands.find((candidate) => candidate.name === name);
   return `${await (command === undefined ? listHelp(name, commands) : commandHelp(command)).getHelp()}\n`;
 }
 
+const nameColumns = 19;
+
+/** yargs starts a column at a tab, and wraps the text within it. */
+const row = (name: string, text: string): string => `  ${name.padEnd(nameColumns)}\t${text}`;
+
+async function overviewRow(word: string): Promise<string> {
+  const family = await loadCommands(commandTable, word);
+  if (family.length === 1) return row(family[0]!.name, summaryOf(family[0]!));
+  return row(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
+}
+
+async function overview(): Promise<string> {
+  const parser = createYargs().usage("quorate <command> [flags]");
+  parser.epilog("Server:").epilog(row("serve", "Runs a cluster member (the default command)"));
+  for (const [title, table] of Object.entries(commandSections)) {
+    parser.epilog(`\n${title}:`);
+    for (const word of table.keys()) parser.epilog(await overviewRow(word));
+  }
+  parser.epilog("\nRun 'quorate <command> --help' for a command's flags, and 'quorate serve --help' for the server's.");
+  return `${await parser.getHelp()}\n`;
+}
+
 function listHelp(group: string, commands: readonly CommandDescription[]): Argv {
-  const parser = createYargs().usage(`quorate ${group === "" ? "" : `${group} `}<command> [flags]`);
+  const parser = createYargs().usage(`quorate ${group} <command> [flags]`);
   for (const command of commands) parser.command(`${command.name} ${command.usage ?? ""}`.trim(), summaryOf(command));
-  if (group === "") parser.command("serve [flags]", "Runs a cluster member (see quorate serve --help)");
   return addFlagHelp(parser, globalFlags, "Global flags:").epilog(
     "Global flags can also be set by environment variables: QUORATECTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints.",
   );

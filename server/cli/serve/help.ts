@@ -1,20 +1,16 @@
-// Renders `quorate --help` and `quorate serve --help`.
-import type { Argv } from "yargs";
-import { loadCommands, summaryOf } from "../client/command-description.ts";
-import { commandTable } from "../client/commands-table.ts";
+// Renders `quorate serve --help` and `quorate init --help`.
 import { init } from "../commands/init.ts";
 import { addFlagHelp, createYargs } from "../yargs.ts";
 import type { Flag } from "./flag.ts";
 import { featureGates, flagGroups, olderFlags } from "./flags-table.ts";
 
-/** Returns the help for the server flags, preceded by a list of the client commands if no command was named. */
-export async function serveHelp(command: "serve" | "init" | undefined): Promise<string> {
+/** Returns the help for the server flags. */
+export async function serveHelp(command: "serve" | "init"): Promise<string> {
   const parser = createYargs().usage(
     command === "init"
       ? `quorate init [flags]\n\n${init.summary}. ${init.details}`
-      : `quorate [serve] [flags]\n${command === undefined ? "quorate <command> [flags]" : "\nRuns a cluster member."}`,
+      : "quorate [serve] [flags]\n\nRuns a cluster member.",
   );
-  if (command === undefined) await addCommands(parser);
   for (const { title, flags } of flagGroups) {
     const used = flags.filter(({ effect }) => effect.kind === "used").map(withChoices);
     addFlagHelp(parser, command === "init" ? used.map(withInitDefault) : used, `${title}:`);
@@ -32,16 +28,6 @@ const initDefaults: { readonly [flag: string]: string } = {
 };
 
 const withInitDefault = (flag: Flag): Flag => ({ ...flag, default: initDefaults[flag.name] ?? flag.default });
-
-async function addCommands(parser: Argv): Promise<void> {
-  parser.command("serve", "Runs a cluster member (the default command)");
-  for (const word of commandTable.keys()) {
-    const family = await loadCommands(commandTable, word);
-    if (family.length === 1) parser.command(family[0]!.name, summaryOf(family[0]!));
-    else parser.command(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
-  }
-  parser.command("help <command>", "Shows help for a command");
-}
 
 /** Appends the allowed values to a flag's help text. */
 export function withChoices(flag: Flag): Flag {

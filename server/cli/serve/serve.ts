@@ -36,7 +36,7 @@ const failureStatus = 1;
 /**
  * Runs `quorate serve`. Resolves with an exit status, or with undefined once the member is running.
  *
- * @param command The command word. Without one, --help also lists the client commands.
+ * @param command The command word. Without one, --help lists the commands instead of the flags.
  */
 export async function serve(
   args: readonly string[],
@@ -45,8 +45,8 @@ export async function serve(
   const resolved = await resolveConfig(args, process.env, command === "init");
   switch (resolved.kind) {
     case "help": {
-      const { serveHelp } = await import("./help.ts");
-      process.stdout.write(await serveHelp(command));
+      const [{ helpText }, { serveHelp }] = await Promise.all([import("../client/help.ts"), import("./help.ts")]);
+      process.stdout.write(await (command === undefined ? helpText([]) : serveHelp(command)));
       return 0;
     }
     case "version":

@@ -549,7 +549,7 @@ test("logging flags set outputs, level and rotation", async () => {
 });
 
 test("help lists every flag by group, with its default", async () => {
-  const text = await serveHelp(undefined);
+  const text = await serveHelp("serve");
   for (const [name, { effect }] of flagsByName) if (effect.kind !== "ignored") assert(text.includes(`--${name}`), name);
   for (const { title } of flagGroups.filter(({ flags }) => flags.some(({ effect }) => effect.kind === "used"))) {
     assert(text.includes(`${title}:`), title);

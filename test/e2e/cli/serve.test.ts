@@ -336,10 +336,11 @@ test("invalid flags are all reported with status 2; help and version exit with s
   const wrong = await runQuorate(["--heartbeat-interval=x", "stray", "--nope"]);
   assert.deepEqual([wrong.status, wrong.stdout.length], [2, 0]);
   assert.match(wrong.stderr, /3 errors/);
-  for (const args of [["--help"], ["serve", "--help"], ["-h"]]) {
+  for (const args of [["--help"], ["serve", "--help"], ["help", "serve"], ["-h"]]) {
     const { status, stdout, stderr } = await runQuorate(args);
     assert.deepEqual([status, stderr], [0, ""]);
-    assert.match(stdout.toString(), /--listen-client-urls/);
+    assert.equal(stdout.includes("--listen-client-urls"), args.includes("serve"));
+    assert.equal(stdout.includes("Keys and leases:"), !args.includes("serve"));
   }
   const version = await runQuorate(["--version"], { env: { QUORATE_API_VERSION: "3.4.5" } });
   assert.equal(version.status, 0);

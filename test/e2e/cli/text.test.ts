@@ -25,7 +25,7 @@ import { completions } from "../../../server/cli/commands/completion.ts";
 import { createPrinter } from "../../../server/cli/printers/printer.ts";
 import { variableOf } from "../../../server/cli/serve/environment.ts";
 import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
-import { serveHelp } from "../../../server/cli/serve/help.ts";
+
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/lib/go-text.ts";
 import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -265,7 +265,7 @@ test("no command has subcommands, which its arguments could hide", () => {
 test("each command of a group has its own flags, and the help names it", async () => {
   assert.deepEqual(await completions(["registry", "serve", "--xds"], commandTable), ["--xds-addr"]);
   assert.deepEqual(await completions(["registry", "xds-bootstrap", "--fo"], commandTable), ["--for"]);
-  assert.match(await serveHelp(undefined), /quorate registry \.\.\. +serve, xds-bootstrap/);
+  assert.match(await helpText([]), /registry \.\.\. +serve, xds-bootstrap/);
 });
 
 test("each --registry-NAME and --console-NAME flag of a member is the flag --NAME of the command", () => {
@@ -277,6 +277,12 @@ test("each --registry-NAME and --console-NAME flag of a member is the flag --NAM
     const unmatched = [...flagsByName.keys()].filter((flag) => flag.startsWith(prefix) && !own.includes(flag));
     assert.deepEqual(unmatched, []);
   }
+});
+
+test("the overview lists every command on two screens", async () => {
+  const help = await helpText([]);
+  for (const word of ["serve", ...commandTable.keys()]) assert(help.includes(`\n  ${word} `), word);
+  assert(help.split("\n").length <= 80, help);
 });
 
 test("the help states which commands are experimental", async () => {
