@@ -27,6 +27,22 @@ test("renders the overview in both themes and languages, and on a narrow screen"
   await browserPage.page.getByRole("row", { name: /领导者/ }).waitFor();
 });
 
+test("the navigation shows every item at any width", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using browserPage = await openPage(server.url);
+  const { page } = browserPage;
+  await page.getByRole("row", { name: /leader/ }).waitFor();
+  for (const width of [1_600, 1_300, 1_000, 800, 390]) {
+    await page.setViewportSize({ width, height: 800 });
+    const hiddenPixels = await page
+      .locator(".bar nav")
+      .evaluate(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth);
+    assert.equal(hiddenPixels, 0, `at a width of ${width} pixels`);
+    assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
+  }
+});
+
 test("charts are aligned below their scales regardless of caption height", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
