@@ -2,7 +2,7 @@
 // real processes under faults. It exits with 0 only if no acknowledged write was lost, all histories are legal, and the
 // members converge. `--only kill,partition` selects faults by name. `--mutants raft/read-without-quorum` runs mutated
 // members, to verify that the checks detect the bug. `npm run chaos -- matrix` runs the topology matrix instead.
-import { parseArgs } from "node:util";
+import { parseOptionsOrExit } from "../../support/parse-options.ts";
 import { mutate } from "../mutation/mutate.ts";
 import type { Progress, Report } from "./run.ts";
 
@@ -14,7 +14,12 @@ if (process.argv[2] === "matrix") {
   process.exit(await runMatrixCommand(process.argv.slice(3)));
 }
 
-const { values } = parseArgs({
+const usage = `usage: chaos [--minutes 10] [--seed WHOLE-NUMBER] [--members 3] [--json] [--only WORD,WORD] [--mutants NAME,NAME]
+       chaos matrix [OPTION...]
+`;
+
+const { values } = parseOptionsOrExit(usage, {
+  args: process.argv.slice(2),
   options: {
     minutes: { type: "string", default: "10" },
     seed: { type: "string" },
@@ -34,10 +39,7 @@ const size = Number(values.members);
 const words = values.only.split(",");
 const faults = campaign.allFaults.filter(({ kind }) => words.some((word) => kind.includes(word)));
 if (!Number.isSafeInteger(seed) || !(durationMs > 0) || !(size >= 3) || faults.length === 0) {
-  process.stderr.write(
-    "usage: chaos [--minutes 10] [--seed WHOLE-NUMBER] [--members 3] [--json] [--only WORD,WORD] [--mutants NAME,NAME]\n" +
-      "       chaos matrix [OPTION...]\n",
-  );
+  process.stderr.write(usage);
   process.exit(2);
 }
 

@@ -1,9 +1,18 @@
 // Command-line flags of the simulator.
 import { availableParallelism } from "node:os";
-import { parseArgs } from "node:util";
+import { parseOptionsOrExit } from "../../support/parse-options.ts";
 import { type Favourite, favourites } from "./fault-profile.ts";
 import { workloadNames } from "./recipes/workloads.ts";
 import type { RunOptions } from "./simulation.ts";
+
+const usage = `usage: npm run sim -- --seeds N [--seed S] [--workers W]
+Runs seeds S to S + N - 1 of each scenario and prints a summary.
+  --scenario NAME   only "cluster", "recipes", or one workload of the recipes, such as "queue"
+  --favourite KIND  makes one kind of fault frequent in the cluster; "join" runs the join scenario
+  --verbose         runs one seed in this thread and prints its trace
+  --mutation NAME   applies a mutant
+  --mutants         counts the seeds needed to kill each mutant, or with "--only A,B" those whose name contains A or B
+`;
 
 export interface SimArguments {
   /** The number of seeds, and the first seed. */
@@ -20,9 +29,9 @@ export interface SimArguments {
   readonly only: string;
 }
 
-/** @throws Error for an invalid flag. */
+/** @throws Error for an invalid value. */
 export function parseSimArguments(args: readonly string[]): SimArguments {
-  const { values } = parseArgs({
+  const { values } = parseOptionsOrExit(usage, {
     args: [...args],
     options: {
       seeds: { type: "string" },

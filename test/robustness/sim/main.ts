@@ -1,9 +1,4 @@
-// npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 of each scenario and prints a summary.
-//   --scenario NAME   only `cluster`, `recipes`, or one workload of the recipes, such as `queue`
-//   --favourite KIND  makes one kind of fault frequent in the cluster; `join` runs the join scenario
-//   --verbose         runs one seed in this thread and prints its trace
-//   --mutation NAME   applies a mutant
-//   --mutants         counts the seeds needed to kill each mutant, or with `--only A,B` those whose name contains A or B
+// `npm run sim` runs the simulations. arguments.ts describes its options.
 
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";

@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { parseArgs } from "node:util";
+import { parseOptionsOrExit } from "../../../support/parse-options.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 import { topologyFaults } from "./faults.ts";
 import { documentedLimits, runMatrix } from "./matrix.ts";
@@ -36,7 +36,7 @@ function select<T>(items: readonly T[], names: string | undefined, nameOf: (item
 
 /** Returns the exit status: 0 if every row is complete and has no violation. */
 export async function runMatrixCommand(args: string[]): Promise<number> {
-  const { values } = parseArgs({
+  const { values } = parseOptionsOrExit(usage, {
     args,
     options: {
       topologies: { type: "string" },

@@ -1,0 +1,17 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { launchNode } from "../support/process.ts";
+
+test("the matrix prints its usage for --help and for an unknown option", async () => {
+  const program = fileURLToPath(new URL("chaos/chaos.js", import.meta.url));
+  for (const [option, expected] of [
+    ["--help", 0],
+    ["--unknown", 2],
+  ] as const) {
+    const child = launchNode([program, "matrix", option]);
+    const [status] = await child.closed;
+    assert.equal(status, expected, child.output);
+    assert.match(child.output, /^usage: npm run chaos -- matrix/m);
+  }
+});
