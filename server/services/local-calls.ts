@@ -11,6 +11,7 @@ import { undecodableRequest } from "../transport/grpc/request-errors.ts";
 import type { ClientSendQuota } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
 import type { RateTicket } from "./quota/request-kinds.ts";
+import type { StepPacer } from "./step-pacer.ts";
 
 /** The client on whose behalf a local call is made. */
 export interface LocalCaller {
@@ -28,16 +29,20 @@ export interface LocalCaller {
 export interface LocalCallsOptions {
   /** Observes local calls like remote ones. Default: none. */
   readonly observer?: CallObserver;
+  /** Paces the responses and the cancellation of streams. Default: none. */
+  readonly pacer?: StepPacer;
   readonly clock: Clock;
 }
 
 export class LocalCalls {
   readonly #methods: ReadonlyMap<string, GrpcMethod>;
   readonly #observer: CallObserver;
+  readonly #pacer: StepPacer | undefined;
   readonly #clock: Clock;
 
-  constructor(services: readonly BoundService[], { observer, clock }: LocalCallsOptions) {
+  constructor(services: readonly BoundService[], { observer, pacer, clock }: LocalCallsOptions) {
     this.#observer = observer ?? {};
+    this.#pacer = pacer;
     this.#clock = clock;
     const methods = services.flatMap(({ definition, implementation }) => methodsOf(definition, implementation));
     this.#methods = new Map(methods.map((method) => [method.path, method]));
@@ -82,8 +87,11 @@ export class LocalCalls {
     const method = this.#methodAt(path);
     const ended = new AbortController();
     // Not AbortSignal.any: Node.js 20 retains its result for as long as it has a listener, even after it has aborted.
-    const forwardAbort = (): void => ended.abort(caller.signal.reason);
-    if (caller.signal.aborted) forwardAbort();
+    const forwardAbort = async (): Promise<void> => {
+      if (this.#pacer !== undefined) await this.#pacer.wait(caller.connection);
+      ended.abort(caller.signal.reason);
+    };
+    if (caller.signal.aborted) ended.abort(caller.signal.reason);
     else caller.signal.addEventListener("abort", forwardAbort, { once: true });
     const context = contextOf(caller, ended.signal);
     const end = this.#begin(method, caller, context);
@@ -91,14 +99,17 @@ export class LocalCalls {
       const request =
         requests instanceof Uint8Array ? this.#decode(method, requests) : this.#decodeAll(method, requests);
       if (requests instanceof Uint8Array) context.request = request;
-      for await (const response of method.handler(request, context)) yield this.#encode(method, response);
+      for await (const response of method.handler(request, context)) {
+        if (this.#pacer !== undefined) await this.#pacer.wait(caller.connection);
+        yield this.#encode(method, response);
+      }
       end();
     } catch (error) {
       end(error);
       throw error;
     } finally {
       caller.signal.removeEventListener("abort", forwardAbort);
-      ended.abort();
+      ended.abort(cancelledByCaller);
       // Has an effect only if the caller ended the iteration early.
       end(cancelledByCaller);
     }

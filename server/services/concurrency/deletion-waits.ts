@@ -6,14 +6,13 @@ import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { CallContext } from "../../transport/call-context.ts";
+import { StepPacer } from "../step-pacer.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
 
 /** Beside a longer wait, a watch costs little. The SDK also takes a call for slow after twice this time. */
 export const maxWaitMs = 250;
 /** The limit for a member. A user may hold as many waits as are left for the others. */
 export const maxWaits = 1024;
-/** One deletion can end many waits, as when readers wait for a writer. Other calls run between their reads. */
-export const maxResumedPerTurn = 16;
 /** A larger request would hold memory that the connection's other requests need. */
 const maxRequestBytes = 1024;
 
@@ -27,12 +26,11 @@ export class DeletionWaits {
   readonly #options: DeletionWaitsOptions;
   readonly #countByUser = new Map<string | undefined, number>();
   #count = 0;
-  /** Resumes the waits that have ended, oldest first. */
-  readonly #ended: (() => void)[] = [];
-  #resumedInTurn = 0;
+  readonly #pacer: StepPacer;
 
   constructor(options: DeletionWaitsOptions) {
     this.#options = options;
+    this.#pacer = new StepPacer(options.clock, () => options.waitingCalls.isStopped);
   }
 
   /** Resolves at the next deletion of `key`, after {@link maxWaitMs}, or earlier. */
@@ -42,10 +40,8 @@ export class DeletionWaits {
     this.#addToCount(user, 1);
     try {
       await this.#watch(key, context);
-      await new Promise<void>((resume) => {
-        this.#ended.push(resume);
-        this.#resumeSome();
-      });
+      // One deletion can end many waits, as when readers wait for a writer.
+      await this.#pacer.wait(context.connection);
     } finally {
       this.#addToCount(user, -1);
     }
@@ -96,17 +92,5 @@ export class DeletionWaits {
     untrack();
     timer.cancel();
     hub.closeStream(stream);
-  }
-
-  #resumeSome(): void {
-    const resumed = this.#ended.splice(0, maxResumedPerTurn - this.#resumedInTurn);
-    if (this.#resumedInTurn === 0 && resumed.length > 0) {
-      this.#options.clock.nextTurn(() => {
-        this.#resumedInTurn = 0;
-        this.#resumeSome();
-      });
-    }
-    this.#resumedInTurn += resumed.length;
-    for (const resume of resumed) resume();
   }
 }

@@ -28,10 +28,13 @@ import type { CallContext } from "../../transport/call-context.ts";
 import { isRateLimited, toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
+import type { StepPacer } from "../step-pacer.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
 
 export interface WaitQueuesOptions {
   readonly store: LocalStore;
+  /** Paces the start of a call. Its later steps follow a watch of `store`, which must be paced too. */
+  readonly pacer: StepPacer;
   readonly calls: WaitingCalls;
   readonly clock: Clock;
   /** Returns the caller's user name, or undefined if it is not authenticated. */
@@ -126,8 +129,11 @@ export class WaitQueues {
   }
 
   /** Waits until the caller owns the name. On failure, the caller's key is deleted in the background. */
-  own(claim: Claim, context: CallContext): Promise<Owned> {
+  async own(claim: Claim, context: CallContext): Promise<Owned> {
+    await this.#options.pacer.wait(context.connection);
     return this.#options.calls.run(context, claim.name.length, async (caller) => {
+      // A call that was cancelled before its turn must not claim the key, which a retry may have written by now.
+      caller.signal.throwIfAborted();
       const waiter = await this.#createWaiter(claim, caller, await this.#options.principalOf(context));
       const local = this.#localWaiters.get(waiter.prefix) ?? { size: 0, last: undefined };
       this.#localWaiters.set(waiter.prefix, local);
@@ -136,6 +142,8 @@ export class WaitQueues {
         let position = await this.#join(waiter, local, caller);
         while (position.predecessor !== undefined) {
           await this.#waitForDelete(waiter, position.header, position.predecessor, caller);
+          // The watch learns of a cancellation late, and reading the position may write the key.
+          caller.signal.throwIfAborted();
           position = await this.#readPositionWithRetry(waiter, caller);
         }
         // If the caller is gone, fail so that the key is deleted instead of staying owned.

@@ -26,6 +26,8 @@ const nameCopies = 8;
 /** Smaller calls are not counted, because the limits for streams and watchers bound their memory. */
 const minCountedBytes = 1024;
 const tooManyWaitersText = "quorate: too many Lock and Campaign calls of this user are waiting on this member";
+/** Shared, because a disconnect cancels all calls of a connection at once. */
+const cancelled = new AbortError();
 
 export class WaitingCalls {
   readonly cleanup: WaiterCleanup;
@@ -59,7 +61,7 @@ export class WaitingCalls {
     waiters?.take(1);
     // Avoid AbortSignal.any with a member-wide signal, which would retain a reference for every call.
     const controller = new AbortController();
-    const cancel = (): void => controller.abort(new AbortError());
+    const cancel = (): void => controller.abort(cancelled);
     const { signal } = context;
     if (signal.aborted) cancel();
     else signal.addEventListener("abort", cancel);

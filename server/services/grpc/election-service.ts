@@ -13,6 +13,7 @@ import { type Queue, queueOf } from "../concurrency/wait-queues.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, type LocalStore, operation } from "../local-store.ts";
+import type { StepPacer } from "../step-pacer.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { ConcurrencyServiceOptions } from "./lock-service.ts";
 
@@ -22,7 +23,11 @@ const path = (method: string): string => `/${ElectionDefinition.fullName}/${meth
 const notLeader = "election: not leader";
 const noLeader = "election: no leader";
 
-export function createElectionService(options: ConcurrencyServiceOptions): BoundService {
+interface ElectionServiceOptions extends ConcurrencyServiceOptions {
+  readonly pacer: StepPacer;
+}
+
+export function createElectionService(options: ElectionServiceOptions): BoundService {
   const { interceptor, store, queues } = options;
   return bindService(ElectionDefinition, {
     campaign: interceptor.unary(path("Campaign"), async ({ name, lease, value }, context) => {
@@ -57,7 +62,7 @@ export function createElectionService(options: ConcurrencyServiceOptions): Bound
       return { header, kv };
     }),
     observe: interceptor.stream(path("Observe"), ({ name }, context) =>
-      observe(store, queueOf(name), callerOf(context, "read")),
+      observe(options, queueOf(name), callerOf(context, "read")),
     ),
   });
 }
@@ -80,7 +85,12 @@ async function findLeader(store: LocalStore, queue: Queue, caller: LocalCaller):
 }
 
 /** Yields the current leader, then every proclaimed value and every new leader. */
-async function* observe(store: LocalStore, queue: Queue, caller: LocalCaller): AsyncIterable<LeaderResponse> {
+async function* observe(
+  { store, pacer }: ElectionServiceOptions,
+  queue: Queue,
+  caller: LocalCaller,
+): AsyncIterable<LeaderResponse> {
+  await pacer.wait(caller.connection);
   try {
     for (;;) {
       const { header, kv } = await findLeader(store, queue, caller);

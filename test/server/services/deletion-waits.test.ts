@@ -3,13 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import {
-  DeletionWaits,
-  maxResumedPerTurn,
-  maxWaitMs,
-  maxWaits,
-} from "../../../server/services/concurrency/deletion-waits.ts";
+import { DeletionWaits, maxWaitMs, maxWaits } from "../../../server/services/concurrency/deletion-waits.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../server/services/concurrency/waiting-calls.ts";
+import { maxStepsPerTurn } from "../../../server/services/step-pacer.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import type { ConnectionAccount } from "../../../server/transport/connection-account.ts";
 import { microtasks, VirtualClock } from "../../support/virtual-clock.ts";
@@ -75,7 +71,7 @@ test("a deletion resumes a limited number of waits per event loop iteration", as
   await scene.wait(100);
   scene.delete("lock");
   await microtasks();
-  assert.equal(scene.pending, 100 - maxResumedPerTurn);
+  assert.equal(scene.pending, 100 - maxStepsPerTurn);
   await scene.assertIdle();
 });
 

@@ -158,9 +158,14 @@ export class InProcessServices {
   }
 
   /** Calls a gRPC method and returns its first response. Throws ServerError on failure. */
-  async call(path: string, request: Uint8Array, token: string | undefined): Promise<Uint8Array> {
+  async call(
+    path: string,
+    request: Uint8Array,
+    token: string | undefined,
+    signal = new AbortController().signal,
+  ): Promise<Uint8Array> {
     const metadata = new Map(Object.entries(token === undefined ? {} : { token }));
-    const caller: LocalCaller = { metadata, connection, signal: new AbortController().signal };
+    const caller: LocalCaller = { metadata, connection, signal };
     if (methodShapes[path]?.responseStream !== true) return this.#calls.unary(path, request, caller);
     const requests = methodShapes[path]?.requestStream === true ? only(request) : request;
     for await (const answer of this.#calls.stream(path, requests, caller)) {

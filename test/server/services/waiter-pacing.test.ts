@@ -1,0 +1,99 @@
+// However many waiting calls can continue, only a few do so in one event loop iteration.
+import assert from "node:assert/strict";
+import { setMaxListeners } from "node:events";
+import { test } from "node:test";
+import {
+  LeaseGrantRequest,
+  LeaseRevokeRequest,
+  RangeRequest,
+  RangeResponse,
+} from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { CampaignRequest } from "../../../proto/gen/v3electionpb/v3election.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { WaiterCleanup } from "../../../server/services/concurrency/waiting-calls.ts";
+import { LocalStore } from "../../../server/services/local-store.ts";
+import { maxStepsPerTurn, StepPacer } from "../../../server/services/step-pacer.ts";
+import type { ConnectionInfo } from "../../../server/transport/call-context.ts";
+import { waitFor } from "../../support/wait.ts";
+import { InProcessServices } from "./auth/in-process-services.ts";
+
+const waiters = 4 * maxStepsPerTurn;
+
+/** Waits until a mocked method has been called once more for each waiter, and checks the calls of each iteration. */
+async function assertPaced(method: { callCount(): number }): Promise<void> {
+  const total = method.callCount() + waiters;
+  while (method.callCount() < total) {
+    const before = method.callCount();
+    await new Promise(setImmediate);
+    const calls = method.callCount() - before;
+    // The pacer's iteration need not begin where this one does.
+    assert.ok(calls <= 3 * maxStepsPerTurn, `${calls} calls in one iteration`);
+  }
+}
+
+for (const [path, ending] of [
+  ["/v3lockpb.Lock/Lock", "release"],
+  ["/v3lockpb.Lock/Lock", "cancellation"],
+  ["/v3electionpb.Election/Campaign", "revocation"],
+] as const) {
+  test(`${path}: a burst of calls and their ${ending} are paced`, async (t) => {
+    const services = await InProcessServices.open(t);
+    const call = (method: string, request: { finish(): Uint8Array }) =>
+      services.call(`/etcdserverpb.${method}`, request.finish(), undefined);
+    const controller = new AbortController();
+    setMaxListeners(0, controller.signal);
+    const acquireAll = (lease: bigint) =>
+      Array.from({ length: waiters }, (_, index) => {
+        // Without a value, this is also a LockRequest.
+        const request = CampaignRequest.create({ name: Buffer.from(`a${index}`), lease });
+        return services.call(path, CampaignRequest.encode(request).finish(), undefined, controller.signal);
+      });
+    const [owner, waiter] = [1n, 2n];
+    for (const ID of [owner, waiter]) await call("Lease/LeaseGrant", LeaseGrantRequest.encode({ ID, TTL: 600n }));
+    await Promise.all(acquireAll(owner));
+
+    const txns = t.mock.method(LocalStore.prototype, "txn").mock;
+    const watches = t.mock.method(LocalStore.prototype, "watch").mock;
+    const cleanups = t.mock.method(WaiterCleanup.prototype, "commit").mock;
+    const results = Promise.allSettled(acquireAll(waiter));
+    await assertPaced(txns);
+    await waitFor("all calls wait", () => watches.callCount() === waiters);
+
+    const isRelease = ending === "release";
+    const end = async (): Promise<void> => {
+      if (ending === "cancellation") controller.abort();
+      else await call("Lease/LeaseRevoke", LeaseRevokeRequest.encode({ ID: isRelease ? owner : waiter }));
+    };
+    await Promise.all([assertPaced(isRelease ? txns : cleanups), end()]);
+    for (const { status } of await results) assert.equal(status, isRelease ? "fulfilled" : "rejected");
+    const all = RangeRequest.create({ key: Buffer.from("a"), rangeEnd: Buffer.from("b") });
+    await waitFor("only the owners' keys are left", async () => {
+      const { kvs } = RangeResponse.decode(await call("KV/Range", RangeRequest.encode(all)));
+      return kvs.length === waiters && kvs.every(({ lease }) => lease === (isRelease ? waiter : owner));
+    });
+  });
+}
+
+const newConnection = () => ({ account: {} }) as ConnectionInfo;
+
+test("a connection's steps keep their order, and another connection does not wait for them", async () => {
+  const pacer = new StepPacer(systemClock, () => false);
+  const busy = newConnection();
+  const indexes = Array.from({ length: waiters }, (_, index) => index);
+  const resumed: number[] = [];
+  const steps = indexes.map((index) => pacer.wait(busy).then(() => resumed.push(index)));
+  await pacer.wait(newConnection());
+  assert.equal(resumed.length, maxStepsPerTurn + 1);
+  await Promise.all(steps);
+  assert.deepEqual(resumed, indexes);
+});
+
+test("a shutdown ends the pacing", async () => {
+  let isStopping = false;
+  const pacer = new StepPacer(systemClock, () => isStopping);
+  let resumed = 0;
+  for (let index = 0; index < waiters; index++) void pacer.wait(newConnection()).then(() => resumed++);
+  isStopping = true;
+  await new Promise(setImmediate);
+  assert.equal(resumed, waiters);
+});
