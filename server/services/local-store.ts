@@ -168,10 +168,11 @@ const compareTargets = {
   modRevision: Compare_CompareTarget.MOD,
 };
 
-/** Builds a txn comparison of a key's version or revision with `value`. */
-export const compareKey = (
-  key: Uint8Array,
-  $case: keyof typeof compareTargets,
-  value: bigint,
-  result: Compare_CompareResult = Compare_CompareResult.EQUAL,
-): Compare => Compare.create({ key, result, target: compareTargets[$case], targetUnion: { $case, value } });
+/** Builds a txn comparison for equality of a key's version or revision with `value`. */
+export const compareKey = (key: Uint8Array, $case: keyof typeof compareTargets, value: bigint): Compare =>
+  Compare.create({
+    key,
+    result: Compare_CompareResult.EQUAL,
+    target: compareTargets[$case],
+    targetUnion: { $case, value },
+  });

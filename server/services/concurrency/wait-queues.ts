@@ -8,11 +8,10 @@
 // - Every call writes the key, even if it exists, and the last write determines which call owns it. A client that
 //   reconnects, possibly to another member, keeps its position, and the cleanup of its first call does not delete the
 //   key.
-// - A call that fails deletes its key, unless a later call depends on it.
+// - A call that fails deletes its key, unless a later call may depend on it.
 
 import { ServerError, Status } from "nice-grpc-common";
 import {
-  Compare_CompareResult,
   RangeRequest_SortOrder,
   RangeRequest_SortTarget,
   type ResponseHeader,
@@ -39,8 +38,6 @@ export interface WaitQueuesOptions {
   readonly clock: Clock;
   /** Returns the caller's user name, or undefined if it is not authenticated. */
   readonly principalOf: (context: CallContext) => Promise<Principal>;
-  /** Returns this member's revision, which may lag behind the leader's. */
-  readonly currentRevision: () => number;
 }
 
 export interface Claim {
@@ -90,8 +87,6 @@ interface Waiter {
   readonly leaseId: bigint;
   /** The user who made the call. */
   readonly principal: Principal;
-  /** This member's revision when the call started. */
-  readonly startRevision: number;
   /** The key's create revision. `claimedAt` is the revision of this call's write. Both are 0 until known. */
   token: bigint;
   claimedAt: bigint;
@@ -171,7 +166,6 @@ export class WaitQueues {
       range: queueOf(claim.name),
       key: bytesOf(prefix + leaseId.toString(16)),
       leaseId,
-      startRevision: this.#options.currentRevision(),
       token: 0n,
       claimedAt: 0n,
       isHeldByOther: false,
@@ -287,25 +281,16 @@ export class WaitQueues {
   }
 
   /** Deletes the waiter's key in the background, unless another call has claimed it. */
-  #cleanUp(
-    { claim, principal, key, leaseId, token, claimedAt, startRevision, isHeldByOther }: Waiter,
-    address: string,
-  ): void {
+  #cleanUp({ claim, principal, key, leaseId, claimedAt, isHeldByOther }: Waiter, address: string): void {
     const { cleanup } = this.#options.calls;
     if (claim.leaseId === 0n) {
       cleanup.revokeLease(leaseId, principal, address);
       return;
     }
     if (isHeldByOther) return;
-    // If the write's response was lost, the key belongs to this call only if it was created after the call started and
-    // has not been written since.
-    const isOurs =
-      token === 0n
-        ? [
-            compareKey(key, "version", 1n),
-            compareKey(key, "createRevision", BigInt(startRevision), Compare_CompareResult.GREATER),
-          ]
-        : [compareKey(key, "modRevision", claimedAt)];
+    // Without the revision of its write, this call cannot tell its key from that of a retry, which may own the name.
+    if (claimedAt === 0n) return;
+    const isOurs = [compareKey(key, "modRevision", claimedAt)];
     cleanup.commit({ compare: isOurs, success: [operation.deleteRange({ key })] }, principal, address);
   }
 }

@@ -6,6 +6,9 @@ import { ElectionDefinition, type LeaderResponse } from "../../../proto/gen/v3el
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import { Election, Mutex, openSession } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
+import { ReplicaError } from "../../../server/core/replica/errors.ts";
+import { Replica } from "../../../server/core/replica/replica.ts";
+import { WaiterCleanup } from "../../../server/services/concurrency/waiting-calls.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -184,6 +187,26 @@ test("locks and elections", async (t) => {
     await retried;
     assert.deepEqual(await callers.queue("retry"), [`retry/${hex(lease)}`]);
   });
+
+  for (const code of ["stalled", "timed-out"] as const) {
+    await t.test(`a call whose write failed as ${code} does not release the lock of its retry`, async ({ mock }) => {
+      const request = { name: text(code), lease: await callers.lease() };
+      const submit = mock.method(Replica.prototype, "submit", () => {
+        throw new ReplicaError(code);
+      });
+      const cleanup = mock.method(
+        WaiterCleanup.prototype,
+        "commit",
+        (..._: Parameters<WaiterCleanup["commit"]>) => undefined,
+      );
+      await assert.rejects(lock.lock(request), { code: Status.UNAVAILABLE });
+      submit.mock.restore();
+      await lock.lock(request);
+      // The cleanup is applied late, as when its member recovers after the client has retried on another.
+      for (const call of cleanup.mock.calls) await callers.wire.kv.txn(call.arguments[0]);
+      assert.deepEqual(await callers.queue(code), [`${code}/${hex(request.lease)}`]);
+    });
+  }
 
   await t.test("a waiting call fails when its lease expires", async () => {
     const name = text("expired");
