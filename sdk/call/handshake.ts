@@ -2,7 +2,7 @@
 import { type ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Endpoint, HandshakeResult } from "../connection/endpoint.ts";
-import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import { CallFailure, grpcStatus, ProxyFailure } from "../connection/grpc-status.ts";
 import { hedge } from "../connection/hedge.ts";
 import type { StoreMismatchError } from "../errors.ts";
 import type { ClientOptions } from "../options.ts";
@@ -19,6 +19,15 @@ export interface HandshakeOptions extends Pick<ClientOptions, "credentials" | "t
 }
 
 const empty = new Uint8Array(0);
+/** Two rounds over the largest usual cluster, because two requests compete for the only live member behind a proxy. */
+const maxProxyAttempts = 14;
+/** These statuses do not show whether the endpoint serves the method. */
+const inconclusiveStatuses: ReadonlySet<number> = new Set([
+  grpcStatus.canceled,
+  grpcStatus.deadlineExceeded,
+  grpcStatus.resourceExhausted,
+  grpcStatus.unavailable,
+]);
 
 /** Throws {@link StoreMismatchError} if the member must not be used. */
 export async function handshake(
@@ -33,10 +42,17 @@ export async function handshake(
   // An HTTP/2 proxy chooses a member for each request.
   const hedging = { clock, delayMs: options.hedgeDelayMs };
   /** Resolves to undefined if the member responds, but the method is unimplemented or needs auth. */
-  const request = (path: string): Promise<Uint8Array | undefined> =>
+  const request = (path: string, attempt = 1): Promise<Uint8Array | undefined> =>
     hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), hedging).catch((error: unknown) => {
       if (!(error instanceof CallFailure) || error.progress !== "answered") throw error;
-      if (isConnectionRejected(error)) throw new CallFailure(error.status, `${url}: ${error.message}`, "unsent");
+      if (error instanceof ProxyFailure) {
+        if (attempt < maxProxyAttempts) return request(path, attempt + 1);
+        throw new CallFailure(error.status, error.message, "unsent", error);
+      }
+      // Later responses have no lineage ID, so nothing would make up for a skipped check.
+      const isLineageUnknown = path === lineageMethod.path && inconclusiveStatuses.has(error.status);
+      if (isLineageUnknown || isConnectionRejected(error))
+        throw new CallFailure(error.status, `${url}: ${error.message}`, "unsent");
       return undefined;
     });
   const [status, lineage] = await Promise.all([

@@ -6,6 +6,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClientMiddleware } from "nice-grpc";
 import { MemberListResponse, PutResponse, RangeResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import { AbortError, type Client, connect, type QuorateError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
@@ -13,6 +14,8 @@ import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
 const putPath = "/etcdserverpb.KV/Put";
 const rangePath = "/etcdserverpb.KV/Range";
 const memberListPath = "/etcdserverpb.Cluster/MemberList";
+const statusPath = "/etcdserverpb.Maintenance/Status";
+const lineagePath = "/quoratepb.Lineage/Get";
 const healthPath = "/grpc.health.v1.Health/Check";
 
 type Reject = (call: ScriptedCall) => void;
@@ -147,4 +150,59 @@ test("a proxy's gRPC status for the health check of an idle connection does not 
   actAsProxy(server, rejections["a gRPC status"]!, (path) => path === healthPath);
   await sleep(2 * liveness.probeAfter);
   await client.kv.put("a", "1");
+});
+
+describe("the handshake behind a proxy", () => {
+  const noUpstream = rejections["a gRPC status"]!;
+  const lineageOf = ({ header }: ScriptedServer, lineageId: number): Uint8Array =>
+    LineageResponse.encode({ header, lineageId }).finish();
+
+  for (const [status, text, failures] of [
+    [14, "no healthy upstream", 1],
+    [14, "no healthy upstream", 20],
+    [14, "overloaded", 1],
+    [4, "timed out", 1],
+    [8, "rate limited", 1],
+  ] as const) {
+    test(`detects a replaced cluster after the lineage request failed with "${text}" (${failures}x)`, async () => {
+      await using server = await ScriptedServer.start();
+      actAsProxy(server, noUpstream, () => false);
+      server.on(lineagePath, (call) => call.answer(lineageOf(server, 1)));
+      await using client = await connectTo(server);
+      let calls = 0;
+      server.on(lineagePath, (call) =>
+        ++calls <= failures ? call.end(status, text) : call.answer(lineageOf(server, 2)),
+      );
+      server.cut();
+      await assert.rejects(client.kv.get("a"), { code: "CLUSTER_MISMATCH" });
+    });
+  }
+
+  test("reaches the only live member of 7 with both requests", async () => {
+    await using server = await ScriptedServer.start();
+    let calls = 0;
+    const served = new Set<string>();
+    for (const [path, response] of Object.entries({
+      [statusPath]: server.status(),
+      [lineagePath]: lineageOf(server, 1),
+    })) {
+      server.on(path, (call) => {
+        if (++calls % 7 !== 0) return noUpstream(call);
+        served.add(path);
+        call.answer(response);
+      });
+    }
+    await using _client = await connectTo(server);
+    assert.deepEqual(served, new Set([statusPath, lineagePath]));
+  });
+
+  for (const status of [7, 12]) {
+    test(`succeeds if the proxy rejects the lineage method with status ${status}`, async () => {
+      await using server = await ScriptedServer.start();
+      actAsProxy(server, noUpstream, () => false);
+      server.on(lineagePath, (call) => call.end(status));
+      await using client = await connectTo(server);
+      await client.kv.put("a", "1");
+    });
+  }
 });
