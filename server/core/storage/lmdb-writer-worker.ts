@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { fsyncAfterDsync, systemDisk } from "../../lib/system/system-disk.ts";
 import { lowerThreadPriority } from "../../lib/system/system-thread.ts";
-import type { DumpPages, StorageErrorCode } from "./backend.ts";
+import { type DumpPages, StorageError, type StorageErrorCode } from "./backend.ts";
 import { applyChanges } from "./lmdb-apply.ts";
 import { LmdbDump } from "./lmdb-dump.ts";
 import {
@@ -86,6 +86,17 @@ if (port !== null) {
     await write.committed.catch((error: unknown) => {
       if (!(error instanceof Aborted)) throw error;
     });
+    if (isComplete) fsyncMetaPage();
+  };
+
+  /** LMDB writes the page that completes a commit with O_DSYNC. It must be durable before the WAL is truncated. */
+  const fsyncMetaPage = (): void => {
+    try {
+      fsyncAfterDsync(join(dir, "data.mdb"));
+    } catch (cause) {
+      // The batch is already visible, so it must not be retried, even if the disk was only full.
+      throw new StorageError("io", `failed to fsync the store in ${dir}: ${(cause as Error).message}`, { cause });
+    }
   };
 
   /**

@@ -7,6 +7,7 @@ import {
   fdatasync,
   fstatSync,
   fsync,
+  fsyncSync,
   mkdirSync,
   open,
   openSync,
@@ -23,12 +24,28 @@ import type { Disk, DiskFile } from "../disk.ts";
 import { readAt } from "./system-read-file.ts";
 
 const closeDescriptor = promisify(close);
-const syncDescriptor = promisify(fsync);
 const syncData = promisify(fdatasync);
-const openDescriptor = promisify(open);
+// These look up the function at each call, so that tests can intercept it.
+const syncDescriptor = (descriptor: number): Promise<void> => promisify(fsync)(descriptor);
+const openDescriptor = (path: string, flags: string): Promise<number> => promisify(open)(path, flags);
 
-// O_DSYNC combines write and fdatasync in one thread pool round trip, which is about 25% faster than two.
-const durableFlags = constants.O_RDWR | (constants.O_DSYNC ?? constants.O_SYNC ?? 0);
+/**
+ * Whether a write with O_DSYNC survives a power loss. It combines write and fdatasync in one thread pool round trip, which
+ * is about 25% faster than two. Node.js has no such flag on Windows. On macOS it leaves the data in the drive's cache,
+ * which only F_FULLFSYNC flushes, and libuv uses that for fsync.
+ */
+const hasDurableDsync = (platform: NodeJS.Platform): boolean => platform === "linux" && constants.O_DSYNC > 0;
+
+/** Makes a library's O_DSYNC or write-through writes to a file durable, on platforms where they may not be. Blocks. */
+export function fsyncAfterDsync(path: string, platform = process.platform): void {
+  if (hasDurableDsync(platform)) return;
+  const descriptor = openSync(path, "r+");
+  try {
+    fsyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
+}
 
 /**
  * Number of retired files kept open for reading. A lagging follower reads WAL segments in sequence, each many times.
@@ -37,9 +54,9 @@ const maxReading = 4;
 /** Retired files with an open descriptor, least recently opened first. */
 const reading = new Set<SystemFile>();
 
-/** A writable file has two descriptors, one of them with O_DSYNC. A retired file keeps only its path. */
+/** A writable file has a second descriptor with O_DSYNC, where that is durable. A retired file keeps only its path. */
 type FileState =
-  | { readonly kind: "open"; readonly plain: number; readonly durable: number }
+  | { readonly kind: "open"; readonly plain: number; readonly durable: number | undefined }
   | { readonly kind: "retired"; readonly path: string; readonly sizeBytes: number }
   | { readonly kind: "closed" };
 
@@ -48,7 +65,7 @@ class SystemFile implements DiskFile {
   /** The read-only descriptor of a retired file, opened on demand. */
   #reader: number | undefined;
 
-  constructor(plain: number, durable: number) {
+  constructor(plain: number, durable: number | undefined) {
     this.#state = { kind: "open", plain, durable };
   }
 
@@ -58,7 +75,10 @@ class SystemFile implements DiskFile {
   }
 
   async writeDurably(bytes: Uint8Array, offset: number): Promise<void> {
-    return writeAll(this.#written.durable, bytes, offset);
+    const { plain, durable } = this.#written;
+    if (durable !== undefined) return writeAll(durable, bytes, offset);
+    await writeAll(plain, bytes, offset);
+    await this.sync();
   }
 
   async write(bytes: Uint8Array, offset: number): Promise<void> {
@@ -66,7 +86,8 @@ class SystemFile implements DiskFile {
   }
 
   async sync(): Promise<void> {
-    return syncData(this.#written.plain);
+    const { plain, durable } = this.#written;
+    return durable === undefined ? syncDescriptor(plain) : syncData(plain);
   }
 
   read(offset: number, length: number, memory?: Buffer): Buffer {
@@ -100,7 +121,7 @@ class SystemFile implements DiskFile {
     const { plain, durable } = this.#written;
     this.#state = { kind: "retired", path, sizeBytes: fstatSync(plain).size };
     closeSync(plain);
-    closeSync(durable);
+    if (durable !== undefined) closeSync(durable);
   }
 
   async close(): Promise<void> {
@@ -108,7 +129,7 @@ class SystemFile implements DiskFile {
     this.#state = { kind: "closed" };
     this.#closeReader();
     if (state.kind !== "open") return;
-    await closeDescriptor(state.durable);
+    if (state.durable !== undefined) await closeDescriptor(state.durable);
     await closeDescriptor(state.plain);
   }
 }
@@ -139,19 +160,22 @@ function makeDir(path: string): void {
   }
 }
 
-export const systemDisk: Disk = {
+/** Returns a disk that uses the durability primitives of `platform`. */
+export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
   makeDir,
   list: (dir) => readdirSync(dir).sort(),
   open(path, mode) {
     const plain = openSync(path, mode === "create" ? "wx+" : "r+", 0o600);
-    return new SystemFile(plain, openSync(path, durableFlags));
+    const durable = hasDurableDsync(platform) ? openSync(path, constants.O_RDWR | constants.O_DSYNC) : undefined;
+    return new SystemFile(plain, durable);
   },
   rename: renameSync,
   remove(path) {
     rmSync(path, { force: true });
   },
   async syncDir(path) {
-    const descriptor = await openDescriptor(path, "r");
+    // Windows flushes only a handle with write access, which other systems do not grant for a directory.
+    const descriptor = await openDescriptor(path, platform === "win32" ? "r+" : "r");
     try {
       await syncDescriptor(descriptor);
     } finally {
@@ -166,4 +190,6 @@ export const systemDisk: Disk = {
     const { blocks, bsize } = statfsSync(path);
     return blocks * bsize;
   },
-};
+});
+
+export const systemDisk = createSystemDisk(process.platform);

@@ -1,0 +1,80 @@
+// The durability decisions for each platform, checked on whichever one runs the tests.
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { createDeferred } from "../../../server/lib/deferred.ts";
+import { createSystemDisk, fsyncAfterDsync, systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+
+/** Makes the test's mocks of `fs` visible to named imports. */
+function exposeMocks(t: TestContext): void {
+  syncBuiltinESMExports();
+  t.after(() => {
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  });
+}
+
+function fileStartContains(descriptor: number, text: string): boolean {
+  if (!fs.fstatSync(descriptor).isFile()) return false;
+  const start = Buffer.alloc(256 * 1024);
+  fs.readSync(descriptor, start, 0, start.length, 0);
+  return start.includes(text);
+}
+
+for (const platform of ["win32", "darwin"] as const) {
+  test(`${platform}: a put is acknowledged only after the fsync of its WAL record`, async (t) => {
+    const value = "the value that must be durable";
+    const started = createDeferred<string>();
+    const allowed = createDeferred<void>();
+    const { fsync } = fs;
+    t.mock.method(systemDisk, "open", createSystemDisk(platform).open);
+    t.mock.method(fs, "fsync", (descriptor: number, done: fs.NoParamCallback) => {
+      if (!fileStartContains(descriptor, value)) return fsync(descriptor, done);
+      started.resolve("fsync started");
+      void allowed.promise.then(() => fsync(descriptor, done));
+    });
+    exposeMocks(t);
+    const member = await startLocalMember(tempDir(t));
+    try {
+      await using client = await connect({ endpoints: member.clientUrls });
+      const put = client.kv.put("key", value).then(() => "acknowledged");
+      assert.equal(await Promise.race([put, started.promise]), "fsync started");
+      // A round trip gives an early acknowledgement the time to arrive.
+      assert.equal(await Promise.race([put, client.kv.get("key", { serializable: true })]), undefined);
+      allowed.resolve();
+      await put;
+    } finally {
+      allowed.resolve();
+      await member.close();
+    }
+  });
+
+  test(`${platform}: a durable write fails if its fsync does`, async (t) => {
+    t.mock.method(fs, "fsync", (_: number, done: fs.NoParamCallback) => done(new Error("injected")));
+    exposeMocks(t);
+    const file = createSystemDisk(platform).open(join(tempDir(t), "file"), "create");
+    t.after(() => file.close());
+    await assert.rejects(file.writeDurably(Buffer.from("record"), 0), /injected/);
+  });
+
+  test(`${platform}: a library's O_DSYNC writes are followed by an fsync`, (t) => {
+    const path = join(tempDir(t), "file");
+    fs.writeFileSync(path, "page");
+    const fsync = t.mock.method(fs, "fsyncSync");
+    exposeMocks(t);
+    fsyncAfterDsync(path, platform);
+    assert.equal(fsync.mock.callCount(), 1);
+  });
+}
+
+test("only Windows opens a directory with write access for an fsync", async (t) => {
+  t.mock.method(fs, "open", (_: string, flags: string, done: fs.NoParamCallback) => done(new Error(flags)));
+  exposeMocks(t);
+  await assert.rejects(createSystemDisk("win32").syncDir("dir"), { message: "r+" });
+  await assert.rejects(createSystemDisk("darwin").syncDir("dir"), { message: "r" });
+});
