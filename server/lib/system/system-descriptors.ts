@@ -13,10 +13,22 @@ export function maxDescriptors(): number {
   }
 }
 
-/** Reads the limit from Node's diagnostic report, for systems without /proc. */
+let reportedLimit: number | undefined;
+
+/** For systems without /proc. A diagnostic report blocks the event loop, so it is made once. Windows has no limit. */
 function maxReported(): number {
-  const { report } = process as { report?: { getReport(): object } };
-  const { userLimits } = (report?.getReport() ?? {}) as { userLimits?: { open_files?: { soft?: unknown } } };
+  reportedLimit ??= process.platform === "win32" ? Number.POSITIVE_INFINITY : readReportedLimit();
+  return reportedLimit;
+}
+
+function readReportedLimit(): number {
+  const { report } = process as { report?: { excludeNetwork?: boolean; getReport(): object } };
+  if (report === undefined) return Number.POSITIVE_INFINITY;
+  const { excludeNetwork = false } = report;
+  // Otherwise the report waits for a reverse DNS lookup of every open socket.
+  report.excludeNetwork = true;
+  const { userLimits } = report.getReport() as { userLimits?: { open_files?: { soft?: unknown } } };
+  report.excludeNetwork = excludeNetwork;
   const soft = userLimits?.open_files?.soft;
   return typeof soft === "number" ? soft : Number.POSITIVE_INFINITY;
 }
