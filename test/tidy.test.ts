@@ -2,16 +2,7 @@
 // lint and up-to-date generated code.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import {
-  cpSync,
-  existsSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative, sep } from "node:path";
 import { test } from "node:test";
@@ -286,6 +277,8 @@ const rules: readonly Rule[] = [
       "package:yaml",
       "package:string-width",
       "package:@inquirer/password",
+      "package:cross-spawn",
+      "package:koffi",
       "node:",
     ],
   },
@@ -824,18 +817,20 @@ test("links in Markdown files resolve", () => {
 });
 
 test("formatting and lint", () => {
-  const biome = join(repositoryRoot, "node_modules", ".bin", "biome");
-  const result = spawnSync(biome, ["check", "--error-on-warnings", "."], { cwd: repositoryRoot, encoding: "utf8" });
+  const biome = join(repositoryRoot, "node_modules", "@biomejs", "biome", "bin", "biome");
+  const result = spawnSync(process.execPath, [biome, "check", "--error-on-warnings", "."], {
+    cwd: repositoryRoot,
+    encoding: "utf8",
+  });
   assert.equal(result.status, 0, result.stdout + result.stderr);
 });
 
 test("generated code is current", () => {
   const scratch = mkdtempSync(join(tmpdir(), "quorate-proto-"));
   try {
-    cpSync(join(repositoryRoot, "proto"), join(scratch, "proto"), { recursive: true });
-    symlinkSync(join(repositoryRoot, "node_modules"), join(scratch, "node_modules"));
-    const buf = join(repositoryRoot, "node_modules", ".bin", "buf");
-    const result = spawnSync(buf, ["generate"], { cwd: join(scratch, "proto"), encoding: "utf8" });
+    const buf = join(repositoryRoot, "node_modules", "@bufbuild", "buf", "bin", "buf");
+    const args = [buf, "generate", "--output", join(scratch, "proto")];
+    const result = spawnSync(process.execPath, args, { cwd: join(repositoryRoot, "proto"), encoding: "utf8" });
     assert.equal(result.status, 0, result.stderr);
     for (const file of filesBelow("proto/gen")) {
       const fresh = join(scratch, file);

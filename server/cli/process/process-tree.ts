@@ -3,6 +3,15 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
+/** The processes of one program: a {@link ProcessTree}, or a job object on Windows. */
+export interface ProgramTree {
+  signal(name: NodeJS.Signals): void;
+  terminateIgnoring?(name: NodeJS.Signals): void;
+  isEmpty(): boolean;
+  /** Ends the supervision. The remaining processes keep running. */
+  release?(): void;
+}
+
 /** Identifies a tree, also in another process. */
 export interface TreeId {
   readonly pid: number;
@@ -103,7 +112,7 @@ function send(id: number, signal: NodeJS.Signals | 0): boolean {
  * The processes of one program. They include other process groups of its session, such as the one that `timeout`
  * creates, but no daemons, which start a session of their own.
  */
-export class ProcessTree {
+export class ProcessTree implements ProgramTree {
   readonly #id: TreeId;
   /** Start times of the members that have been seen, by process ID. */
   #known = new Map<number, number>();
@@ -115,7 +124,7 @@ export class ProcessTree {
 
   /** Sends a signal to every process once. */
   signal(name: NodeJS.Signals): void {
-    if (!hasProcessTable) return void send(this.#group, name);
+    if (!hasProcessTable) return void send(-this.#id.pid, name);
     const members = this.#members();
     // Skip wrappers that forward the signal, such as npm: many programs exit at once on a second signal.
     const isForwarder = (info: ProcessInfo): boolean =>
@@ -135,26 +144,13 @@ export class ProcessTree {
   }
 
   isEmpty(): boolean {
-    if (!hasProcessTable) return !send(this.#group, 0);
+    if (!hasProcessTable) return !send(-this.#id.pid, 0);
     // Reading one process is much cheaper than a scan.
     for (const [pid, startTicks] of this.#known) {
       const info = readProcess(pid);
       if (info?.startTicks === startTicks && info.session === this.#session) return false;
     }
     return this.#members().length === 0;
-  }
-
-  /** Resolves when no process is left. Kills all that it finds once `kill` has aborted. */
-  async waitUntilEmpty(kill: AbortSignal): Promise<void> {
-    while (!this.isEmpty()) {
-      if (kill.aborted) this.signal("SIGKILL");
-      await sleep(systemClock, pollMs);
-    }
-  }
-
-  /** Windows has no process groups. */
-  get #group(): number {
-    return process.platform === "win32" ? this.#id.pid : -this.#id.pid;
   }
 
   get #session(): number {
@@ -174,5 +170,13 @@ export class ProcessTree {
     for (const { pid } of members) for (const info of all) if (info.parent === pid) members.add(info);
     this.#known = new Map([...members].map(({ pid, startTicks }) => [pid, startTicks]));
     return [...members];
+  }
+}
+
+/** Resolves when no process is left. Kills all that it finds once `kill` has aborted. */
+export async function waitUntilEmpty(tree: ProgramTree, kill: AbortSignal): Promise<void> {
+  while (!tree.isEmpty()) {
+    if (kill.aborted) tree.signal("SIGKILL");
+    await sleep(systemClock, pollMs);
   }
 }

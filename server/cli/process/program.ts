@@ -10,7 +10,14 @@ import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { aborted } from "../client/until-signal.ts";
 import { type Guarded, SignalWitness, watchdog } from "./helpers.ts";
-import { hasProcessTable, ProcessTree, readProcess } from "./process-tree.ts";
+import {
+  hasProcessTable,
+  ProcessTree,
+  type ProgramTree,
+  readProcess,
+  type TreeId,
+  waitUntilEmpty,
+} from "./process-tree.ts";
 
 export const terminationSignals: readonly NodeJS.Signals[] = ["SIGTERM", "SIGINT", "SIGQUIT"];
 
@@ -28,15 +35,18 @@ export interface ProgramOptions {
   readonly leftovers: "await" | "stop" | "leave";
   /** Whether the program may use our controlling terminal, whose signals then reach it directly. Default: true. */
   readonly sharesTerminal?: boolean;
+  /** Whether the program is a command line for /bin/sh, or for cmd.exe on Windows. Default: false. */
+  readonly shell?: boolean;
   /** Default: ours. */
   readonly stdio?: StdioOptions;
   readonly warn: (text: string) => void;
 }
 
 const defaultOrphanTimeoutMs = 5000;
+const isWindows = process.platform === "win32";
 
 /** The running programs that have a session of their own, and therefore do not receive the terminal's signals. */
-const detached = new Set<ProcessTree>();
+const detached = new Set<ProgramTree>();
 
 function onSuspend(): void {
   // The kernel discards SIGTSTP for a process group whose parent is in another session.
@@ -49,12 +59,62 @@ function onSuspend(): void {
 }
 
 /** Makes Ctrl-Z suspend `tree` with this process, until the returned function is called. */
-function suspendTogether(tree: ProcessTree): () => void {
+function suspendTogether(tree: ProgramTree): () => void {
   if (detached.add(tree).size === 1) process.on("SIGTSTP", onSuspend);
   return () => {
     detached.delete(tree);
     if (detached.size === 0) process.off("SIGTSTP", onSuspend);
   };
+}
+
+type Witness = Pick<SignalWitness, "hasReceived" | "close">;
+
+interface Spawned {
+  readonly child: ChildProcess;
+  readonly id: TreeId;
+  readonly tree: ProgramTree;
+  /** Set if the program shares our terminal. */
+  readonly witness: Witness | undefined;
+}
+
+async function spawnOnPosix(file: string, args: readonly string[], options: ProgramOptions): Promise<Spawned> {
+  const { environment, sharesTerminal = true, stdio = "inherit", shell = false } = options;
+  watchdog.start(options.warn);
+  // Node.js creates a process group only together with a session, which has no controlling terminal.
+  const self = sharesTerminal && hasProcessTable ? readProcess("self") : undefined;
+  const witness = self?.hasTerminal ? new SignalWitness() : undefined;
+  const marker = `_QUORATE_PROGRAM_${randomBytes(8).toString("hex")}`;
+  try {
+    const child = spawn(file, args, {
+      stdio,
+      shell,
+      detached: witness === undefined,
+      env: witness === undefined ? { ...environment } : { ...environment, [marker]: "1" },
+    });
+    const { pid } = child;
+    if (pid === undefined) throw (await once(child, "error"))[0];
+    const shared = witness && { session: self!.session, startTicks: readProcess(pid)?.startTicks ?? 0, marker };
+    const id = shared ? { pid, shared } : { pid };
+    return { child, id, tree: new ProcessTree(id), witness };
+  } catch (error) {
+    witness?.close();
+    throw error;
+  }
+}
+
+/** On Windows, every signal is an event of the console, such as Ctrl-C, which the program receives too. */
+const consoleWitness: Witness = {
+  // A caller that peeks has no signal yet. If there is one, it is forwarded later.
+  hasReceived: async (_name, { peek = false } = {}) => !peek,
+  close: () => undefined,
+};
+
+/** The watchdog is not started, because the job object does its work. */
+async function spawnOnWindows(file: string, args: readonly string[], options: ProgramOptions): Promise<Spawned> {
+  const { environment, stdio = "inherit", shell = false } = options;
+  const { spawnInJob } = await import("./system-windows.ts");
+  const { child, tree } = await spawnInJob(file, args, { stdio, shell, env: { ...environment } });
+  return { child, id: { pid: child.pid! }, tree, witness: consoleWitness };
 }
 
 export class Program {
@@ -66,8 +126,8 @@ export class Program {
   readonly child: ChildProcess;
   readonly #options: ProgramOptions;
   readonly #guarded: Guarded;
-  readonly #tree: ProcessTree;
-  readonly #witness: SignalWitness | undefined;
+  readonly #tree: ProgramTree;
+  readonly #witness: Witness | undefined;
   readonly #killing = new AbortController();
   readonly #timers: SystemTimer[] = [];
   /** The last termination signal that the program received. */
@@ -77,44 +137,28 @@ export class Program {
 
   /** @throws CommandError if the program cannot be started. */
   static async start([file = "", ...args]: readonly string[], options: ProgramOptions): Promise<Program> {
-    const { environment, sharesTerminal = true, stdio = "inherit", orphanTimeoutMs = defaultOrphanTimeoutMs } = options;
-    watchdog.start(options.warn);
-    // Node.js creates a process group only together with a session, which has no controlling terminal.
-    const self = sharesTerminal && hasProcessTable ? readProcess("self") : undefined;
-    const witness = self?.hasTerminal ? new SignalWitness() : undefined;
-    const marker = `_QUORATE_PROGRAM_${randomBytes(8).toString("hex")}`;
     try {
-      const child = spawn(file, args, {
-        stdio,
-        detached: witness === undefined && process.platform !== "win32",
-        env: witness === undefined ? { ...environment } : { ...environment, [marker]: "1" },
-      });
-      const { pid } = child;
-      if (pid === undefined) throw (await once(child, "error"))[0];
-      const shared = witness && { session: self!.session, startTicks: readProcess(pid)?.startTicks ?? 0, marker };
-      const guarded = { id: shared ? { pid, shared } : { pid }, killAfterMs: orphanTimeoutMs, isStopping: false };
-      return new Program(child, guarded, witness, options);
+      return new Program(await (isWindows ? spawnOnWindows : spawnOnPosix)(file, args, options), options);
     } catch (error) {
-      witness?.close();
       throw new CommandError(`failed to run ${file}: ${(error as Error).message}`);
     }
   }
 
-  private constructor(
-    child: ChildProcess,
-    guarded: Guarded,
-    witness: SignalWitness | undefined,
-    options: ProgramOptions,
-  ) {
+  private constructor({ child, id, tree, witness }: Spawned, options: ProgramOptions) {
     this.child = child;
-    this.#guarded = guarded;
+    this.#guarded = { id, killAfterMs: options.orphanTimeoutMs ?? defaultOrphanTimeoutMs, isStopping: false };
     this.#witness = witness;
     this.#options = options;
-    this.#tree = new ProcessTree(guarded.id);
-    // The only errors of a running child are signals that may not be sent to it.
-    child.on("error", ({ message }) => options.warn(`failed to signal the program: ${message}`));
+    this.#tree = tree;
     this.exited = new Promise((resolve) => {
       child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
+      child.on("error", ({ message }) => {
+        // The only errors of a running child are signals that may not be sent to it.
+        if (child.exitCode === null) return options.warn(`failed to signal the program: ${message}`);
+        // On Windows, cross-spawn emits this instead of `exit` if cmd.exe did not find the program.
+        options.warn(`failed to run the program: ${message}`);
+        resolve(child.exitCode);
+      });
     });
     this.ended = this.#supervise();
   }
@@ -148,7 +192,7 @@ export class Program {
     if (this.#hasEnded) return;
     this.#stopSignal = name;
     if (!isDelivered) this.#tree.signal(name);
-    if (this.#hasExited) this.#tree.terminateIgnoring(name);
+    if (this.#hasExited) this.#tree.terminateIgnoring?.(name);
     // An interactive program may handle Ctrl-C and keep running.
     if (isDelivered && name !== "SIGTERM" && !this.#hasExited) return;
     this.#guarded.isStopping = true;
@@ -181,11 +225,12 @@ export class Program {
       if (this.#stopSignal !== undefined) this.#terminate(this.#stopSignal, true);
       else if (leftovers === "stop") this.stop();
       else if (!this.#tree.isEmpty()) warn("the command has exited; waiting for the processes that it started");
-      await this.#tree.waitUntilEmpty(this.#killing.signal);
+      await waitUntilEmpty(this.#tree, this.#killing.signal);
     }
     this.#hasEnded = true;
     for (const timer of this.#timers) timer.cancel();
     undoSuspend?.();
+    this.#tree.release?.();
     this.#witness?.close();
     watchdog.programs.delete(this.#guarded);
     watchdog.update();
@@ -202,8 +247,9 @@ export async function startShellCommand(
   signal: AbortSignal,
   options: Pick<ProgramOptions, "environment" | "leftovers" | "stdio" | "warn">,
 ): Promise<{ readonly child: ChildProcess; readonly ended: Promise<unknown> }> {
-  const program = await Program.start(["/bin/sh", "-c", command], {
+  const program = await Program.start([command], {
     ...options,
+    shell: true,
     stopTimeoutMs: 0,
     sharesTerminal: false,
   });
