@@ -4,6 +4,12 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, wri
 import { dirname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { clientDir } from "./build-commonjs.mjs";
+import { npmCommand } from "./npm.mjs";
+
+if (process.argv.length > 2) {
+  process.stderr.write("failed to pack the client: the script takes no arguments; it writes the tarball to dist/\n");
+  process.exit(2);
+}
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const readme = "sdk/README.md";
@@ -42,10 +48,9 @@ const copied = new Set();
 copyDocument(readme, copied, "README.md");
 copyDocument("CHANGELOG.md", copied);
 cpSync(join(root, "LICENSE"), join(clientDir, "LICENSE"));
-const result = spawnSync("npm", ["pack", "--silent", "--pack-destination", ".."], {
+const result = spawnSync(...npmCommand(["pack", "--silent", "--pack-destination", ".."]), {
   cwd: clientDir,
   encoding: "utf8",
-  shell: process.platform === "win32",
 });
 if (result.status !== 0) throw new Error(`npm pack failed: ${result.stderr}`);
 process.stdout.write(`dist/quorate-client\ndist/${result.stdout.trim()}\n`);

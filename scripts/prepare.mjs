@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { npmCommand } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const sourceDirs = ["server", "sdk", "recipes", "proto/gen", "test"];
@@ -16,7 +17,6 @@ function run(what, command, args) {
   const result = spawnSync(command, args, {
     cwd: root,
     stdio: ["ignore", process.stderr, process.stderr],
-    shell: process.platform === "win32",
   });
   if (result.error !== undefined || result.status !== 0) {
     const cause = result.error?.message ?? `exit status ${result.status}`;
@@ -42,7 +42,7 @@ function install() {
     .digest("hex");
   const stampFile = join(root, "node_modules", ".quorate-install");
   if (isCurrent(stampFile, digest)) return;
-  run("installing dependencies", "npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"]);
+  run("installing dependencies", ...npmCommand(["ci", "--no-audit", "--no-fund", "--loglevel=error"]));
   writeFileSync(stampFile, digest);
 }
 

@@ -23,6 +23,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync }
 import { delimiter, dirname, join, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import { npmCommand } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const switches = ["slow", "stress", "sim", "browser", "long", "external", "coverage", "stalls", "unary", "executable"];
@@ -40,6 +41,20 @@ const words = (flags.etcd !== undefined || flags.unary) && positionals.length ==
 // the files of a suite start, the fewer of them run at once.
 const isHeavy = flags.stress || flags.sim || flags.long || flags.browser || flags.etcd !== undefined;
 const concurrency = isHeavy ? 3 : flags.slow || words.length > 0 ? 4 : 5;
+
+/** These test what Windows does not have: signals, the code cache, and moving the directory of an open file. */
+const posixOnly = [
+  "e2e/cli/code-cache.test.ts",
+  "e2e/cli/log-output.test.ts",
+  "support/process.test.ts",
+  "support/suspend.test.ts",
+];
+
+function appliesToPlatform(file) {
+  if (process.platform !== "win32" || !posixOnly.includes(file)) return true;
+  console.log(`# test/${file} does not run on Windows`);
+  return false;
+}
 
 function fail(message) {
   process.stderr.write(`${message}\n`);
@@ -67,7 +82,7 @@ function selectTests() {
   const slow = lines.filter((line) => line !== "" && !line.startsWith("#"));
   const missing = slow.filter((file) => !files.includes(file));
   if (missing.length > 0) fail(`failed to find ${missing.join(", ")}; update test/slow-tests.txt`);
-  return files.filter((file) => slow.includes(file) === Boolean(flags.slow));
+  return files.filter((file) => slow.includes(file) === Boolean(flags.slow)).filter(appliesToPlatform);
 }
 
 function outputOf(program, args) {
@@ -75,7 +90,9 @@ function outputOf(program, args) {
 }
 
 function findNode(major) {
-  const node = outputOf("npm", ["exec", "--yes", `--package=node@${major}`, "--", "node", "-p", "process.execPath"]);
+  const node = outputOf(
+    ...npmCommand(["exec", "--yes", `--package=node@${major}`, "--", "node", "-p", "process.execPath"]),
+  );
   const version = outputOf(node, ["--version"]);
   if (!version.startsWith(`v${major}.`)) fail(`failed to get Node.js ${major}: found ${version}`);
   console.log(`# Node.js ${version}`);

@@ -47,3 +47,28 @@ jobs:
           key: etcd-${{ runner.os }}-${{ hashFiles('scripts/get-etcd') }}
       # .ci/run needs root, and installs the remaining programs with apt-get.
       - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" QUORATE_CI_NODE=${{ matrix.node }} .ci/run
+
+  # The README's commands on developers' machines. The other suites need Linux.
+  development:
+    name: ${{ matrix.os }}, Node.js ${{ matrix.node }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2025, macos-15]
+        node: [20, 24]
+    defaults:
+      run:
+        working-directory: path with spaces
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          path: path with spaces
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: ${{ matrix.node }}
+      - run: npm start version
+      - run: npm run pack:client
+      - run: npm test

@@ -16,12 +16,15 @@
 // - A failed `sync` discards the file's dirty state, as on Linux: reads still see the data, but no later sync persists
 //   it. A failed write leaves a random subset of its sectors.
 // - `capacityBytes` limits the total size of all files. A write beyond it fails with ENOSPC and changes nothing.
-import { dirname } from "node:path";
+import { dirname } from "node:path/posix";
 import type { Disk, DiskFile } from "../lib/disk.ts";
 import { queueMicrotask } from "../lib/microtask.ts";
 import type { Random } from "../lib/random.ts";
 
 const sectorBytes = 512;
+
+/** Paths are stored with slashes. On Windows, `path.join` produces backslashes. */
+const normalize = (path: string): string => path.replaceAll("\\", "/");
 
 export type DiskOperationKind = "write" | "write-durably" | "sync" | "sync-dir" | "close";
 
@@ -94,7 +97,8 @@ export class MemoryDisk implements Disk {
     this.#durableNames = new Map(names);
   }
 
-  makeDir(path: string): void {
+  makeDir(systemPath: string): void {
+    const path = normalize(systemPath);
     this.#assertUp();
     if (this.#names.get(path)?.isDirectory === true) return;
     if (path !== dirname(path)) this.makeDir(dirname(path));
@@ -102,7 +106,8 @@ export class MemoryDisk implements Disk {
     this.#change(dirname(path), (names) => names.set(path, node));
   }
 
-  list(dir: string): string[] {
+  list(systemPath: string): string[] {
+    const dir = normalize(systemPath);
     this.#assertUp();
     if (this.#names.get(dir)?.isDirectory !== true) throw failure("ENOENT", dir);
     return [...this.#names.keys()]
@@ -111,7 +116,8 @@ export class MemoryDisk implements Disk {
       .sort();
   }
 
-  open(path: string, mode: "existing" | "create"): DiskFile {
+  open(systemPath: string, mode: "existing" | "create"): DiskFile {
+    const path = normalize(systemPath);
     this.#assertUp();
     const found = this.#names.get(path);
     if (mode === "create") {
@@ -125,7 +131,9 @@ export class MemoryDisk implements Disk {
     return new MemoryFile(this, path, found);
   }
 
-  rename(from: string, to: string): void {
+  rename(oldPath: string, newPath: string): void {
+    const from = normalize(oldPath);
+    const to = normalize(newPath);
     this.#assertUp();
     const node = this.#names.get(from);
     if (node === undefined) throw failure("ENOENT", from);
@@ -136,7 +144,8 @@ export class MemoryDisk implements Disk {
     });
   }
 
-  remove(path: string): void {
+  remove(systemPath: string): void {
+    const path = normalize(systemPath);
     this.#assertUp();
     const node = this.#names.get(path);
     if (node === undefined) return;
@@ -150,7 +159,8 @@ export class MemoryDisk implements Disk {
     this.#unsyncedNames.push({ dir, apply });
   }
 
-  async syncDir(path: string): Promise<void> {
+  async syncDir(systemPath: string): Promise<void> {
+    const path = normalize(systemPath);
     const node = this.#names.get(path);
     if (node === undefined) throw failure("ENOENT", path);
     const before = this.#unsyncedNames.filter(({ dir }) => dir === path);
@@ -258,13 +268,13 @@ export class MemoryDisk implements Disk {
   /** Replaces a file immediately and durably, for injecting corruption. */
   replaceFile(path: string, bytes: Uint8Array): void {
     const node = new Node(false, Buffer.from(bytes));
-    this.#names.set(path, node);
-    this.#durableNames.set(path, node);
+    this.#names.set(normalize(path), node);
+    this.#durableNames.set(normalize(path), node);
   }
 
   /** Returns a copy of a file's current contents. */
   fileBytes(path: string): Buffer {
-    const node = this.#names.get(path);
+    const node = this.#names.get(normalize(path));
     if (node === undefined) throw failure("ENOENT", path);
     return Buffer.from(node.bytes);
   }

@@ -277,7 +277,9 @@ test("a write that is aborted before it leaves the pipeline's queue is not appli
   }
 });
 
-test("a graceful restart under load leaves no write unknown", async () => {
+const needsSigterm = { skip: process.platform === "win32" && "Windows has no SIGTERM" };
+
+test("a graceful restart under load leaves no write unknown", needsSigterm, async () => {
   await using server = await targets()[0]!.start();
   const options = { requestTimeout: "120s", ...lenientLiveness, connectTimeout: "120s" } as const;
   await using client = await connect({ endpoints: server.endpoint, ...options });

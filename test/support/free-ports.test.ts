@@ -1,11 +1,10 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { freePorts } from "./free-ports.ts";
 import { launchNode } from "./process.ts";
 
-const program = fileURLToPath(new URL("./free-ports.js", import.meta.url));
+const program = new URL("./free-ports.js", import.meta.url).href;
 
 /** Allocates ports in a child process, which holds its port block until `end()` is called. */
 async function takeElsewhere(count: number): Promise<{ readonly ports: readonly number[]; end(): Promise<void> }> {

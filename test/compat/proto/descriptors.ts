@@ -97,9 +97,13 @@ export interface Protocol {
 
 /** Parses everything under proto/. Throws with buf's output if a file does not compile. */
 export function readProtocol(): Protocol {
-  const buf = join(repositoryRoot, "node_modules", ".bin", "buf");
+  const buf = join(repositoryRoot, "node_modules", "@bufbuild", "buf", "bin", "buf");
   const args = ["build", "--as-file-descriptor-set", "--exclude-source-info", "-o", "-#format=json"];
-  const result = spawnSync(buf, args, { cwd: join(repositoryRoot, "proto"), encoding: "utf8", maxBuffer: 1 << 26 });
+  const result = spawnSync(process.execPath, [buf, ...args], {
+    cwd: join(repositoryRoot, "proto"),
+    encoding: "utf8",
+    maxBuffer: 1 << 26,
+  });
   if (result.status !== 0) throw new Error(`buf build failed: ${result.error?.message ?? result.stderr}`);
   const set = JSON.parse(result.stdout) as { readonly file: readonly FileJson[] };
   const shapes = new Map<string, Shape>();
