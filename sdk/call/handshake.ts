@@ -5,6 +5,7 @@ import type { Endpoint, HandshakeResult } from "../connection/endpoint.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "../connection/grpc-status.ts";
 import { hedge } from "../connection/hedge.ts";
 import type { StoreMismatchError } from "../errors.ts";
+import { sleep } from "../internal/clock.ts";
 import type { ClientOptions } from "../options.ts";
 import { authMethods, lineageMethod, maintenanceMethods, watchMethod } from "./methods.ts";
 import { isConnectionRejected } from "./server-errors.ts";
@@ -21,11 +22,15 @@ export interface HandshakeOptions extends Pick<ClientOptions, "credentials" | "t
 const empty = new Uint8Array(0);
 /** Two rounds over the largest usual cluster, because two requests compete for the only live member behind a proxy. */
 const maxProxyAttempts = 14;
+/** The backoff grows by this much with each attempt, so that clients do not flood a proxy during an outage. */
+const proxyBackoffStepMs = 10;
 /** These statuses do not show whether the endpoint serves the method. */
 const inconclusiveStatuses: ReadonlySet<number> = new Set([
   grpcStatus.canceled,
   grpcStatus.deadlineExceeded,
   grpcStatus.resourceExhausted,
+  grpcStatus.aborted,
+  grpcStatus.internal,
   grpcStatus.unavailable,
 ]);
 
@@ -43,11 +48,12 @@ export async function handshake(
   const hedging = { clock, delayMs: options.hedgeDelayMs };
   /** Resolves to undefined if the member responds, but the method is unimplemented or needs auth. */
   const request = (path: string, attempt = 1): Promise<Uint8Array | undefined> =>
-    hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), hedging).catch((error: unknown) => {
+    hedge((signal) => connection.unary(path, empty, { timeoutMs, signal }), hedging).catch(async (error: unknown) => {
       if (!(error instanceof CallFailure) || error.progress !== "answered") throw error;
       if (error instanceof ProxyFailure) {
-        if (attempt < maxProxyAttempts) return request(path, attempt + 1);
-        throw new CallFailure(error.status, error.message, "unsent", error);
+        if (attempt === maxProxyAttempts) throw new CallFailure(error.status, error.message, "unsent", error);
+        await sleep(clock, attempt * proxyBackoffStepMs);
+        return request(path, attempt + 1);
       }
       // Later responses have no lineage ID, so nothing would make up for a skipped check.
       const isLineageUnknown = path === lineageMethod.path && inconclusiveStatuses.has(error.status);

@@ -163,6 +163,7 @@ describe("the handshake behind a proxy", () => {
     [14, "overloaded", 1],
     [4, "timed out", 1],
     [8, "rate limited", 1],
+    [13, "internal error", 1],
   ] as const) {
     test(`detects a replaced cluster after the lineage request failed with "${text}" (${failures}x)`, async () => {
       await using server = await ScriptedServer.start();
