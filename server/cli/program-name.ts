@@ -1,5 +1,6 @@
 // Determines how the user invokes this program, so that suggested commands can be run unchanged.
-import { basename, relative } from "node:path";
+import { basename, relative, sep } from "node:path";
+import { shellQuote } from "../lib/shell-quote.ts";
 import type { Environment } from "./client/flag-values.ts";
 
 /** The single executable is its own script; see scripts/executable-main.cjs. */
@@ -15,7 +16,9 @@ export function programName(): string {
     return "npx quorate";
   }
   const path = relative(process.cwd(), script);
-  return `node ${path === "" || path.startsWith("..") ? script : path}`;
+  const shown = path === "" || path.startsWith("..") ? script : path;
+  // Windows accepts slashes too, which need no quotes in any shell.
+  return `node ${shellQuote(shown.replaceAll(sep, "/"))}`;
 }
 
 /**

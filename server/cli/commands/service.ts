@@ -168,7 +168,10 @@ async function registerProgram(context: CommandContext, options: RegisterOptions
   await aborted(isOver);
   if (!over.signal.aborted && registration !== undefined) {
     const signal = AbortSignal.any([over.signal, signals.forceStop]);
-    await registration.drain({ signal }).catch((error: Error) => context.warn(error.message));
+    await registration.drain({ signal }).catch((error: Error) => {
+      // The program's exit cancels the drain, and `leave` then reports whether the instance is gone.
+      if (!over.signal.aborted) context.warn(error.message);
+    });
     await sleep(client.clock, drainMs, signal);
   }
   signals.forwardAllTo(program);

@@ -8,7 +8,7 @@ export interface ProgramTree {
   signal(name: NodeJS.Signals): void;
   terminateIgnoring?(name: NodeJS.Signals): void;
   isEmpty(): boolean;
-  /** Ends the supervision. The remaining processes keep running. */
+  /** Frees the resources of a program that has ended. */
   release?(): void;
 }
 

@@ -113,7 +113,12 @@ const consoleWitness: Witness = {
 async function spawnOnWindows(file: string, args: readonly string[], options: ProgramOptions): Promise<Spawned> {
   const { environment, stdio = "inherit", shell = false } = options;
   const { spawnInJob } = await import("./system-windows.ts");
-  const { child, tree } = await spawnInJob(file, args, { stdio, shell, env: { ...environment } });
+  const { child, tree } = await spawnInJob(
+    file,
+    args,
+    { stdio, shell, env: { ...environment } },
+    options.leftovers !== "leave",
+  );
   return { child, id: { pid: child.pid! }, tree, witness: consoleWitness };
 }
 

@@ -1,9 +1,9 @@
 // Starts programs on Windows, which has neither signals nor process groups. A job object contains the program and all its
 // descendants, including orphans, and Windows ends them when this process dies. Node.js has no API for job objects.
 // This module can be loaded only on Windows.
-import type { ChildProcess, SpawnOptions } from "node:child_process";
+import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { once } from "node:events";
-import spawn from "cross-spawn";
+import crossSpawn from "cross-spawn";
 import koffi from "koffi";
 import type { ProgramTree } from "./process-tree.ts";
 
@@ -37,6 +37,8 @@ const accounting = { informationClass: 1, sizeBytes: 48, activeProcessesOffset: 
 const limits = { informationClass: 9, sizeBytes: 144, flagsOffset: 16 };
 /** JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE */
 const killOnClose = 0x2000;
+/** JOB_OBJECT_LIMIT_SILENT_BREAKAWAY_OK */
+const excludeDescendants = 0x1000;
 /** PROCESS_TERMINATE, PROCESS_SET_QUOTA and PROCESS_QUERY_LIMITED_INFORMATION */
 const processAccess = 0x1 | 0x100 | 0x1000;
 /** The exit code of a running process (STILL_ACTIVE). */
@@ -53,8 +55,10 @@ function hasExited(processHandle: Handle): boolean {
 class Job implements ProgramTree {
   readonly #handle: Handle = createJob(null, null);
 
-  constructor() {
-    this.#setLimitFlags(killOnClose);
+  constructor(limitFlags: number) {
+    const information = Buffer.alloc(limits.sizeBytes);
+    information.writeUInt32LE(limitFlags, limits.flagsOffset);
+    setJobInformation(this.#handle, limits.informationClass, information, information.length);
   }
 
   add(pid: number): void {
@@ -80,27 +84,25 @@ class Job implements ProgramTree {
   }
 
   release(): void {
-    this.#setLimitFlags(0);
     closeHandle(this.#handle);
-  }
-
-  #setLimitFlags(flags: number): void {
-    const information = Buffer.alloc(limits.sizeBytes);
-    information.writeUInt32LE(flags, limits.flagsOffset);
-    setJobInformation(this.#handle, limits.informationClass, information, information.length);
   }
 }
 
-/** Starts a program in a new job. Unlike `spawn` of Node.js, it also finds and runs batch files such as `npm`. */
+/**
+ * Starts a program in a new job. Unlike `spawn` of Node.js, it also finds and runs batch files such as `npm`.
+ * @param includesDescendants A process in the job can never outlive this one, because the job is nested in that of libuv.
+ */
 export async function spawnInJob(
   file: string,
   args: readonly string[],
   options: SpawnOptions,
+  includesDescendants: boolean,
 ): Promise<{ readonly child: ChildProcess; readonly tree: ProgramTree }> {
-  const job = new Job();
+  const job = new Job(includesDescendants ? killOnClose : killOnClose | excludeDescendants);
   let child: ChildProcess | undefined;
   try {
-    child = spawn(file, args, options);
+    // cross-spawn would report a shell command that exits with 1 as a missing program.
+    child = options.shell ? spawn(file, args, options) : crossSpawn(file, args, options);
     if (child.pid === undefined) throw (await once(child, "error"))[0];
     // Node.js cannot start a process suspended, so nothing may delay this: earlier descendants would not be in the job.
     job.add(child.pid);

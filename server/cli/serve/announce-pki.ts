@@ -27,8 +27,10 @@ export async function announcePki(
 
 /** Whether stdout is the journal of systemd, which would store the secrets. The variable alone may be inherited. */
 function isJournal(): boolean {
+  const stream = process.env["JOURNAL_STREAM"];
+  if (stream === undefined) return false;
   const { dev, ino } = fstatSync(1, { bigint: true });
-  return process.env["JOURNAL_STREAM"] === `${dev}:${ino}`;
+  return stream === `${dev}:${ino}`;
 }
 
 /** The leader takes the backups, so every member needs these flags. A location contains no credentials. */

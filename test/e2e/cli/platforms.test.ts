@@ -1,7 +1,7 @@
 // The behavior whose implementation differs between Linux, macOS and Windows. These tests use no shell syntax or signal
 // other than SIGKILL, so that they run on all three.
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -10,6 +10,7 @@ import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, mustRun, run } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 
 function dirWithSpace(t: TestContext): string {
   const dir = join(tempDir(t), "my project");
@@ -90,4 +91,29 @@ test("a program gets its arguments unchanged, and a missing one is reported", as
   // On Windows, the status and the message come from cmd.exe.
   assert.notEqual(missing.status, 0);
   assert.match(missing.stderr, /no-such-program/);
+});
+
+test("a reload command reports its status, and a server that it started outlives this program", async (t) => {
+  const cwd = dirWithSpace(t);
+  const [request, response] = [join(cwd, "request"), join(cwd, "response")];
+  const server = `setInterval(() => {
+    if (!fs.existsSync(${JSON.stringify(request)})) return;
+    fs.renameSync(${JSON.stringify(request)}, ${JSON.stringify(response)});
+    process.exit();
+  }, 20);`;
+  // Windows cannot remove the working directory of a process.
+  const reload = `const options = { detached: true, stdio: "ignore", cwd: require("node:os").tmpdir() };
+    require("node:child_process").spawn(process.execPath, ["-e", ${JSON.stringify(server)}], options).unref();
+    process.exitCode = 1;`;
+  writeFileSync(join(cwd, "reload.cjs"), reload);
+  const module = new URL("../../../server/cli/process/program.js", import.meta.url);
+  const main = `import { startShellCommand } from ${JSON.stringify(module)};
+    const options = { environment: process.env, leftovers: "leave", warn: console.log };
+    const { child, ended } = await startShellCommand("node reload.cjs", new AbortController().signal, options);
+    await ended;
+    console.log("status " + child.exitCode);`;
+  const { output } = await run(process.execPath, ["--input-type=module", "-e", main], { cwd });
+  writeFileSync(request, "");
+  await waitFor("the server responds", () => existsSync(response));
+  assert.equal(output, "status 1\n");
 });
