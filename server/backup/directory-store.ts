@@ -1,8 +1,8 @@
 // Stores backups in a directory. A file is written as `<name>.part` and renamed once it has been verified.
 import { createReadStream } from "node:fs";
 import { mkdir, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
-import { systemDisk } from "../lib/system/system-disk.ts";
+import { join, resolve } from "node:path";
+import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
 import { type ByteRange, type Chunks, type ObjectStore, partSuffix, type Verify } from "./object-store.ts";
 
 export class DirectoryStore implements ObjectStore {
@@ -32,9 +32,9 @@ export class DirectoryStore implements ObjectStore {
   }
 
   async write(name: string, chunks: Chunks, verify: Verify, signal: AbortSignal): Promise<void> {
-    const created = await mkdir(this.#dir, { recursive: true, mode: 0o700 });
-    for (let dir = this.#dir; created !== undefined && dir.length >= created.length; dir = dirname(dir))
-      await systemDisk.syncDir(dirname(dir));
+    const parents = parentsToSync(this.#dir);
+    await mkdir(this.#dir, { recursive: true, mode: 0o700 });
+    await fsyncParents(parents);
     const partPath = this.urlOf(name + partSuffix);
     try {
       await writeFile(partPath, chunks, { mode: 0o600, flush: true, signal });

@@ -1,7 +1,7 @@
 // Implements `snapshot restore`: creates a data directory with an identity file and a populated store, but no WAL yet.
 // All initial members are restored from the same snapshot, so they start from the same state.
 
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../backup/bbolt/file-reader.ts";
 import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
@@ -13,7 +13,6 @@ import { initialFeatureVersion, supportedFeatureVersions } from "../core/state/f
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../core/storage/generations.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
-import { fsyncParents, parentsToSync } from "../datadir/data-dir.ts";
 import { DataDirLockedError, lockDir, lockFileNames } from "../datadir/dir-lock.ts";
 import {
   type FirstMember,
@@ -23,7 +22,7 @@ import {
   writeOriginalIdentity,
 } from "../datadir/identity.ts";
 import { noMetrics } from "../lib/metrics/metrics.ts";
-import { systemDisk } from "../lib/system/system-disk.ts";
+import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
 import { openForReading } from "../lib/system/system-read-file.ts";
 import { PkiDir } from "../pki/pki-dir.ts";
 import { caNames } from "../pki/pki-paths.ts";
@@ -215,7 +214,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     await lock.release();
     await fsyncCurrentGeneration(join(dir, "store"));
     await systemDisk.syncDir(dir);
-    renameSync(dir, memberDir);
+    systemDisk.rename(dir, memberDir);
     isRenamed = true;
     await systemDisk.syncDir(dataDir);
     await fsyncParents(parents);
@@ -223,7 +222,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   } catch (error) {
     await lock.release();
     // Undo the rename first, so that an interrupted removal cannot leave a partial `member` directory.
-    if (isRenamed) renameSync(memberDir, dir);
+    if (isRenamed) systemDisk.rename(memberDir, dir);
     rmSync(isOurs ? dataDir : dir, { recursive: true, force: true });
     throw error;
   }

@@ -1,7 +1,6 @@
 // Creates the data and WAL directories, and fsyncs their parents before anything is written to them.
-import { existsSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
-import { systemDisk } from "../lib/system/system-disk.ts";
+import { join, resolve } from "node:path";
+import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
 import { StartError, unfinishedName } from "./identity.ts";
 
 /**
@@ -43,22 +42,6 @@ export function openWalDir(walDir: string): Promise<string> {
     await fsyncParents(parents);
     return dir;
   });
-}
-
-/** Returns the directories that gain an entry when `dir` is created, innermost first. */
-export function parentsToSync(dir: string): readonly string[] {
-  if (existsSync(dir)) return [];
-  return [dirname(dir), ...parentsToSync(dirname(dir))];
-}
-
-/** Fsyncs the parents of new directories. */
-export async function fsyncParents(dirs: readonly string[]): Promise<void> {
-  for (const dir of dirs) {
-    await systemDisk.syncDir(dir).catch((error: NodeJS.ErrnoException) => {
-      // A parent can be writable without being readable, and then cannot be opened for an fsync.
-      if (error.code !== "EACCES" && error.code !== "EPERM") throw error;
-    });
-  }
 }
 
 async function explained(what: string, work: () => Promise<string>): Promise<string> {

@@ -1,13 +1,13 @@
 // Reads and writes a PKI directory: the two CAs and the certificates that a member issues to itself.
 
 import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { replaceFile } from "../../sdk/internal/atomic-file.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
-import { systemDisk } from "../lib/system/system-disk.ts";
+import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
@@ -71,10 +71,11 @@ export const withLoopbackSources = (hosts: readonly string[]): string[] => [
 /** Replaces a file durably; see {@link replaceFile}. Only its owner can read it. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
   const dir = dirname(resolve(path));
-  const created = mkdirSync(dir, { recursive: true, mode: 0o700 });
+  const parents = parentsToSync(dir);
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
   await replaceFile(path, text);
   await systemDisk.syncDir(dir);
-  if (created !== undefined) await systemDisk.syncDir(dirname(dir));
+  await fsyncParents(parents);
 }
 
 export class PkiDir {
@@ -137,12 +138,12 @@ export class PkiDir {
       await writePrivateFile(caKeyFileOf(staging.path, ca), keyPem(key));
     }
     try {
-      renameSync(caDirOf(staging.path), caDirOf(this.path));
+      systemDisk.rename(caDirOf(staging.path), caDirOf(this.path));
     } finally {
       rmSync(staging.path, { recursive: true, force: true });
     }
     await systemDisk.syncDir(this.path);
-    await systemDisk.syncDir(dirname(resolve(this.path)));
+    await fsyncParents([dirname(resolve(this.path))]);
   }
 
   readCaFiles(): CaFiles {

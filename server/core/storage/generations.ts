@@ -6,7 +6,7 @@
 //   store/load-1.tmp/data.mdb           a snapshot that is being loaded; moved into a generation once it is accepted
 
 import { readdirSync, statSync } from "node:fs";
-import { mkdir, rename, rm } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { isNoSpaceError } from "../../lib/disk.ts";
 import { systemDisk } from "../../lib/system/system-disk.ts";
@@ -42,7 +42,7 @@ export const storeExists = (storeDir: string): boolean =>
 export async function createGeneration(storeDir: string, write: (dir: string) => Promise<void>): Promise<string> {
   const next = await stageGeneration(storeDir, write);
   try {
-    await rename(`${next}.tmp`, next);
+    systemDisk.rename(`${next}.tmp`, next);
     await systemDisk.syncDir(storeDir);
   } catch (cause) {
     throw new StorageError("io", `failed to commit the store in ${next}: ${(cause as Error).message}`, { cause });

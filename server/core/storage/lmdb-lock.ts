@@ -2,9 +2,10 @@
 // protects its reader table with one. The lock is therefore an empty environment, and holding it means having a read
 // transaction open. It works wherever the store does: across containers with separate PID namespaces, and on network
 // file systems that support locks.
-import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { open, type RootDatabase } from "lmdb";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 
 /** The size of the reader table. It has about 60 slots, of which one is used. */
 const tableBytes = 4096;
@@ -26,7 +27,7 @@ export async function createLmdbLock(path: string): Promise<void> {
   } finally {
     closeSync(descriptor);
   }
-  renameSync(temporary, path);
+  systemDisk.rename(temporary, path);
 }
 
 function openEmpty(path: string): RootDatabase {

@@ -160,6 +160,23 @@ function makeDir(path: string): void {
   }
 }
 
+const maxRenameAttempts = 20;
+const renameBackoffMs = 50;
+
+/** On Windows, a rename fails while a virus scanner or indexer has a new file open. Blocks for up to a second. */
+function renameWithRetry(from: string, to: string): void {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      renameSync(from, to);
+      return;
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if ((code !== "EPERM" && code !== "EBUSY") || attempt === maxRenameAttempts) throw error;
+    }
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, renameBackoffMs);
+  }
+}
+
 /** Returns a disk that uses the durability primitives of `platform`. */
 export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
   makeDir,
@@ -169,7 +186,7 @@ export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
     const durable = hasDurableDsync(platform) ? openSync(path, constants.O_RDWR | constants.O_DSYNC) : undefined;
     return new SystemFile(plain, durable);
   },
-  rename: renameSync,
+  rename: platform === "win32" ? renameWithRetry : renameSync,
   remove(path) {
     rmSync(path, { force: true });
   },
@@ -193,3 +210,19 @@ export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
 });
 
 export const systemDisk = createSystemDisk(process.platform);
+
+/** Returns the directories that gain an entry when `dir` is created, innermost first. */
+export function parentsToSync(dir: string): readonly string[] {
+  if (existsSync(dir)) return [];
+  return [dirname(dir), ...parentsToSync(dirname(dir))];
+}
+
+/** Fsyncs the parents of new directories. */
+export async function fsyncParents(dirs: readonly string[]): Promise<void> {
+  for (const dir of dirs) {
+    await systemDisk.syncDir(dir).catch((error: NodeJS.ErrnoException) => {
+      // A user may create a directory in a parent that it cannot open for an fsync: an unreadable one, or C:\.
+      if (error.code !== "EACCES" && error.code !== "EPERM") throw error;
+    });
+  }
+}

@@ -78,3 +78,16 @@ test("only Windows opens a directory with write access for an fsync", async (t) 
   await assert.rejects(createSystemDisk("win32").syncDir("dir"), { message: "r+" });
   await assert.rejects(createSystemDisk("darwin").syncDir("dir"), { message: "r" });
 });
+
+test("only Windows retries the rename of a file in use, and not forever", (t) => {
+  const rename = t.mock.method(fs, "renameSync", (): void => {
+    throw Object.assign(new Error("in use"), { code: "EPERM" });
+  });
+  t.mock.method(Atomics, "wait", () => "timed-out");
+  exposeMocks(t);
+  assert.throws(() => createSystemDisk("linux").rename("old", "new"), /in use/);
+  assert.equal(rename.mock.callCount(), 1);
+  rename.mock.mockImplementationOnce(() => undefined, 3);
+  createSystemDisk("win32").rename("old", "new");
+  assert.throws(() => createSystemDisk("win32").rename("old", "new"), /in use/);
+});
