@@ -43,11 +43,11 @@ test("a probe connects only to the resolved address that was allowed", async (t)
   }
   assert.equal(target.connections, 0);
   // This name resolves only once, so a second lookup would fail. Nothing listens on the first allowed address.
-  const addresses = ["10.0.0.1", "127.0.0.2", "127.0.0.1"].map((address) => ({ address, family: 4 }));
+  const addresses = ["10.0.0.1", "::1", "127.0.0.1"].map((address) => ({ address, family: address === "::1" ? 6 : 4 }));
   const lookup = t.mock.method(dns, "lookup", async () => addresses);
   syncBuiltinESMExports();
   try {
-    await probe({ http: `http://rebinding.invalid:${port}/` }, ["127.0.0.0/8:*"]);
+    await probe({ http: `http://rebinding.invalid:${port}/` }, ["127.0.0.0/8:*", "[::1/128]:*"]);
     assert.deepEqual([lookup.mock.callCount(), target.connections], [1, 1]);
   } finally {
     lookup.mock.restore();

@@ -113,7 +113,9 @@ function shareFile(from: string, to: string): void {
   if (existsSync(to)) return;
   mkdirSync(dirname(to), { recursive: true });
   try {
-    linkSync(from, to);
+    // Windows may not remove a link while another process has the file open under any name.
+    if (process.platform === "win32") copyFileSync(from, to);
+    else linkSync(from, to);
   } catch {
     // The file system may not support hard links.
     copyFileSync(from, to);
