@@ -1,6 +1,5 @@
 // Starts programs on Windows, which has neither signals nor process groups. A job object contains the program and all its
 // descendants, including orphans, and Windows ends them when this process dies. Node.js has no API for job objects.
-// This module can be loaded only on Windows.
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { once } from "node:events";
 import crossSpawn from "cross-spawn";
@@ -9,15 +8,19 @@ import type { ProgramTree } from "./process-tree.ts";
 
 type Handle = number;
 
-const kernel = koffi.load("kernel32.dll");
-const getLastError = kernel.func("uint32 GetLastError()");
+type NativeFunction = (...args: unknown[]) => number;
 
-/** Binds a function that returns 0 on failure, and makes it throw instead. */
-function bind(name: string, result: string, parameters: string[]): (...args: unknown[]) => number {
-  const call = kernel.func(name, result, parameters);
+/** Binds a function of kernel32.dll on first use. The function returns 0 on failure, and the binding throws instead. */
+function bind(name: string, result: string, parameters: string[]): NativeFunction {
+  const load = (): { readonly call: NativeFunction; readonly getLastError: NativeFunction } => {
+    const kernel = koffi.load("kernel32.dll");
+    return { call: kernel.func(name, result, parameters), getLastError: kernel.func("uint32 GetLastError()") };
+  };
+  let native: ReturnType<typeof load> | undefined;
   return (...args) => {
-    const value = call(...args) as number;
-    if (value === 0) throw new Error(`failed to call ${name}: Windows error ${getLastError()}`);
+    native ??= load();
+    const value = native.call(...args);
+    if (value === 0) throw new Error(`failed to call ${name}: Windows error ${native.getLastError()}`);
     return value;
   };
 }
