@@ -1,5 +1,5 @@
 // `snapshot save`: streams a snapshot from one member to a file.
-import { type FileHandle, open, rename, rm, stat } from "node:fs/promises";
+import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isS3Url } from "../../backup/location.ts";
 import { digestBytes, readDigest } from "../../backup/snapshot-file.ts";
@@ -49,7 +49,7 @@ async function run(context: CommandContext): Promise<void> {
     await copy(client.maintenance.snapshot(), file, context.progressBar("saving"));
     await file.sync();
     await file.close();
-    await rename(partPath, path);
+    systemDisk.rename(partPath, path);
     await systemDisk.syncDir(dirname(path));
   } catch (error) {
     await file.close();

@@ -2,10 +2,12 @@
 // loses nothing, and an interrupted undo continues after its last batch.
 //
 // The file has JSON lines: the progress (padded, because it is overwritten in place), the header, then one per change.
+
 import { createReadStream, createWriteStream } from "node:fs";
-import { type FileHandle, open, rename, rm } from "node:fs/promises";
+import { type FileHandle, open, rm } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { pipeline } from "node:stream/promises";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Change, Outcome } from "./changes.ts";
 
@@ -105,7 +107,7 @@ async function save(path: string, header: string, changes: AsyncIterable<Change>
     await using handle = await open(partial, "r+");
     await handle.write(encodeProgress(progress), 0);
     await handle.sync();
-    await rename(partial, path);
+    systemDisk.rename(partial, path);
   } finally {
     await rm(partial, { force: true });
   }

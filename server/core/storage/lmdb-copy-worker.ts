@@ -1,7 +1,8 @@
 // The worker thread of lmdb-copy.ts. It runs at normal priority, because flushes wait for the copy.
 
+import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { fsyncAfterDsync, systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import {
@@ -89,6 +90,7 @@ async function main(): Promise<void> {
     checkFreeSpace(targetDir, inUse + reserveBytesFor(inUse), "the copy");
     target = openLmdbEnvironment(targetDir);
     copy(source, target);
+    fsyncAfterDsync(join(targetDir, "data.mdb"));
     post({ kind: "done" });
   } catch (cause) {
     const { code, message } = toStorageError(cause, "failed to copy rows", freeBytes);

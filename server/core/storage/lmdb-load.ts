@@ -1,7 +1,9 @@
 // Loads the rows of a dump into a new LMDB environment, on a writer thread of its own. The environment is not a store
 // until it is moved into a generation, so the load needs no atomicity and can use small transactions.
-import { mkdir, rename, rm } from "node:fs/promises";
+
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import { toStorageError } from "./lmdb-environment.ts";
@@ -57,7 +59,7 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): 
  */
 export async function moveRows(dir: string, targetDir: string): Promise<void> {
   checkSpaceToOpen(targetDir);
-  await rename(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
+  systemDisk.rename(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
 }
 
 const checkSpaceToOpen = (dir: string): void => checkFreeSpace(dir, reserveBytesFor(0), "a new store");

@@ -213,7 +213,8 @@ export const systemDisk = createSystemDisk(process.platform);
 
 /** Returns the directories that gain an entry when `dir` is created, innermost first. */
 export function parentsToSync(dir: string): readonly string[] {
-  if (existsSync(dir)) return [];
+  // On Windows, the root may be a drive that does not exist.
+  if (existsSync(dir) || dirname(dir) === dir) return [];
   return [dirname(dir), ...parentsToSync(dirname(dir))];
 }
 

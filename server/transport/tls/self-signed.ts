@@ -1,10 +1,11 @@
 // Self-signed certificates for --auto-tls. They provide encryption without a CA, and are stored so that they survive restarts.
 
 import { createPrivateKey, createPublicKey, type KeyObject, webcrypto, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
+import { systemDisk } from "../../lib/system/system-disk.ts";
 import { certificateNames, normalizeAddress } from "./certificate.ts";
 import { algorithm, dayMs, generateKeys, keyPem, library, signingKeyOf, spkiOf } from "./x509-library.ts";
 
@@ -95,5 +96,5 @@ export async function reissueIfNotYetValid(
   const options = { hosts: [...dnsNames, ...ipAddresses], validYears, nowMs };
   const { certificatePem } = await createSelfSigned(options, createPrivateKey(await readFile(keyFile)));
   await writeFile(`${certFile}.tmp`, certificatePem, { mode: 0o600, flush: true });
-  renameSync(`${certFile}.tmp`, certFile);
+  systemDisk.rename(`${certFile}.tmp`, certFile);
 }

@@ -8,6 +8,7 @@ import { connect } from "../../../sdk/index.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { createSystemDisk, fsyncAfterDsync, systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { startLocalMember } from "../../support/local-member.ts";
+import { mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 /** Makes the test's mocks of `fs` visible to named imports. */
@@ -90,4 +91,30 @@ test("only Windows retries the rename of a file in use, and not forever", (t) =>
   rename.mock.mockImplementationOnce(() => undefined, 3);
   createSystemDisk("win32").rename("old", "new");
   assert.throws(() => createSystemDisk("win32").rename("old", "new"), /in use/);
+});
+
+test("outside Linux, the store's threads fsync each commit and each copy", async (t) => {
+  const dir = tempDir(t);
+  const preload = join(dir, "preload.cjs");
+  // Only our adapter may see another platform, because lmdb selects its binary by it.
+  const hooks = `const fs = require("node:fs");
+    const { platform } = process;
+    Object.defineProperty(process, "platform", { get: () => (/fsyncAfterDsync/.test(new Error().stack) ? "darwin" : platform) });
+    fs.fsyncSync = () => fs.writeSync(1, "fsync ");
+    require("node:module").syncBuiltinESMExports();`;
+  fs.writeFileSync(preload, hooks);
+  const urlOf = (path: string): string => JSON.stringify(new URL(`../../../server/${path}`, import.meta.url));
+  const program = `import { writeSync } from "node:fs";
+    import { LmdbStore } from ${urlOf("core/storage/lmdb-store.js")};
+    import { systemClock } from ${urlOf("lib/system/system-clock.js")};
+    import { noMetrics } from ${urlOf("lib/metrics/metrics.js")};
+    const store = new LmdbStore({ dir: "store", clock: systemClock, metrics: noMetrics });
+    await store.write([], () => writeSync(1, "written "));
+    await store.defragment();
+    writeSync(1, "copied");
+    await store.close();`;
+  fs.writeFileSync(join(dir, "main.mjs"), program);
+  const env = { ...process.env, NODE_OPTIONS: "--require ./preload.cjs" };
+  const { stdout } = await mustRun(process.execPath, ["main.mjs"], { cwd: dir, env });
+  assert.equal(stdout, "fsync written fsync copied");
 });
