@@ -69,8 +69,7 @@ async function collectAssets(node) {
   };
   const inputs = Object.keys((await bundleConsole()).metafile.inputs);
   // executable-main.cjs provides the first. The second is an optional addon for an encoding that the store does not use.
-  // The third is used only on Windows.
-  const isExternal = (name) => ["node-gyp-build-optional-packages", "msgpackr-extract", "koffi"].includes(name);
+  const isExternal = (name) => ["node-gyp-build-optional-packages", "msgpackr-extract"].includes(name);
   const program = await bundleProgram(isExternal);
   for (const [name, script] of Object.entries(program.scripts)) assets[`bin/${name}`] = script;
   inputs.push(...program.files);

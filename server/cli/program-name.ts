@@ -1,7 +1,7 @@
 // Determines how the user invokes this program, so that suggested commands can be run unchanged.
 import { basename, relative, sep } from "node:path";
 import { shellQuote } from "../lib/shell-quote.ts";
-import type { Environment } from "./client/flag-values.ts";
+import { withNpxPrefix } from "./npx-prefix.ts";
 
 /** The single executable is its own script; see scripts/executable-main.cjs. */
 export const isSingleExecutable = process.argv[1] === process.execPath;
@@ -20,11 +20,3 @@ export function programName(): string {
   // Windows accepts slashes too, which need no quotes in any shell.
   return `node ${shellQuote(shown.replaceAll(sep, "/"))}`;
 }
-
-/**
- * Prefixes the `quorate` commands in `text` with `npx` when running under npx, which does not add the program to PATH.
- */
-export const withNpxPrefix = (text: string, environment: Environment): string =>
-  environment["npm_command"] === "exec"
-    ? text.replace(/(^|&& |\| |type |run |Run ')quorate\b/g, "$1npx quorate")
-    : text;

@@ -2,9 +2,9 @@
 
 import { shellQuote } from "../../lib/shell-quote.ts";
 import type { Finding, Level } from "../../tools/diagnostics/index.ts";
+import { withNpxPrefix } from "../npx-prefix.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
-import { withNpxPrefix } from "../program-name.ts";
 import type { CommandContext } from "./context.ts";
 import { scopeOf } from "./scope.ts";
 

@@ -8,8 +8,8 @@ import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { describeToken, tokenCreate, tokenRevoke, usesTable } from "../credentials/join-tokens.ts";
+import { withNpxPrefix } from "../npx-prefix.ts";
 import { lines, print, table } from "../printers/report.ts";
-import { withNpxPrefix } from "../program-name.ts";
 
 const feature = "join tokens";
 

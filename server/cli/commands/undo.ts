@@ -11,8 +11,8 @@ import { adviceWithFlags } from "../client/diagnosis-output.ts";
 import { confirm } from "../client/prompt.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop, type StopSignals } from "../client/until-signal.ts";
+import { withNpxPrefix } from "../npx-prefix.ts";
 import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
-import { withNpxPrefix } from "../program-name.ts";
 import {
   type Action,
   applyBatch,

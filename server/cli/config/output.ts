@@ -3,8 +3,8 @@ import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
+import { withNpxPrefix } from "../npx-prefix.ts";
 import { lines, shortTime, table } from "../printers/report.ts";
-import { withNpxPrefix } from "../program-name.ts";
 
 const maxInstanceRows = 50;
 

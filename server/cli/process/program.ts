@@ -112,9 +112,7 @@ const consoleWitness: Witness = {
 /** The watchdog is not started, because the job object does its work. */
 async function spawnOnWindows(file: string, args: readonly string[], options: ProgramOptions): Promise<Spawned> {
   const { environment, stdio = "inherit", shell = false } = options;
-  const { spawnInJob } = await import("./system-windows.ts").catch((cause: Error) => {
-    throw new Error(`${cause.message.split("\n")[0]}; install Quorate with its optional dependencies`, { cause });
-  });
+  const { spawnInJob } = await import("./system-windows.ts");
   const { child, tree } = await spawnInJob(
     file,
     args,

@@ -2,18 +2,29 @@
 // descendants, including orphans, and Windows ends them when this process dies. Node.js has no API for job objects.
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { once } from "node:events";
+import { createRequire } from "node:module";
 import crossSpawn from "cross-spawn";
-import koffi from "koffi";
+import type koffi from "koffi";
 import type { ProgramTree } from "./process-tree.ts";
 
 type Handle = number;
 
 type NativeFunction = (...args: unknown[]) => number;
 
+/** Not an import, which a bundler would hoist: the single executable does not contain this optional dependency. */
+function loadKoffi(): typeof koffi {
+  try {
+    return createRequire(import.meta.url)("koffi");
+  } catch (cause) {
+    const [reason] = (cause as Error).message.split("\n");
+    throw new Error(`failed to load koffi: ${reason}; install Quorate with its optional dependencies`, { cause });
+  }
+}
+
 /** Binds a function of kernel32.dll on first use. The function returns 0 on failure, and the binding throws instead. */
 function bind(name: string, result: string, parameters: string[]): NativeFunction {
   const load = (): { readonly call: NativeFunction; readonly getLastError: NativeFunction } => {
-    const kernel = koffi.load("kernel32.dll");
+    const kernel = loadKoffi().load("kernel32.dll");
     return { call: kernel.func(name, result, parameters), getLastError: kernel.func("uint32 GetLastError()") };
   };
   let native: ReturnType<typeof load> | undefined;

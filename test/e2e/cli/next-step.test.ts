@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { pipeline } from "node:stream";
 import { test } from "node:test";
-import { withNpxPrefix } from "../../../server/cli/program-name.ts";
+import { withNpxPrefix } from "../../../server/cli/npx-prefix.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
