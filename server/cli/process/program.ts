@@ -145,7 +145,9 @@ export class Program {
     try {
       return new Program(await (isWindows ? spawnOnWindows : spawnOnPosix)(file, args, options), options);
     } catch (error) {
-      throw new CommandError(`failed to run ${file}: ${(error as Error).message}`);
+      // A command line may contain a secret, and the failure of a check or reload is stored in the cluster.
+      const name = options.shell ? "the shell" : file;
+      throw new CommandError(`failed to run ${name}: ${(error as Error).message}`);
     }
   }
 

@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
+import { startShellCommand } from "../../../server/cli/process/program.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -116,4 +117,12 @@ test("a reload command reports its status, and a server that it started outlives
   writeFileSync(request, "");
   await waitFor("the server responds", () => existsSync(response));
   assert.equal(output, "status 1\n");
+});
+
+test("the error of a shell that cannot start omits the command line", async () => {
+  // Node.js rejects this variable on every platform.
+  const options = { environment: { INVALID: "\0" }, leftovers: "stop", warn: assert.fail } as const;
+  await assert.rejects(startShellCommand("echo SECRET", new AbortController().signal, options), {
+    message: /^failed to run the shell: (?!.*SECRET).*INVALID/s,
+  });
 });
