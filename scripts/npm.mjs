@@ -3,7 +3,8 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 /** Returns the program and the arguments that run `npm ...args`. */
-export function npmCommand(args, { platform, execPath, env } = process) {
+export function npmCommand(args) {
+  const { platform, execPath, env } = process;
   if (platform !== "win32") return ["npm", args];
   // Other package managers set the variable to their own script.
   const script = env.npm_execpath?.endsWith("npm-cli.js")

@@ -2,10 +2,10 @@
 // protects its reader table with one. The lock is therefore an empty environment, and holding it means having a read
 // transaction open. It works wherever the store does: across containers with separate PID namespaces, and on network
 // file systems that support locks.
-import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { open, type RootDatabase } from "lmdb";
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { fsyncFile, systemDisk } from "../../lib/system/system-disk.ts";
 
 /** The size of the reader table. It has about 60 slots, of which one is used. */
 const tableBytes = 4096;
@@ -21,12 +21,7 @@ export async function createLmdbLock(path: string): Promise<void> {
   // Write real bytes: on a full disk, touching a hole in a memory-mapped file raises SIGBUS.
   writeFileSync(join(temporary, "lock.mdb"), Buffer.alloc(tableBytes), { mode: 0o600 });
   await openEmpty(temporary).close();
-  const descriptor = openSync(join(temporary, "data.mdb"), "r+");
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
+  fsyncFile(join(temporary, "data.mdb"));
   systemDisk.rename(temporary, path);
 }
 

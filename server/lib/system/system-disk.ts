@@ -38,7 +38,11 @@ const hasDurableDsync = (platform: NodeJS.Platform): boolean => platform === "li
 
 /** Makes a library's O_DSYNC or write-through writes to a file durable, on platforms where they may not be. Blocks. */
 export function fsyncAfterDsync(path: string, platform = process.platform): void {
-  if (hasDurableDsync(platform)) return;
+  if (!hasDurableDsync(platform)) fsyncFile(path);
+}
+
+/** Fsyncs an existing file. Blocks. */
+export function fsyncFile(path: string): void {
   const descriptor = openSync(path, "r+");
   try {
     fsyncSync(descriptor);
