@@ -1,7 +1,8 @@
 // `npm run chaos -- --minutes 10 [--seed S] [--members 3] [--json] [--only WORDS] [--mutants NAMES]` runs a cluster of
 // real processes under faults. It exits with 0 only if no acknowledged write was lost, all histories are legal, and the
 // members converge. `--only kill,partition` selects faults by name. `--mutants raft/read-without-quorum` runs mutated
-// members, to verify that the checks detect the bug. `npm run chaos -- matrix` runs the topology matrix instead.
+// members, to verify that the checks detect the bug. `npm run chaos -- matrix` runs the topology matrix instead,
+// and `npm run chaos -- endurance` the endurance run.
 import { parseOptionsOrExit } from "../../support/parse-options.ts";
 import { mutate } from "../mutation/mutate.ts";
 import type { Progress, Report } from "./run.ts";
@@ -13,9 +14,14 @@ if (process.argv[2] === "matrix") {
   const { runMatrixCommand } = await import("./topology/command.ts");
   process.exit(await runMatrixCommand(process.argv.slice(3)));
 }
+if (process.argv[2] === "endurance") {
+  const { runEnduranceCommand } = await import("./endurance/command.ts");
+  process.exit(await runEnduranceCommand(process.argv.slice(3)));
+}
 
 const usage = `usage: chaos [--minutes 10] [--seed WHOLE-NUMBER] [--members 3] [--json] [--only WORD,WORD] [--mutants NAME,NAME]
        chaos matrix [OPTION...]
+       chaos endurance [OPTION...]
 `;
 
 const { values } = parseOptionsOrExit(usage, {

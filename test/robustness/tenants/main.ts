@@ -72,7 +72,7 @@ async function findAndStopStaging(): Promise<void> {
   await waitFor("staging has no connections", isGone, 120_000, 3000);
 }
 
-await cluster.start(members, budgetBytes);
+await cluster.start(members, [`--memory-budget-bytes=${budgetBytes}`]);
 await cluster.must(
   `app create production --keys production --locks production-lock --output ${credentialsOf("production")}`,
 );

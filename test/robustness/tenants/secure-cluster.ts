@@ -7,23 +7,27 @@ import { cleanEnvironment, type ProcessResult, runQuorate } from "../../e2e/cli/
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
+import { readyText } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { joinFlagsOf } from "../doctor/member-scenarios.ts";
 
 export class SecureCluster implements AsyncDisposable {
-  readonly dir = mkdtempSync(join(tmpdir(), "quorate-tenants-"));
+  readonly dir = mkdtempSync(join(tmpdir(), "quorate-secure-"));
   readonly members: TestProcess[] = [];
   readonly endpoints: string[] = [];
+  /** Every process that was started, including those that {@link restart} has replaced. */
+  readonly processes: TestProcess[] = [];
+  readonly #launchers: (() => TestProcess)[] = [];
 
   get pids(): number[] {
     return this.members.map(({ child }) => child.pid!);
   }
 
-  /** Resolves when all members are voters. */
-  async start(size: number, budgetBytes: number): Promise<void> {
-    const founder = await this.#launch(["init"], budgetBytes);
+  /** Resolves when all members are voters. They are named m1, m2 and so on, and each gets `flags`. */
+  async start(size: number, flags: readonly string[]): Promise<void> {
+    const founder = await this.#launch(["init", ...flags]);
     await founder.waitForOutput("recovery key");
-    while (this.members.length < size) await this.#launch(joinFlagsOf(founder.stdout), budgetBytes);
+    while (this.members.length < size) await this.#launch([...joinFlagsOf(founder.stdout), ...flags]);
     const isComplete = async (): Promise<boolean> => {
       const { members } = JSON.parse(await this.must("member list -w json"));
       const voters = members.filter(
@@ -34,7 +38,7 @@ export class SecureCluster implements AsyncDisposable {
     await waitFor("all members have joined", isComplete, 240_000, 3000);
   }
 
-  async #launch(args: readonly string[], budgetBytes: number): Promise<TestProcess> {
+  async #launch(args: readonly string[]): Promise<TestProcess> {
     const name = `m${this.members.length + 1}`;
     const home = join(this.dir, name);
     const [clientUrl, peerUrl] = (await freePorts(2)).map((port) => `https://127.0.0.1:${port}`);
@@ -42,13 +46,25 @@ export class SecureCluster implements AsyncDisposable {
       ...[`--name=${name}`, `--data-dir=${join(home, "data")}`, `--pki-dir=${join(home, "pki")}`],
       ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
       ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
-      `--memory-budget-bytes=${budgetBytes}`,
     ];
     const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
-    const member = launch(process.execPath, [quorateProgram, ...args, ...flags], { env });
+    const launcher = (): TestProcess => {
+      const started = launch(process.execPath, [quorateProgram, ...args, ...flags], { env });
+      this.processes.push(started);
+      return started;
+    };
+    this.#launchers.push(launcher);
+    const member = launcher();
     this.members.push(member);
     this.endpoints.push(clientUrl!);
     return member;
+  }
+
+  /** Starts a member that has exited with the same command, and resolves when it is ready. */
+  async restart(index: number): Promise<void> {
+    const member = this.#launchers[index]!();
+    this.members[index] = member;
+    await member.waitForOutput(readyText);
   }
 
   /** Runs a command as root on the first member's machine, with the default timeouts. Each run opens new connections. */

@@ -61,7 +61,7 @@ export type HarnessReport =
     }
   /** From now on, all instances except `without` can work, at the latest after `delayMs`. */
   | { readonly kind: "mustRecover"; readonly without?: string; readonly delayMs?: number }
-  /** The writes and the results of jobs that are in the store at the end. */
+  /** The writes and the results of jobs that are in the store at the end, or when they are deleted. */
   | { readonly kind: "stored"; readonly writes: readonly string[]; readonly jobs: readonly string[] }
   | { readonly kind: "crashed"; readonly error: string }
   | Published

@@ -14,6 +14,7 @@ export class Instance implements AsyncDisposable {
   /** The startup counts as the first command. */
   #pendingCommands = 1;
   #isExitExpected = false;
+  #isShuttingDown = false;
 
   /** @param connection The QUORATECTL_* variables. */
   constructor(name: string, connection: NodeJS.ProcessEnv, recorder: Recorder) {
@@ -26,7 +27,7 @@ export class Instance implements AsyncDisposable {
       else recorder.events.push(message as HistoryEvent);
     });
     void this.process.closed.then((exit) => {
-      if (this.#isExitExpected) return;
+      if (this.#isExitExpected || (this.#isShuttingDown && exit[0] === 0)) return;
       recorder.record({ kind: "crashed", error: `${name} exited with ${describeExit(exit)}\n${this.process.output}` });
     });
   }
@@ -37,6 +38,13 @@ export class Instance implements AsyncDisposable {
     this.#pendingCommands += 1;
     this.process.child.send(command);
     await this.#waitForCommands(`executes ${command.kind}`);
+  }
+
+  /** Sends SIGTERM and waits for the exit. Any exit status but 0 is recorded as a crash. */
+  async shutDown(): Promise<void> {
+    this.#isShuttingDown = true;
+    this.process.signal("SIGTERM");
+    await this.process.waitForExit(commandTimeoutMs);
   }
 
   async #waitForCommands(what: string): Promise<void> {

@@ -10,6 +10,7 @@ const rootUser = { username: "root", password: "root-password" } as const;
 
 const publishIntervalMs = 250;
 const publishTimeoutMs = 2000;
+const deletesPerTxn = 100;
 const longTimeout = { timeout: "60s" } as const;
 /** Holds the version with leading zeros, because transactions compare values as strings. */
 const orderKey = "shop/operator/version";
@@ -25,8 +26,10 @@ const putVersion = (prefix: string, version: number) => [
 
 export interface OperatorOptions {
   readonly endpoints: readonly string[];
-  /** Enables auth, and verifies the members' certificates with this CA. */
+  /** Verifies the members' certificates with this CA. Without `rootCertFile`, the operator also enables auth. */
   readonly caFile: string | undefined;
+  /** The certificate and key of root, for a cluster that has auth enabled. */
+  readonly rootCertFile?: string;
   /** The prefix that a proxy adds to the application's keys, or an empty string. It must sort after those keys. */
   readonly namespace: string;
   readonly recorder: Recorder;
@@ -64,6 +67,7 @@ export class Operator implements AsyncDisposable {
   readonly #client: Client;
   readonly #namespace: string;
   readonly #recorder: Recorder;
+  readonly #seenBySweep = new Map<string, ReadonlySet<string>>();
   #version = 0;
   #timer: NodeJS.Timeout | undefined;
   #decoyGuard = Promise.resolve();
@@ -77,9 +81,11 @@ export class Operator implements AsyncDisposable {
 
   /** Prepares a new cluster for the application. */
   static async start(options: OperatorOptions): Promise<Operator> {
-    const { endpoints, caFile, namespace } = options;
+    const { endpoints, caFile, rootCertFile, namespace } = options;
     let common: Partial<ClientOptions> = { followMembership: false, lazy: true };
-    if (caFile !== undefined) {
+    if (rootCertFile !== undefined) {
+      common = { ...common, tls: { caFile, certFile: rootCertFile, keyFile: rootCertFile } };
+    } else if (caFile !== undefined) {
       await using anonymous = await connect({ ...common, endpoints, tls: { caFile } });
       await enableAuth(anonymous, namespace);
       common = { ...common, tls: { caFile }, credentials: rootUser };
@@ -152,9 +158,33 @@ export class Operator implements AsyncDisposable {
     return ids;
   }
 
+  /**
+   * Records and deletes the writes and results that the previous call has seen and that are still stored. The live data
+   * of a long run then has a constant size, and each key has survived the faults between two calls.
+   */
+  async sweep(): Promise<void> {
+    const writes = await this.#sweepUnder(layout.writes);
+    const jobs = await this.#sweepUnder(layout.results);
+    this.#recorder.record({ kind: "stored", writes, jobs });
+  }
+
+  async #sweepUnder(relativePrefix: string): Promise<string[]> {
+    const ids = await this.#idsUnder(relativePrefix);
+    const seenBefore = this.#seenBySweep.get(relativePrefix);
+    this.#seenBySweep.set(relativePrefix, new Set(ids));
+    const old = ids.filter((id) => seenBefore?.has(id));
+    for (let at = 0; at < old.length; at += deletesPerTxn) {
+      const deletes = old.slice(at, at + deletesPerTxn).map((id) => op.delete(this.#namespace + relativePrefix + id));
+      const txn = this.#client.txn().then(...deletes);
+      await retryUnapplied(() => txn.commit(longTimeout));
+    }
+    return old;
+  }
+
   /** Records what is stored. The application must be paused; its consumers get 30 s to finish the remaining jobs. */
   async audit(): Promise<void> {
-    const enqueued = eventsOf(this.#recorder, "enqueued");
+    const swept = new Set(eventsOf(this.#recorder, "stored").flatMap(({ jobs }) => jobs));
+    const enqueued = eventsOf(this.#recorder, "enqueued").filter(({ id }) => !swept.has(id));
     const deadlineMs = nowMs() + 30_000;
     let jobs = new Set<string>();
     const hasEnded = async (): Promise<boolean> => {
