@@ -44,6 +44,7 @@ const texts: readonly {
   { text: "lease already exists", code: "LEASE_EXISTS", isDefinite: true },
   { text: "database space exceeded", code: "NO_SPACE", isDefinite: true },
   { text: "request is too large", code: "INVALID_ARGUMENT", isDefinite: true },
+  { text: "password length exceeds", code: "INVALID_ARGUMENT", isDefinite: true },
   { text: "too many requests", code: "RESOURCE_EXHAUSTED", isDefinite: true, retryable: true },
   { text: "too many request bytes wait", code: "RESOURCE_EXHAUSTED", isDefinite: true, retryable: true },
   // A member or a proxy discarded the response after the request had been executed.

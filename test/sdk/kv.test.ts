@@ -344,6 +344,7 @@ eachTarget((world) => {
         /too many operations/,
       ],
       [() => kv.put("big", "x".repeat(1_600_000)), "INVALID_ARGUMENT", /request is too large/],
+      [() => client.auth.users.add("long", "x".repeat(73)), "INVALID_ARGUMENT", /exceeds 72 bytes/],
     ];
     for (const [run, code, message] of cases) {
       const error = await rejection(run());
