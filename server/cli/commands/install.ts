@@ -144,7 +144,7 @@ async function apply(context: CommandContext, steps: readonly Step[]): Promise<v
 async function awaitMember(context: CommandContext, { config }: Plan, before: UnitState): Promise<void> {
   context.warn("- wait until the member is ready");
   const addresses = config.sidecars.flatMap(({ flags }) =>
-    flags.filter((each) => /^--(listen|dns|http)-addr=./.test(each)),
+    flags.filter((each) => /^--(addr|dns-addr|http-addr|xds-addr)=./.test(each)),
   );
   const outcome = await waitForUnit(addresses.length, context.flags.durationMs("timeout"), (message) =>
     context.io.errors.write(lines(message.split("\n").map((line) => `  ${line}`))),
@@ -175,7 +175,7 @@ async function createJoinCommand({ config, flags }: Plan): Promise<string | unde
   // Any member may be the leader, which takes the backups.
   const host = new URL(joinUrls[0]!).hostname;
   const shared = [...flags]
-    .filter(([name]) => /^(backup-|max-backups|console|registry-)/.test(name))
+    .filter(([name]) => /^(backup-|max-backups|console|registry-|service-prefix)/.test(name))
     .map(([name, text]) => {
       if (name.endsWith("-addr") && text.replace(/:\d+$/, "") === host)
         return ` --${name}=${text.replace(host, "<its-address>")}`;

@@ -15,8 +15,9 @@ const canBoot = await run("systemd-nspawn", [
 );
 const skip = !canBoot && "requires root and systemd-nspawn";
 
-const sidecars = "--console --console-addr=0.0.0.0:2390 --registry-dns-addr=0.0.0.0:53";
-const initFlags = `init ${sidecars} --backup-location=/srv/backups`;
+const sidecars =
+  "--console --console-addr=0.0.0.0:2390 --registry-dns-addr=0.0.0.0:53 --registry-xds-addr=127.0.0.1:8502";
+const initFlags = `init ${sidecars} --service-prefix=services/ --backup-location=/srv/backups`;
 const timeouts = "--dial-timeout=20s --command-timeout=30s";
 const asShop = `QUORATECTL_CONTEXT=/run/shop.json quorate ${timeouts}`;
 
@@ -78,7 +79,12 @@ describe("quorate install", { skip }, () => {
   });
 
   test("one command per host gives a secure cluster that runs as a service user", async () => {
-    const result = JSON.parse(await a.must(`quorate install ${initFlags}`));
+    const { status, stdout, stderr } = await a.run(`quorate install ${initFlags}`);
+    assert.equal(status, 0, stderr);
+    for (const listener of ["Console", "DNS server", "xDS server"])
+      assert(stderr.includes(`${listener} listening on`), stderr);
+    const result = JSON.parse(stdout);
+    assert.match(result.joinCommand, / --service-prefix=services\//);
     [join, recoveryKey] = [result.joinCommand.replace(/^sudo /, ""), result.recoveryKey];
     const wrong = await c.run(join.replace(/(--token qrt1\.)\w+/, "$1000000000000"));
     assert.match(wrong.stderr, /unknown or revoked[\s\S]*failed to start the member/);
