@@ -184,11 +184,14 @@ async function registerProgram(context: CommandContext, options: RegisterOptions
 const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
   new Registry(client, { session: { ttl: `${flags.durationMs("ttl")}ms` } });
 
+/** The SDK's minimum of four election timeouts. The SDK would report it only after the program has started. */
+const minTtlMs = 4000;
+
 /** Validates all registration flags before anything is started. */
 function readRegistration(context: CommandContext): RegisterOptions {
   const instance = readInstance(context, "register");
   const check = readCheck(context);
-  if (context.flags.durationMs("ttl") < 1000) throw badArguments("invalid --ttl: expected at least 1s");
+  if (context.flags.durationMs("ttl") < minTtlMs) throw badArguments(`invalid --ttl: expected at least ${minTtlMs / 1000}s`);
   // The command runs until it is stopped, so it outlasts an outage of any length.
   return { ...instance, ...(check === undefined ? {} : { check }), timeout: Number.POSITIVE_INFINITY };
 }

@@ -150,7 +150,7 @@ function defineTests(target: Target): void {
       [["drain", "s"], /run quorate service drain <name> <instance>/],
       [["set-weight", "s", "a:1", "heavy"], /invalid weight: expected a non-negative number/],
       [["register", "s", "--address=a:1", "--drain-delay=1s"], /--drain-delay requires a program/],
-      [["register", "s", "--address=a:1", "--ttl=0", ...program], /--ttl: expected at least 1s/],
+      [["register", "s", "--address=a:1", "--ttl=2s", ...program], /--ttl: expected at least 4s/],
       [["show"], /run quorate service list/],
     ] as const) {
       const { status, stderr } = await run(...args);
