@@ -128,7 +128,7 @@ export class Election {
   }
 
   /**
-   * Campaigns with `value`, which observers can read, and resolves once elected. Candidates are elected in FIFO order.
+   * Campaigns with `value`, which observers can read, and resolves once elected. Sessions are elected in FIFO order.
    *
    * @throws Like {@link Lockable.acquire}.
    */

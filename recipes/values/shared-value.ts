@@ -75,9 +75,9 @@ export class SharedValue<T = string> {
     return this.#read(await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)));
   }
 
-  /** Replaces the value unconditionally and returns the new snapshot. */
+  /** Replaces the value unconditionally, even one that the codec rejects, and returns the new snapshot. */
   async set(value: T, options: CallOptions = {}): Promise<ValueSnapshot<T>> {
-    return this.update(() => value, options);
+    return this.#update(async () => value, options);
   }
 
   /**
@@ -100,11 +100,18 @@ export class SharedValue<T = string> {
     change: (current: T | undefined) => T | Promise<T>,
     options: CallOptions = {},
   ): Promise<ValueSnapshot<T>> {
+    return this.#update(async (stored) => change((await this.#read(stored)).value), options);
+  }
+
+  #update(
+    change: (stored: KeyValue<Uint8Array> | undefined) => Promise<T>,
+    options: CallOptions,
+  ): Promise<ValueSnapshot<T>> {
     return this.#value.withDeadline(options, async (deadline) => {
       for (;;) {
         const stored = await this.#value.read(deadline);
-        const { value: current, modRevision } = await this.#read(stored);
-        const value = await change(current);
+        const modRevision = stored?.modRevision ?? 0n;
+        const value = await change(stored);
         const encoded = encodeValue(this.#codec, value, this.name);
         const isStored = stored !== undefined && Buffer.compare(encoded, stored.value) === 0;
         const changed = isStored ? modRevision : await this.#replace(modRevision, encoded, deadline);

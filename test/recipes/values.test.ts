@@ -92,6 +92,14 @@ eachTarget((world) => {
     assert.equal(await new Counter(other, `${prefix}b`).add(), 2n);
   });
 
+  test("SharedValue.set replaces a value that the codec rejects", async () => {
+    const client = await world.connect();
+    const limit = new SharedValue(client, `${world.prefix()}limit`, { codec: jsonCodec(schema) });
+    await client.kv.put(limit.name, "not JSON");
+    await limit.set({ megabytes: 1 });
+    assert.deepEqual((await limit.get()).value, { megabytes: 1 });
+  });
+
   test("SharedValue supports compare-and-set and reports changes", async () => {
     const [mine, other] = [await world.connect(), await world.connect()];
     const name = `${world.prefix()}limit`;
