@@ -4,11 +4,11 @@ import { type ChildProcess, spawn } from "node:child_process";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import type { TreeId } from "./process-tree.ts";
+import type { PendingTreeId, TreeId } from "./process-tree.ts";
 
 /** A program that the watchdog stops if this process dies. */
 export interface Guarded {
-  readonly id: TreeId;
+  id: TreeId | PendingTreeId;
   /** Time between SIGTERM and SIGKILL. */
   readonly killAfterMs: number;
   /** Whether the program already has a termination signal. A second one would cut its shutdown short. */

@@ -25,6 +25,13 @@ export interface TreeId {
   };
 }
 
+/** Identifies a tree whose first process is about to start, and so has no ID yet. */
+export interface PendingTreeId {
+  /** A variable in the program's environment. */
+  readonly marker: string;
+  readonly sharesSession: boolean;
+}
+
 interface ProcessInfo {
   readonly pid: number;
   readonly name: string;
@@ -75,7 +82,7 @@ export function readProcess(pid: number | "self"): ProcessInfo | undefined {
 /** Whether /proc describes our PID namespace. Without it, only the program's process group can be reached. */
 export const hasProcessTable = existsSync("/proc/self/stat") && readProcess("self")?.pid === process.pid;
 
-function readSession(session: number): ProcessInfo[] {
+function findProcesses(matches: (info: ProcessInfo) => boolean): ProcessInfo[] {
   const seen = new Set<string>();
   const found: ProcessInfo[] = [];
   // A process can fork and exit between the listing and its turn, so list again until nothing is new.
@@ -85,10 +92,21 @@ function readSession(session: number): ProcessInfo[] {
     for (const name of names) {
       seen.add(name);
       const info = readProcess(Number(name));
-      if (info?.session === session) found.push(info);
+      if (info !== undefined && matches(info)) found.push(info);
     }
   }
   return found;
+}
+
+const hasMarker = (pid: number, marker: string): boolean => readProcFile(pid, "environ").includes(marker);
+
+/** Returns `undefined` if no process has the marker, or if the system has no process table. */
+export function findTree({ marker, sharesSession }: PendingTreeId): TreeId | undefined {
+  if (!hasProcessTable) return undefined;
+  const [oldest] = findProcesses(({ pid }) => hasMarker(pid, marker)).sort((a, b) => a.startTicks - b.startTicks);
+  if (oldest === undefined) return undefined;
+  const { pid, session, startTicks } = oldest;
+  return sharesSession ? { pid, shared: { session, startTicks, marker } } : { pid: session };
 }
 
 /** Whether a process passes SIGTERM and SIGINT on to its child, and exits when the child does. */
@@ -160,11 +178,11 @@ export class ProcessTree implements ProgramTree {
   #members(): readonly ProcessInfo[] {
     if (!hasProcessTable) return [];
     const { shared } = this.#id;
-    const all = readSession(this.#session);
+    const all = findProcesses(({ session }) => session === this.#session);
     const isOurs = ({ pid, startTicks }: ProcessInfo): boolean =>
       shared === undefined ||
       this.#known.get(pid) === startTicks ||
-      (startTicks >= shared.startTicks && readProcFile(pid, "environ").includes(shared.marker));
+      (startTicks >= shared.startTicks && hasMarker(pid, shared.marker));
     const members = new Set(all.filter(isOurs));
     // The loop also visits the entries that it adds.
     for (const { pid } of members) for (const info of all) if (info.parent === pid) members.add(info);

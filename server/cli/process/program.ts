@@ -10,14 +10,7 @@ import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { aborted } from "../client/until-signal.ts";
 import { type Guarded, SignalWitness, watchdog } from "./helpers.ts";
-import {
-  hasProcessTable,
-  ProcessTree,
-  type ProgramTree,
-  readProcess,
-  type TreeId,
-  waitUntilEmpty,
-} from "./process-tree.ts";
+import { hasProcessTable, ProcessTree, type ProgramTree, readProcess, waitUntilEmpty } from "./process-tree.ts";
 
 export const terminationSignals: readonly NodeJS.Signals[] = ["SIGTERM", "SIGINT", "SIGQUIT"];
 
@@ -71,10 +64,22 @@ type Witness = Pick<SignalWitness, "hasReceived" | "close">;
 
 interface Spawned {
   readonly child: ChildProcess;
-  readonly id: TreeId;
+  readonly guarded: Guarded;
   readonly tree: ProgramTree;
   /** Set if the program shares our terminal. */
   readonly witness: Witness | undefined;
+}
+
+function guard(id: Guarded["id"], { orphanTimeoutMs = defaultOrphanTimeoutMs }: ProgramOptions): Guarded {
+  const guarded = { id, killAfterMs: orphanTimeoutMs, isStopping: false };
+  watchdog.programs.add(guarded);
+  watchdog.update();
+  return guarded;
+}
+
+function unguard(guarded: Guarded): void {
+  watchdog.programs.delete(guarded);
+  watchdog.update();
 }
 
 async function spawnOnPosix(file: string, args: readonly string[], options: ProgramOptions): Promise<Spawned> {
@@ -84,19 +89,24 @@ async function spawnOnPosix(file: string, args: readonly string[], options: Prog
   const self = sharesTerminal && hasProcessTable ? readProcess("self") : undefined;
   const witness = self?.hasTerminal ? new SignalWitness() : undefined;
   const marker = `_QUORATE_PROGRAM_${randomBytes(8).toString("hex")}`;
+  // This process may be killed before it can report the program's process ID.
+  const guarded = guard({ marker, sharesSession: witness !== undefined }, options);
   try {
     const child = spawn(file, args, {
       stdio,
       shell,
       detached: witness === undefined,
-      env: witness === undefined ? { ...environment } : { ...environment, [marker]: "1" },
+      env: { ...environment, [marker]: "1" },
     });
     const { pid } = child;
     if (pid === undefined) throw (await once(child, "error"))[0];
     const shared = witness && { session: self!.session, startTicks: readProcess(pid)?.startTicks ?? 0, marker };
     const id = shared ? { pid, shared } : { pid };
-    return { child, id, tree: new ProcessTree(id), witness };
+    guarded.id = id;
+    watchdog.update();
+    return { child, guarded, tree: new ProcessTree(id), witness };
   } catch (error) {
+    unguard(guarded);
     witness?.close();
     throw error;
   }
@@ -119,7 +129,7 @@ async function spawnOnWindows(file: string, args: readonly string[], options: Pr
     { stdio, shell, env: { ...environment } },
     options.leftovers !== "leave",
   );
-  return { child, id: { pid: child.pid! }, tree, witness: consoleWitness };
+  return { child, guarded: guard({ pid: child.pid! }, options), tree, witness: consoleWitness };
 }
 
 export class Program {
@@ -151,9 +161,9 @@ export class Program {
     }
   }
 
-  private constructor({ child, id, tree, witness }: Spawned, options: ProgramOptions) {
+  private constructor({ child, guarded, tree, witness }: Spawned, options: ProgramOptions) {
     this.child = child;
-    this.#guarded = { id, killAfterMs: options.orphanTimeoutMs ?? defaultOrphanTimeoutMs, isStopping: false };
+    this.#guarded = guarded;
     this.#witness = witness;
     this.#options = options;
     this.#tree = tree;
@@ -221,8 +231,6 @@ export class Program {
 
   async #supervise(): Promise<number> {
     const { leftovers, warn } = this.#options;
-    watchdog.programs.add(this.#guarded);
-    watchdog.update();
     const undoSuspend = this.#witness === undefined ? suspendTogether(this.#tree) : undefined;
     const status = await this.exited;
     this.#hasExited = true;
@@ -239,8 +247,7 @@ export class Program {
     undoSuspend?.();
     this.#tree.release?.();
     this.#witness?.close();
-    watchdog.programs.delete(this.#guarded);
-    watchdog.update();
+    unguard(this.#guarded);
     return status;
   }
 }

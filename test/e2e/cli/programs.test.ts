@@ -300,6 +300,29 @@ test("on a terminal, a program reads stdin and /dev/tty, is suspended by Ctrl-Z,
   await shell.waitForOutput(/app finished.*status 1\s/s);
 });
 
+/** Kills the command when its program is running, but `spawn` has not returned. */
+const killInSpawn = `
+const childProcess = require("node:child_process");
+const { spawn } = childProcess;
+delete process.env.NODE_OPTIONS;
+childProcess.spawn = (file, ...args) => {
+  const child = spawn(file, ...args);
+  if (file !== "sleep") return child;
+  require("node:fs").writeSync(1, "started " + child.pid + "\\n");
+  process.kill(process.pid, "SIGKILL");
+};
+require("node:module").syncBuiltinESMExports();
+`;
+
+test("a program is stopped if lock is killed while it starts the program, with or without a terminal", async (t) => {
+  const { shell, type, write, quorate } = terminal(t);
+  write("kill.cjs", killInSpawn);
+  type("NODE_OPTIONS=--require=./kill.cjs ./quorate lock early-tty -- sleep 300\n");
+  const child = quorate(["lock", "early", "--", "sleep", "300"], { NODE_OPTIONS: "--require=./kill.cjs" });
+  const pids = await Promise.all([appPid(shell), appPid(child)]);
+  await waitFor("the watchdogs stop the programs", () => !pids.some(isRunning));
+});
+
 test("on a terminal, a signal reaches the program's orphans, but no other process of the job", async (t) => {
   const { shell, type, write } = terminal(t);
   write("orphan.sh", '#!/bin/sh\n(node app.js &); echo "lock is $PPID."; sleep 100\n');
