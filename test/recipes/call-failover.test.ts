@@ -118,6 +118,17 @@ simulate("a service that asks five routes for a pause and serves none gets no mo
   assert.equal(visited.length, 5);
 });
 
+simulate("paths that differ only in an ID count as one of those five routes", async (simulation) => {
+  const { call } = await startCaller(simulation, ["a"]);
+  const succeed = (route: string) => call(() => ({ end: "success" }), true, route);
+  for (const route of numbered("/v1/orders/", 5)) await call(() => pausing(30_000), true, route);
+  assert.match((await rejection(succeed("/v1/orders/5"))).message, /asked for a pause/);
+  assert.equal(await succeed("/v1/invoices/5"), "success");
+  await sleep(30_000);
+  for (const name of "abcde") await call(() => pausing(30_000), true, `/v1/${name}/1`);
+  assert.match((await rejection(succeed("/v1/invoices/5"))).message, /asked for a pause/);
+});
+
 simulate("calls fail 30 s after the client is closed, instead of using its last list", async (simulation) => {
   await new Registry(await simulation.connect()).register({ service, address: "a:1" });
   const { call, visited, registry } = await startCaller(simulation, []);
