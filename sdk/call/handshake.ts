@@ -1,5 +1,6 @@
 // Identifies the store and the member on a new connection, before any request is sent on it.
 import { type ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Endpoint, HandshakeResult } from "../connection/endpoint.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "../connection/grpc-status.ts";
@@ -24,9 +25,11 @@ const empty = new Uint8Array(0);
 const maxProxyAttempts = 14;
 /** The backoff grows by this much with each attempt, so that clients do not flood a proxy during an outage. */
 const proxyBackoffStepMs = 10;
+const lineageIntervalMs = 5000;
 /** These statuses do not show whether the endpoint serves the method. */
 const inconclusiveStatuses: ReadonlySet<number> = new Set([
   grpcStatus.canceled,
+  grpcStatus.unknown,
   grpcStatus.deadlineExceeded,
   grpcStatus.resourceExhausted,
   grpcStatus.aborted,
@@ -70,6 +73,7 @@ export async function handshake(
   const hasLineage = found !== undefined;
   // A fallback must match the lineage of the configured endpoints. If they reported none, it must not define one.
   if (hasLineage) guard.checkLineage(found, url, { mayAdopt: !isFallback });
+  if (hasLineage && !connection.isDirect) void monitorLineage(connection, found);
   const member = status && StatusResponse.decode(status);
   // A fallback gets no password or token until it has identified itself. A configured address may have been reassigned
   // too, which is checked as soon as the client could do without it.
@@ -90,6 +94,25 @@ export async function handshake(
   const mismatch = isBehind(header, revisionSeen) ? await invoker.verifyRevision(connection, revisionSeen) : undefined;
   if (mismatch !== undefined) throw mismatch;
   return { identity: { memberId: header?.memberId ?? 0n, version, isLearner }, hasLineage };
+}
+
+/**
+ * An HTTP/2 proxy keeps a connection open while the cluster behind it is replaced or restored. This closes the connection
+ * then, so that the next handshake rejects or follows the new cluster.
+ */
+async function monitorLineage(connection: Connection, expected: LineageResponse): Promise<void> {
+  while (connection.isUsable) {
+    await sleep(connection.clock, lineageIntervalMs, undefined, { ref: false });
+    const found = await connection
+      .unary(lineageMethod.path, empty, { timeoutMs: lineageIntervalMs })
+      .then((response) => lineageMethod.response.decode(response))
+      // A failure does not identify the cluster. The next round repeats the request.
+      .catch(() => undefined);
+    if (found === undefined) continue;
+    if (found.lineageId === expected.lineageId && found.header?.clusterId === expected.header?.clusterId) continue;
+    const text = `connection to ${connection.address.url} closed: the cluster behind the proxy has changed`;
+    connection.destroy(new CallFailure(grpcStatus.unavailable, text, "sent"));
+  }
 }
 
 /** With auth enabled, the rejection of a watch is the only response with a header that etcd gives an anonymous client. */

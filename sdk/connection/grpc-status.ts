@@ -93,6 +93,8 @@ const sizeLimitText = /^(Received message (larger than|that decompresses)|Attemp
 const malformedText =
   /^(No message received|Too many responses received|No status information|Response message parsing|Response uses an)/;
 const httpStatusText = /^Received HTTP status code/;
+/** grpc-js maps 502 to 504 to UNAVAILABLE, but Traefik can also report the loss of a member as 500. */
+const httpServerErrorText = /^Received HTTP status code 500/;
 const brokenText =
   /^(Received RST_STREAM|Call cancelled|Connection dropped|Bandwidth exhausted|Protocol not secure|Write (error|failed)|Failed to start HTTP|(read|write) E)/;
 
@@ -126,6 +128,7 @@ export function classifyStatus(
   const fromProxy = (progress: Progress): CallFailure => new ProxyFailure(text + proxyHint, progress);
   // grpc-js passes the server's trailers along with these two.
   if (malformedText.test(details)) return local(grpcStatus.internal, "sent");
+  if (httpServerErrorText.test(details)) return fromProxy("sent");
   if (httpStatusText.test(details)) return code === grpcStatus.unavailable ? fromProxy("sent") : local(code, "sent");
   if (code === grpcStatus.unavailable && envoyText.test(details)) return fromProxy("answered");
   if (hasServerTrailers || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");

@@ -152,6 +152,16 @@ test("a proxy's gRPC status for the health check of an idle connection does not 
   await client.kv.put("a", "1");
 });
 
+test("after HTTP status 500, a read is repeated and the outcome of a write is unknown", async () => {
+  await using server = await ScriptedServer.start();
+  await using client = await connectTo(server);
+  const failing = new Set([rangePath, putPath]);
+  const reject: Reject = (call) => call.stream.respond({ ":status": 500 }, { endStream: true });
+  actAsProxy(server, reject, (path) => failing.delete(path));
+  assert.equal(await client.kv.get("a"), undefined);
+  await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown" });
+});
+
 describe("the handshake behind a proxy", () => {
   const noUpstream = rejections["a gRPC status"]!;
   const lineageOf = ({ header }: ScriptedServer, lineageId: number): Uint8Array =>
@@ -161,6 +171,7 @@ describe("the handshake behind a proxy", () => {
     [14, "no healthy upstream", 1],
     [14, "no healthy upstream", 20],
     [14, "overloaded", 1],
+    [2, "unknown error", 1],
     [4, "timed out", 1],
     [8, "rate limited", 1],
     [13, "internal error", 1],
@@ -178,6 +189,16 @@ describe("the handshake behind a proxy", () => {
       await assert.rejects(client.kv.get("a"), { code: "CLUSTER_MISMATCH" });
     });
   }
+
+  test("is repeated if the cluster is replaced while the connection stays open", async () => {
+    await using server = await ScriptedServer.start();
+    actAsProxy(server, noUpstream, () => false);
+    server.on(lineagePath, (call) => call.answer(lineageOf(server, 1)));
+    await using client = await connectTo(server);
+    server.on(lineagePath, (call) => call.answer(lineageOf(server, 2)));
+    await waitFor("the client rejects the cluster", () => client.state === "rejected");
+    await assert.rejects(client.kv.put("a", "1"), { code: "CLUSTER_MISMATCH", outcome: "notApplied" });
+  });
 
   test("reaches the only live member of 7 with both requests", async () => {
     await using server = await ScriptedServer.start();
