@@ -5,11 +5,16 @@ import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { npmCommand } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const sourceDirs = ["server", "sdk", "recipes", "proto/gen", "test"];
+const installStamp = join(root, "node_modules", ".quorate-install");
+const buildStamp = join(root, "dist", ".build");
+const lockPrefix = ".build-lock-";
+const maxLockRetryMs = 500;
 
 function run(what, command, args) {
   process.stderr.write(`quorate: ${what}\n`);
@@ -36,17 +41,57 @@ function filesBelow(dir) {
     .sort();
 }
 
-function install() {
-  const digest = createHash("sha256")
-    .update(readFileSync(join(root, "package-lock.json")))
-    .digest("hex");
-  const stampFile = join(root, "node_modules", ".quorate-install");
-  if (isCurrent(stampFile, digest)) return;
-  run("installing dependencies", ...npmCommand(["ci", "--no-audit", "--no-fund", "--loglevel=error"]));
-  writeFileSync(stampFile, digest);
+function isRunning(pid) {
+  try {
+    process.kill(pid, 0);
+    return true;
+  } catch (error) {
+    return error.code !== "ESRCH";
+  }
 }
 
-async function build(force) {
+/** Returns the lock file of another running process, if any. Deletes those of processes that were killed. */
+function findOtherLock() {
+  for (const name of readdirSync(root).filter((each) => each.startsWith(lockPrefix))) {
+    const pid = Number(name.slice(lockPrefix.length));
+    if (!isRunning(pid)) rmSync(join(root, name), { force: true });
+    else if (pid !== process.pid) return name;
+  }
+  return undefined;
+}
+
+/**
+ * Keeps other processes from installing or building until this one exits. No library is installed yet. Each process has
+ * its own lock file, because two could take over a shared one at once after its holder was killed.
+ */
+async function lock() {
+  const file = join(root, `${lockPrefix}${process.pid}`);
+  process.once("exit", () => rmSync(file, { force: true }));
+  for (let attempt = 1; ; attempt++) {
+    writeFileSync(file, "");
+    const other = findOtherLock();
+    if (other === undefined) return;
+    rmSync(file, { force: true });
+    if (attempt === 1) process.stderr.write(`quorate: waiting for another build; if there is none, delete ${other}\n`);
+    // Random, so that two processes that have both withdrawn do not collide again.
+    await sleep(Math.random() * maxLockRetryMs);
+  }
+}
+
+function installDigest() {
+  return createHash("sha256")
+    .update(readFileSync(join(root, "package-lock.json")))
+    .digest("hex");
+}
+
+function install() {
+  const digest = installDigest();
+  if (isCurrent(installStamp, digest)) return;
+  run("installing dependencies", ...npmCommand(["ci", "--no-audit", "--no-fund", "--loglevel=error"]));
+  writeFileSync(installStamp, digest);
+}
+
+function buildDigest() {
   const hash = createHash("sha256");
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
@@ -61,9 +106,12 @@ async function build(force) {
     const { mtimeMs, size } = statSync(file);
     hash.update(`${file}\0${mtimeMs}\0${size}\n`);
   }
-  const digest = hash.digest("hex");
-  const stampFile = join(root, "dist", ".build");
-  if (!force && isCurrent(stampFile, digest)) return;
+  return hash.digest("hex");
+}
+
+async function build(force) {
+  const digest = buildDigest();
+  if (!force && isCurrent(buildStamp, digest)) return;
   // Remove stale output, or the test runner would run tests whose source was deleted.
   rmSync(join(root, "dist"), { recursive: true, force: true });
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
@@ -80,7 +128,7 @@ async function build(force) {
   buildEnvoyTypes();
   const { buildProgram } = await import("./build-program.mjs");
   await buildProgram();
-  writeFileSync(stampFile, digest);
+  writeFileSync(buildStamp, digest);
 }
 
 /** Records the commit for server/version.ts. Not part of the build digest, so a commit does not force a rebuild. */
@@ -90,6 +138,11 @@ function recordCommit() {
   if (status === 0) writeFileSync(join(root, "dist", "server", "git-sha.txt"), stdout);
 }
 
-install();
-await build(process.argv.includes("--force-build"));
+const force = process.argv.includes("--force-build");
+if (force || !isCurrent(installStamp, installDigest()) || !isCurrent(buildStamp, buildDigest())) {
+  await lock();
+  // Each step checks again, because the previous holder of the lock may have done it.
+  install();
+  await build(force);
+}
 recordCommit();

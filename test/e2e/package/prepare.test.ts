@@ -1,0 +1,50 @@
+// scripts/prepare.mjs, in a checkout whose build steps are stubs.
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { cpSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { test } from "node:test";
+import { repositoryRoot } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+
+const files = {
+  "package-lock.json": "",
+  "tsconfig.json": "",
+  "node_modules/.quorate-install": createHash("sha256").digest("hex"),
+  "node_modules/typescript/bin/tsc": 'require("node:fs").mkdirSync("dist", { recursive: true });',
+  "scripts/program-main.cjs": "",
+  "scripts/build-commonjs.mjs": "export function buildCommonjs() {}",
+  "scripts/build-types.mjs": "export function buildTypes() {}",
+  "scripts/build-console.mjs": "export function buildConsole() {}",
+  "scripts/build-envoy-types.mjs": "export function buildEnvoyTypes() {}",
+  "scripts/build-program.mjs": `import { existsSync } from "node:fs";
+    import { setTimeout } from "node:timers/promises";
+    export async function buildProgram() {
+      console.error("paused");
+      while (!existsSync("resume")) await setTimeout(20);
+    }`,
+};
+
+test("a build waits for a running one and uses its result, but does not wait for a killed one", async (t) => {
+  const cwd = tempDir(t);
+  for (const dir of ["server", "sdk", "recipes", "proto/gen", "test"]) mkdirSync(join(cwd, dir), { recursive: true });
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(cwd, path)), { recursive: true });
+    writeFileSync(join(cwd, path), text);
+  }
+  for (const path of ["scripts/prepare.mjs", "scripts/npm.mjs"]) cpSync(join(repositoryRoot, path), join(cwd, path));
+  const prepare = () => launchNode(["scripts/prepare.mjs"], { cwd });
+
+  await using killed = prepare();
+  await killed.waitForOutput("paused");
+  await killed.kill();
+  await using first = prepare();
+  await first.waitForOutput("paused");
+  await using second = prepare();
+  await second.waitForOutput("quorate: ");
+  writeFileSync(join(cwd, "resume"), "");
+  for (const build of [first, second]) assert.deepEqual(await build.closed, [0, null], build.output);
+  assert.match(second.stderr, /^quorate: waiting for another build.*\n$/);
+  assert.doesNotMatch(readdirSync(cwd).join(), /build-lock/);
+});
