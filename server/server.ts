@@ -47,7 +47,7 @@ import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { checkClusterRecord, replaceClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
-import { fetchCaKeysAfterJoin, openManagedPki } from "./member/managed-pki.ts";
+import { fetchCaKeysAfterJoin, openManagedPki, recordTlsRequired } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
@@ -359,6 +359,7 @@ async function identify(context: MemberContext, { dir }: MemberDirs): Promise<Me
   const listenerTls = await openTls(context, "peer", peerTls);
   const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki);
   const identity = await loadIdentity(disk, dir, bootstrapConfigOf(config), fetch, join);
+  if (pki !== undefined) await recordTlsRequired(context, dir);
   // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
   if (pki !== undefined && (await fetchCaKeysAfterJoin(pki, identity))) await listenerTls?.reload();
   const fetchMembers = memberListFetcher(config, identity, fetch);

@@ -7,8 +7,8 @@ import { otherPeerUrls } from "../datadir/identity.ts";
 
 /**
  * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other
- * machine can reach, or that has switched to managed certificates: that member must change its URL in order to grow,
- * and no peer depends on the old one.
+ * machine can reach, that has switched to managed certificates, or whose `init` has not succeeded yet: that member must
+ * change its URL in order to grow, and no peer depends on the old one.
  */
 export function shouldAdoptPeerUrls(
   {
@@ -23,6 +23,9 @@ export function shouldAdoptPeerUrls(
   const current = [...own.peerUrls].sort().join();
   if (current === [...flagUrls].sort().join()) return false;
   if (pki !== undefined && !own.peerUrls.every((url) => url.startsWith("https:"))) return true;
+  // An `init` that failed, as on a port conflict, has registered its URL but never published its name. The join command
+  // that this one prints has the new URL.
+  if (pki?.isInit && own.name === "") return true;
   // A development member on another port no longer listens on its registered URL, so it could not grow.
   if (hasDerivedPeerUrls && areLoopback(own.peerUrls)) return true;
   // A loopback URL other than the default may come from `member update`, which an unchanged flag must not revert.

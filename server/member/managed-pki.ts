@@ -1,14 +1,19 @@
 // Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
+import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import { readRejoinFile } from "../bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
+import { isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
 import { PkiSetupError } from "../pki/start-policy.ts";
 import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
+
+/** An empty file in the member directory. It exists once the member has started with managed certificates. */
+const markerName = "requires-tls";
 
 /**
  * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.
@@ -18,7 +23,10 @@ import { rejoinFileOf } from "./system-membership.ts";
  */
 export async function openManagedPki(context: MemberContext, memberDir: string): Promise<ManagedPki | undefined> {
   const { config, env, logger, metrics, parts } = context;
-  if (config.pki === undefined) return undefined;
+  if (config.pki === undefined) {
+    checkTlsNotLost(context, memberDir);
+    return undefined;
+  }
   const pki = new ManagedPki({
     settings: config.pki,
     join: config.join,
@@ -49,6 +57,29 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
     })
     .catch(rethrowAsStartError);
   return pki;
+}
+
+/** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
+function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
+  const hasOwnPki = config.clientTls !== undefined || config.peerTls !== undefined;
+  if (hasOwnPki || !env.disk.list(memberDir).includes(markerName)) return;
+  throw new StartError(
+    `failed to start the member: ${config.dataDir} was used with managed certificates, but its PKI directory was not ` +
+      `found. Set --pki-dir; to run without TLS, delete ${join(memberDir, markerName)}`,
+  );
+}
+
+/** Call it once the member has an identity. Until then, a restore may need the directory to be empty. */
+export async function recordTlsRequired({ env: { disk }, logger }: MemberContext, memberDir: string): Promise<void> {
+  if (disk.list(memberDir).includes(markerName)) return;
+  try {
+    await disk.open(join(memberDir, markerName), "create").close();
+    await disk.syncDir(memberDir);
+  } catch (error) {
+    // A member must be able to start on a full disk.
+    if (!isNoSpaceError(error)) throw error;
+    logger.log("warn", "failed to record that the member requires TLS; the next start will retry", { error });
+  }
 }
 
 /**
