@@ -1,8 +1,8 @@
 // Stores backups in a directory. A file is written as `<name>.part` and renamed once it has been verified.
 import { createReadStream } from "node:fs";
-import { mkdir, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
+import { fsyncParents, parentsToSync, renameAsync, systemDisk } from "../lib/system/system-disk.ts";
 import { type ByteRange, type Chunks, type ObjectStore, partSuffix, type Verify } from "./object-store.ts";
 
 export class DirectoryStore implements ObjectStore {
@@ -39,7 +39,7 @@ export class DirectoryStore implements ObjectStore {
     try {
       await writeFile(partPath, chunks, { mode: 0o600, flush: true, signal });
       await verify(this.read(name + partSuffix, signal));
-      await rename(partPath, this.urlOf(name));
+      await renameAsync(partPath, this.urlOf(name));
     } finally {
       await rm(partPath, { force: true });
     }

@@ -9,7 +9,7 @@ import { readdirSync, statSync } from "node:fs";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { isNoSpaceError } from "../../lib/disk.ts";
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { renameAsync, systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
 const generationName = /^gen-(\d+)$/;
@@ -42,7 +42,7 @@ export const storeExists = (storeDir: string): boolean =>
 export async function createGeneration(storeDir: string, write: (dir: string) => Promise<void>): Promise<string> {
   const next = await stageGeneration(storeDir, write);
   try {
-    systemDisk.rename(`${next}.tmp`, next);
+    await renameAsync(`${next}.tmp`, next);
     await systemDisk.syncDir(storeDir);
   } catch (cause) {
     throw new StorageError("io", `failed to commit the store in ${next}: ${(cause as Error).message}`, { cause });

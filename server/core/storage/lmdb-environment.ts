@@ -161,6 +161,8 @@ export function pagesOf(
 }
 
 const noSpaceCodes = new Set<unknown>([28, "ENOSPC", -30792, 122, "EDQUOT", 27, "EFBIG"]);
+/** On Windows, LMDB returns Win32 codes: ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED. */
+const windowsNoSpaceCodes = new Set<unknown>([39, 112, 1295]);
 const corruptCodes = new Set<unknown>([-30797, -30796, -30793, -30794]);
 
 // LMDB reports a short write as EIO, even if the cause is a full disk.
@@ -177,6 +179,7 @@ export function toStorageError(
   cause: unknown,
   what: string,
   freeBytes: () => number = () => Number.POSITIVE_INFINITY,
+  platform = process.platform,
 ): StorageError {
   if (cause instanceof StorageError) return cause;
   const error = cause instanceof Error ? cause : new Error(String(cause));
@@ -184,6 +187,7 @@ export function toStorageError(
   let code: StorageErrorCode = "io";
   if (noSpaceCodes.has(number) || /ENOSPC|EFBIG|No space left|File too large|MDB_MAP_FULL/.test(error.message))
     code = "no-space";
+  else if (platform === "win32" && windowsNoSpaceCodes.has(number)) code = "no-space";
   else if (shortWriteCodes.has(number) && freeBytes() < largestWriteBytes) code = "no-space";
   else if (corruptCodes.has(number) || /MDB_(CORRUPTED|PAGE_NOTFOUND|INVALID|VERSION_MISMATCH)/.test(error.message)) {
     code = "corrupt";

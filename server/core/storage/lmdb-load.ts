@@ -3,7 +3,7 @@
 
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { renameAsync } from "../../lib/system/system-disk.ts";
 import { StorageError } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import { toStorageError } from "./lmdb-environment.ts";
@@ -59,7 +59,7 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): 
  */
 export async function moveRows(dir: string, targetDir: string): Promise<void> {
   checkSpaceToOpen(targetDir);
-  systemDisk.rename(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
+  await renameAsync(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
 }
 
 const checkSpaceToOpen = (dir: string): void => checkFreeSpace(dir, reserveBytesFor(0), "a new store");

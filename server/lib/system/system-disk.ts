@@ -12,6 +12,7 @@ import {
   open,
   openSync,
   readdirSync,
+  rename,
   renameSync,
   rmSync,
   statfsSync,
@@ -19,6 +20,7 @@ import {
   write,
 } from "node:fs";
 import { dirname } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import type { Disk, DiskFile } from "../disk.ts";
 import { readAt } from "./system-read-file.ts";
@@ -167,15 +169,32 @@ function makeDir(path: string): void {
 const maxRenameAttempts = 20;
 const renameBackoffMs = 50;
 
-/** On Windows, a rename fails while a virus scanner or indexer has a new file open. Blocks for up to a second. */
+/** On Windows, a rename fails while a virus scanner or indexer has a new file open. */
+function shouldRetryRename(error: unknown, attempt: number): boolean {
+  const { code } = error as NodeJS.ErrnoException;
+  return (code === "EPERM" || code === "EBUSY") && attempt < maxRenameAttempts;
+}
+
+/** Like `Disk.rename`, but does not block the event loop. */
+export async function renameAsync(from: string, to: string, platform = process.platform): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await promisify(rename)(from, to);
+    } catch (error) {
+      if (platform !== "win32" || !shouldRetryRename(error, attempt)) throw error;
+    }
+    await sleep(renameBackoffMs);
+  }
+}
+
+/** Blocks for up to a second. */
 function renameWithRetry(from: string, to: string): void {
   for (let attempt = 1; ; attempt++) {
     try {
       renameSync(from, to);
       return;
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      if ((code !== "EPERM" && code !== "EBUSY") || attempt === maxRenameAttempts) throw error;
+      if (!shouldRetryRename(error, attempt)) throw error;
     }
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, renameBackoffMs);
   }

@@ -5,8 +5,9 @@ import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
+import { toStorageError } from "../../../server/core/storage/lmdb-environment.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
-import { createSystemDisk, fsyncAfterDsync, systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { createSystemDisk, fsyncAfterDsync, renameAsync, systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -91,6 +92,24 @@ test("only Windows retries the rename of a file in use, and not forever", (t) =>
   rename.mock.mockImplementationOnce(() => undefined, 3);
   createSystemDisk("win32").rename("old", "new");
   assert.throws(() => createSystemDisk("win32").rename("old", "new"), /in use/);
+});
+
+test("only Windows retries an asynchronous rename", async (t) => {
+  const inUse = Object.assign(new Error("in use"), { code: "EBUSY" });
+  const results = [inUse, inUse, null];
+  t.mock.method(fs, "rename", (_from: string, _to: string, done: fs.NoParamCallback) => done(results.shift() ?? null));
+  exposeMocks(t);
+  await assert.rejects(renameAsync("old", "new", "linux"), inUse);
+  await renameAsync("old", "new", "win32");
+  assert.equal(results.length, 0);
+});
+
+test("LMDB's Win32 codes for a full disk mean no space only on Windows", () => {
+  for (const code of [39, 112, 1295]) {
+    const error = Object.assign(new Error("a localized text"), { code });
+    assert.equal(toStorageError(error, "failed to write", undefined, "win32").code, "no-space");
+    assert.equal(toStorageError(error, "failed to write", undefined, "linux").code, "io");
+  }
 });
 
 test("outside Linux, the store's threads fsync each commit and each copy", async (t) => {
