@@ -8,7 +8,7 @@ import type { CommandContext } from "../client/context.ts";
 import { ensureRecoveryKey } from "../credentials/certificates.ts";
 import { connectAsRoot, tokenCreate } from "../credentials/join-tokens.ts";
 import type { Plan } from "../install/plan.ts";
-import { droppedFlags, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
+import { droppedFlags, findUnprotected, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
 import { type UnitState, unitState, waitForUnit } from "../install/systemd.ts";
 import { initFile, settingsFile, tokenFile, unitFile } from "../install/unit.ts";
 import { lines, print } from "../printers/report.ts";
@@ -53,6 +53,13 @@ const install: Command = {
     const state = await unitState();
     for (const name of droppedFlags(plan))
       context.warn(`${name} is not among the flags, so it returns to its default.`);
+    // Only a warning: that user may be the administrator, and root is already running this program.
+    for (const path of new Set(plan.program.flatMap((file) => findUnprotected(file) ?? []))) {
+      context.warn(
+        `A user other than root can change ${path}, and so replace the service's program and read its data and keys. ` +
+          "Make the installation and its parent directories writable only by root.",
+      );
+    }
     const { steps, starts } = await installSteps(plan, state);
     if (flags.boolean("dry-run")) {
       const settings = plan.settings.replace(/^(\w+_(?:PASSWORD|USER))=.*/gm, "$1=(hidden)");

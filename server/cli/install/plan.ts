@@ -16,6 +16,8 @@ export interface Plan {
   readonly config: ServeConfig;
   /** The given flags by name, without the join token. */
   readonly flags: ReadonlyMap<string, string>;
+  /** The real paths of the executable and the script that the unit runs. */
+  readonly program: readonly string[];
   readonly unit: string;
   readonly settings: string;
   /** The join token as an `EnvironmentFile`, if one was given. */
@@ -78,6 +80,7 @@ export async function planInstall(
   return {
     config,
     flags,
+    program,
     unit: unitText({
       program,
       dirs,

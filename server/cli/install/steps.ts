@@ -111,6 +111,14 @@ function checkOwner(dir: string, uid: number | undefined): void {
   );
 }
 
+/** Returns `path` or the nearest of its parents that a user other than root can change, if any. */
+export function findUnprotected(path: string): string | undefined {
+  const { uid, gid, mode } = statSync(path);
+  const writeBits = gid === 0 ? 0o002 : 0o022;
+  if (uid !== 0 || (mode & writeBits) !== 0) return path;
+  return path === dirname(path) ? undefined : findUnprotected(dirname(path));
+}
+
 function backupDirStep(dir: string): Step {
   if (!existsSync(dir)) return tool("install", "-d", "-m", "0700", "-o", serviceUser, "-g", serviceUser, dir);
   const asUser = [`--reuid=${serviceUser}`, `--regid=${serviceUser}`, "--init-groups"];

@@ -78,6 +78,11 @@ describe("quorate install", { skip }, () => {
     await a.must("! id quorate && test ! -e /etc/quorate && test ! -e /etc/systemd/system/quorate.service");
   });
 
+  test("it warns if another user can replace the program", async () => {
+    const { stderr } = await a.run("chown 65534 /opt/bin; quorate install init --dry-run; chown 0 /opt/bin");
+    assert.match(stderr, /A user other than root can change \/opt\/bin/);
+  });
+
   test("one command per host gives a secure cluster that runs as a service user", async () => {
     const { status, stdout, stderr } = await a.run(`quorate install ${initFlags}`);
     assert.equal(status, 0, stderr);
