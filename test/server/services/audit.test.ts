@@ -5,6 +5,7 @@ import { readFileSync, statSync } from "node:fs";
 import { connect as connectHttp2, constants } from "node:http2";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Metadata } from "nice-grpc";
 import { methodShapes } from "../../../proto/gen/descriptors.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { compare, connect, op } from "../../../sdk/index.ts";
@@ -21,6 +22,7 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
+import { openWire } from "../../support/wire.ts";
 import { callApi } from "../tools/console/api-client.ts";
 import { startConsole } from "../tools/console/console.ts";
 import { createMemoryLogger } from "../transport/support/test-mux.ts";
@@ -44,9 +46,8 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   const url = member.clientUrls[0]!;
   const run = async (line: string) =>
     (await runInProcess([`--endpoints=${url}`, ...line.split(" ")])).stdout.toString();
-  // One client for the setup: only the first 20 slow requests are logged, including those for connecting and probing.
   // A background read of the member list would add a denial at a random point.
-  // Liveness probes would use up those 20 on a slow machine.
+  // Liveness probes would displace the slow-request lines that are checked for secrets below.
   const liveness = { probeAfter: "1m", deadAfter: "2m" } as const;
   const options = { endpoints: url, followMembership: false, liveness };
   await using plain = await connect(options);
@@ -94,11 +95,6 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
     [2, 5, 7, 9].map((i) => events[i]?.details),
     [{ key: "k" }, { user: "bob", role: "root" }, { ID: "2a" }, { name: "eve" }],
   );
-  const slow = logger.lines.find(({ fields }) => fields["response type"] === "/etcdserverpb.KV/Put")?.fields;
-  assert.deepEqual(
-    [slow?.["user"], slow?.["remote"], slow?.["key"], slow?.["request size"]],
-    ["root", events[0]?.address, "k", 12],
-  );
 
   for (let i = 0; i < 30; i++)
     await (
@@ -116,6 +112,34 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   assert.doesNotMatch(everything, /SECRET|\$2[aby]\$|x{300}/);
   assert(!everything.includes(token.split(".")[2]));
   if (process.platform !== "win32") assert.equal(statSync(path).mode & 0o777, 0o600);
+});
+
+test("a slow request is logged with its user, address, key and size, but without secrets", async (t) => {
+  const logger = createMemoryLogger();
+  const flags = ["--bcrypt-cost=4", "--warning-unary-request-duration=1us"];
+  await using member = await startLocalMember(tempDir(t), undefined, flags, logger);
+  const url = member.clientUrls[0]!;
+  // Not the SDK: only 20 slow requests are logged per minute, and its health checks use those up on a busy machine.
+  const callAuth = async (path: string, body: object) =>
+    (await fetch(`${url}/v3/auth/${path}`, { method: "POST", body: JSON.stringify(body) })).json();
+  const login = { name: "root", password: "SECRET1" };
+  await callAuth("user/add", login);
+  await callAuth("user/grant", { user: "root", role: "root" });
+  await callAuth("enable", {});
+  const { token } = (await callAuth("authenticate", login)) as { token: string };
+  const wire = openWire(url);
+  t.after(() => wire.close());
+  await wire.kv.put({ key: Buffer.from("k"), value: Buffer.from("SECRET2") }, { metadata: Metadata({ token }) });
+  await assert.rejects(wire.kv.range({ key: Buffer.from("k") }));
+
+  const { fields: slow } = await logger.until(({ fields }) => fields["response type"] === "/etcdserverpb.KV/Put");
+  const { fields: denial } = await logger.until(({ fields }) => fields["action"] === "KV/Range");
+  assert.match(String(slow["remote"]), /^127\.0\.0\.1:\d+$/);
+  assert.deepEqual(
+    [slow["user"], slow["remote"], slow["key"], slow["request size"]],
+    ["root", denial["address"], "k", 12],
+  );
+  assert.doesNotMatch(JSON.stringify(slow), /SECRET/);
 });
 
 test("range deletes are audited by default with their author, however they arrive, but a registration is not", async (t) => {
