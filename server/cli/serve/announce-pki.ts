@@ -21,7 +21,11 @@ export async function announcePki(
   if (isJournal()) return { clientCommand, banner: "Initialized the cluster, with mutual TLS and RBAC.\n" };
   // Imported lazily, because it depends on the SDK.
   const { ensureRecoveryKey } = await import("../credentials/certificates.ts");
-  const { text } = await ensureRecoveryKey(dir);
+  // A member's redirected output is usually a log. Unlike the token, the key never expires and cannot be revoked.
+  const advice =
+    "No recovery key was created, because stdout is not a terminal. Backups lack the CAs until you run:\n\n" +
+    `  ${clientCommand} cert create-recovery-key`;
+  const { text } = await ensureRecoveryKey(dir, process.stdout.isTTY ? undefined : advice);
   return { clientCommand, banner: `${initializedText(config, joinToken, program, clientCommand)}${text}\n\n` };
 }
 

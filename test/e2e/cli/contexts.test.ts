@@ -165,6 +165,7 @@ test("a context with inline PEM is self-contained, and never gains the local mem
   });
   try {
     await member.waitForOutput("recovery key");
+    assert.doesNotMatch(member.output, /qrk1/, "redirected output must not contain the recovery key");
     for (const line of ["user add app --no-password", "role add app", "user grant-role app app"]) await must(line);
     await must("role grant-permission app readwrite staging/ --prefix");
     const out = join(dir, "app");

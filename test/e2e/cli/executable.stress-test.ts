@@ -74,6 +74,7 @@ test("three members with TLS are restored with the recovery key, from S3 and the
   const joinFlags = /--join \S+ --token \S+/.exec(founder.stdout)![0].split(" ");
   const joiners = await Promise.all(["m2", "m3"].map((name) => member(name, ...joinFlags, ...schedule)));
   const asRoot = (...args: string[]) => quorate("--pki-dir=m1.pki", ...args);
+  const key = `--recovery-key=${JSON.parse(await asRoot("cert", "create-recovery-key")).recoveryKey}`;
   const voters = async () => (await asRoot("member", "list")).match(/started.*false$/gm)?.length;
   await waitFor("there are three voters", async () => (await voters()) === 3, 120_000, 500);
 
@@ -99,7 +100,6 @@ test("three members with TLS are restored with the recovery key, from S3 and the
   assert.match(await get(/\/ui\/app-\w+\.css/.exec(await get("/ui/"))![0]), /^[^<].*display:/s);
 
   await asRoot("cert", "issue", "root", "--output=app");
-  const key = `--recovery-key=${/qrk1\S+/.exec(founder.stdout)![0]}`;
   /** Kills the members once a scheduled backup has the write, and starts a member from that backup. */
   const restore = async (location: string, members: readonly TestProcess[], name: string, ...flags: string[]) => {
     const revisions = async () => [...(await quorate("snapshot", "list", location)).matchAll(/-r(\d+)\.db/g)];

@@ -64,7 +64,9 @@ test("services survive the loss of all three members and a restore from S3", { s
     await Promise.all(joiners.map((joiner) => joiner.waitForOutput(readyText, timeoutMs)));
     return founder.stdout;
   };
-  const recoveryKey = `--recovery-key=${/qrk1\S+/.exec(await startCluster())![0]}`;
+  await startCluster();
+  const created = await quorate("cert", "create-recovery-key", `--pki-dir=${pkiDir}`);
+  const recoveryKey = `--recovery-key=${/qrk1[^\s"]+/.exec(created)![0]}`;
   await quorate("cert", "issue", "root", `--pki-dir=${pkiDir}`, `--output=${certDir}`);
   const clientOptions = {
     endpoints: machines.map(({ clientUrl }) => clientUrl),

@@ -11,6 +11,9 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { diagnose, runAdvice } from "./doctor-cluster.ts";
 import { joinFlagsOf } from "./member-scenarios.ts";
 
+/** `init` creates the recovery key only on a terminal. */
+const asTerminal = "--import=data:text/javascript,process.stdout.isTTY=true";
+
 export async function testManagedCluster(t: TestContext): Promise<void> {
   const processes = new Map<number, TestProcess>();
   t.after(() => Promise.all([...processes.values()].map((child) => child.kill())));
@@ -25,14 +28,14 @@ export async function testManagedCluster(t: TestContext): Promise<void> {
       ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
     ];
     const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
-    processes.set(number, launch(process.execPath, [quorateProgram, ...args, ...flags], { env }));
+    processes.set(number, launch(process.execPath, [asTerminal, quorateProgram, ...args, ...flags], { env }));
     return processes.get(number)!;
   };
   const flags = [`--pki-dir=${join(dir, "m1", "pki")}`];
   const logs = (): string => [...processes.values()].map(({ stderr }) => stderr.slice(-2500)).join("\n\n");
 
   const founder = start(1, ["init"]);
-  await founder.waitForOutput("recovery key");
+  await founder.waitForOutput("qrk1.");
   await diagnose(["quorum.single"], flags, logs);
   const joinFlags = joinFlagsOf(founder.stdout);
   for (const number of [2, 3]) start(number, joinFlags);
