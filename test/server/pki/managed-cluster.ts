@@ -107,8 +107,11 @@ export class ManagedCluster implements AsyncDisposable {
     const resolved = await resolveConfig(node.flags, {}, node.isInit);
     assert(resolved.kind === "config", JSON.stringify(resolved));
     const env = { ...systemEnv, clock: this.clock, hasOwnProcess: false };
-    const onFailed = (error: unknown) => assert.fail(String(error));
+    let hasStarted = false;
+    // A failed start rejects. If its cleanup is slow, it reports the same error here too.
+    const onFailed = (error: unknown): void => assert(!hasStarted, String(error));
     node.member = await startMemberOn(env, resolved.config.member, { logger: this.logger, onFailed });
+    hasStarted = true;
     return node;
   }
 
