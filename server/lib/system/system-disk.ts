@@ -20,10 +20,10 @@ import {
   write,
 } from "node:fs";
 import { dirname } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import type { Disk, DiskFile } from "../disk.ts";
 import { readAt } from "./system-read-file.ts";
+import { SystemTimer } from "./system-timer.ts";
 
 const closeDescriptor = promisify(close);
 const syncData = promisify(fdatasync);
@@ -183,7 +183,7 @@ export async function renameAsync(from: string, to: string, platform = process.p
     } catch (error) {
       if (platform !== "win32" || !shouldRetryRename(error, attempt)) throw error;
     }
-    await sleep(renameBackoffMs);
+    await new Promise<void>((resolve) => new SystemTimer(renameBackoffMs, resolve, { keepsProcessAlive: true }));
   }
 }
 

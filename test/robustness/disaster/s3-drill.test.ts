@@ -21,18 +21,21 @@ import { quorate } from "./local-site.ts";
 const timeoutMs = 180_000;
 const skip = !isLongRun && "runs in `npm test -- --long`; drill.test.ts is the reduced version";
 
+const machinesOf = (disks: string, ports: readonly number[]) =>
+  [0, 1, 2].map((index) => ({
+    name: `m${index + 1}`,
+    dataDir: join(disks, `m${index + 1}`),
+    clientUrl: `https://127.0.0.1:${ports[2 * index]}`,
+    peerUrl: `https://127.0.0.1:${ports[2 * index + 1]}`,
+  }));
+
 test("services survive the loss of all three members and a restore from S3", { skip }, async (t) => {
   await using s3 = await startSeaweedFs();
   Object.assign(process.env, s3.env);
   const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
   const [disks, certDir] = [join(dir, "disks"), join(dir, "app")];
   const ports = await freePorts(6);
-  const machines = [0, 1, 2].map((index) => ({
-    name: `m${index + 1}`,
-    dataDir: join(disks, `m${index + 1}`),
-    clientUrl: `https://127.0.0.1:${ports[2 * index]}`,
-    peerUrl: `https://127.0.0.1:${ports[2 * index + 1]}`,
-  }));
+  const machines = machinesOf(disks, ports);
   const first = machines[0]!;
   const pkiDir = `${first.dataDir}.pki`;
   const processes: TestProcess[] = [];
