@@ -14,6 +14,7 @@ import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts"
 import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
+import { nextTurn } from "../../lib/sleep.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
 import { plainText } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge } from "../basic-auth.ts";
@@ -75,6 +76,9 @@ export function createV2(options: V2Options): HttpHandler {
     }
   };
 }
+
+/** A stream yields to the event loop after this many events, because one revision can have thousands. */
+const eventsPerTurn = 64;
 
 class KeysHandler {
   readonly #options: V2Options;
@@ -154,10 +158,12 @@ class KeysHandler {
 
   async *#bodyOf(events: AsyncIterable<NodeEvent>, isStream: boolean): AsyncGenerator<string> {
     this.#waits++;
+    let sentEvents = 0;
     try {
       for await (const event of events) {
         yield toJson(event);
         if (!isStream) return;
+        if (++sentEvents % eventsPerTurn === 0) await nextTurn(this.#options.clock);
       }
     } catch (error) {
       // The HTTP status has already been sent, so report the error in the body.
@@ -327,8 +333,9 @@ async function* eventsOf(
       const change = { isDeletion, kv, previous: prevKv, ...pathOfKey(kv.key) };
       return isHiddenBelow(path, change.path) ? [] : [change];
     });
+    const sideEffects = sideEffectsOf(changes);
     for (const change of changes) {
-      if (!isSideEffect(change, changes)) yield await toEvent(change, times);
+      if (!sideEffects.has(change)) yield await toEvent(change, times);
     }
   }
 }
@@ -340,14 +347,21 @@ const isHiddenBelow = (path: NodePath, changed: NodePath): boolean =>
     .split("/")
     .some(isHiddenName);
 
-/** Returns whether a change is a side effect of another: a parent directory's creation, or a child's deletion. */
-function isSideEffect({ kv, path, isDirectory, isDeletion }: Changed, changes: readonly Changed[]): boolean {
-  return changes.some((other) => {
-    if (other.kv.modRevision !== kv.modRevision || other.isDeletion !== isDeletion || other.path === path) return false;
-    return isDeletion
-      ? other.isDirectory && path.startsWith(`${other.path}/`)
-      : isDirectory && other.path.startsWith(`${path}/`);
-  });
+/** Returns the changes that are side effects of others: a parent directory's creation, or a child's deletion. */
+function sideEffectsOf(changes: readonly Changed[]): ReadonlySet<Changed> {
+  const compareWrites = (a: Changed, b: Changed): number =>
+    Number(a.kv.modRevision - b.kv.modRevision) || Number(a.isDeletion) - Number(b.isDeletion);
+  const contains = (parent: Changed, child: Changed): boolean =>
+    parent.isDirectory && compareWrites(parent, child) === 0 && child.path.startsWith(`${parent.path}/`);
+  // In this order a directory directly precedes its contents. Comparing all pairs of a wide delete would take minutes.
+  const sorted = [...changes].sort((a, b) => compareWrites(a, b) || Buffer.compare(a.kv.key, b.kv.key));
+  const sideEffects = new Set<Changed>();
+  let last: Changed | undefined;
+  for (const change of sorted) {
+    if (last !== undefined && contains(last, change)) sideEffects.add(change.isDeletion ? change : last);
+    if (!sideEffects.has(change)) last = change;
+  }
+  return sideEffects;
 }
 
 async function toEvent({ kv, previous, path, isDirectory, isDeletion }: Changed, times: NodeTimes): Promise<NodeEvent> {

@@ -293,3 +293,24 @@ test("/v2/keys: a failure to verify a password is reported as a v2 error", async
   const answer = JSON.parse(await services.ask({ method: "GET", target: "/v2/keys/a", headers })) as EventJson;
   assert.equal(answer.errorCode, 300);
 });
+
+test("the work of a watch is linear in the changes of a revision", async (t) => {
+  await using member = await startLocalMember(tempDir(t), undefined, ["--enable-v2"]);
+  await using client = await connect(member.clientUrls[0]!);
+  const count = 100;
+  const puts = Array.from({ length: count }, (_, index) => op.put(`/v2/keys/wide/${index}/`, ""));
+  await client
+    .txn()
+    .then(...puts)
+    .commit();
+  const startsWith = t.mock.method(String.prototype, "startsWith").mock;
+  const response = await fetch(`${member.clientUrls[0]}/v2/keys/wide?wait=true&recursive=true&stream=true&waitIndex=1`);
+  let text = "";
+  for await (const chunk of response.body!) {
+    text += Buffer.from(chunk).toString();
+    if (text.split('"action"').length > count) break;
+  }
+  startsWith.restore();
+  const comparisons = startsWith.calls.filter((call) => call.arguments[0].startsWith("/wide/")).length;
+  assert.ok(comparisons > 0 && comparisons <= count, `${comparisons} comparisons of paths`);
+});
