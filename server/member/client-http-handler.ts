@@ -20,6 +20,7 @@ import { guardHttp, requireListedHost } from "../services/http/http-access.ts";
 import { createRouter, type Mounts } from "../services/http/router.ts";
 import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
+import { StepPacer } from "../services/step-pacer.ts";
 import { createDisabledV2 } from "../services/v2/disabled.ts";
 import { createV2 } from "../services/v2/v2.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
@@ -56,7 +57,7 @@ const unavailable: HttpResponse = {
 
 export function createClientHttpHandler(options: ClientHttpHandlerOptions): HttpHandler {
   const { config, memory, services, observer, routes, isStarting, clusterId, appliedIndex, clock, random } = options;
-  const calls = new LocalCalls(services, { observer, clock });
+  const calls = new LocalCalls(services, { observer, pacer: new StepPacer(clock, () => false), clock });
   const maxMessageBytes = config.maxRequestBytes + grpcOverheadBytes;
   const callers = new HttpCallers(
     completeLimits(memory.transportLimits),

@@ -29,7 +29,7 @@ export interface LocalCaller {
 export interface LocalCallsOptions {
   /** Observes local calls like remote ones. Default: none. */
   readonly observer?: CallObserver;
-  /** Paces the responses and the cancellation of streams. Default: none. */
+  /** Paces the cancellation of streams, and their responses unless the caller has a send quota. Default: none. */
   readonly pacer?: StepPacer;
   readonly clock: Clock;
 }
@@ -100,7 +100,8 @@ export class LocalCalls {
         requests instanceof Uint8Array ? this.#decode(method, requests) : this.#decodeAll(method, requests);
       if (requests instanceof Uint8Array) context.request = request;
       for await (const response of method.handler(request, context)) {
-        if (this.#pacer !== undefined) await this.#pacer.wait(caller.connection);
+        // A send quota paces responses before they are built. Here they would hold memory that no pool counts.
+        if (this.#pacer !== undefined && caller.sendQuota === undefined) await this.#pacer.wait(caller.connection);
         yield this.#encode(method, response);
       }
       end();

@@ -26,6 +26,8 @@ export interface WatchSenderOptions {
 const maxCopiedBytes = 512 * 1024;
 /** Events that this many responses share wait for their turn. */
 const minFanOut = 8;
+/** Converting even a small response to JSON is slow, so it always waits for its turn, and counts as at least this size. */
+const minJsonBytes = 2048;
 
 export class WatchSender {
   readonly #options: WatchSenderOptions;
@@ -112,9 +114,10 @@ export class WatchSender {
   #mustWait(bytes: number, isCopied: boolean): boolean {
     const quota = this.#sendQuota;
     if (quota === undefined || bytes === 0) return false;
-    this.#isDelayed ||=
-      (isCopied && quota.shouldDelay(bytes, this.#endDelay)) ||
-      quota.shouldYield(bytes, this.#stream.nextHolders >= minFanOut, this.#endDelay);
+    this.#isDelayed ||= isCopied && quota.shouldDelay(bytes, this.#endDelay);
+    this.#isDelayed ||= this.#canShare
+      ? quota.shouldYield(bytes, this.#stream.nextHolders >= minFanOut, this.#endDelay)
+      : quota.shouldYield(Math.max(bytes, minJsonBytes), true, this.#endDelay);
     return this.#isDelayed;
   }
 

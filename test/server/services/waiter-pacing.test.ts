@@ -1,6 +1,7 @@
 // However many waiting calls can continue, only a few do so in one event loop iteration.
 import assert from "node:assert/strict";
 import { setMaxListeners } from "node:events";
+import { connect as connectHttp2 } from "node:http2";
 import { test } from "node:test";
 import {
   LeaseGrantRequest,
@@ -9,25 +10,34 @@ import {
   RangeResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { CampaignRequest } from "../../../proto/gen/v3electionpb/v3election.ts";
+import { connect, op } from "../../../sdk/index.ts";
+import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { WaiterCleanup } from "../../../server/services/concurrency/waiting-calls.ts";
+import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
 import { LocalStore } from "../../../server/services/local-store.ts";
 import { maxStepsPerTurn, StepPacer } from "../../../server/services/step-pacer.ts";
 import type { ConnectionInfo } from "../../../server/transport/call-context.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { InProcessServices } from "./auth/in-process-services.ts";
 
 const waiters = 4 * maxStepsPerTurn;
 
-/** Waits until a mocked method has been called once more for each waiter, and checks the calls of each iteration. */
-async function assertPaced(method: { callCount(): number }): Promise<void> {
-  const total = method.callCount() + waiters;
+/** Waits until a mocked method has been called `count` more times, and checks the calls of each iteration. */
+async function assertPaced(
+  method: { callCount(): number },
+  count = waiters,
+  maxPerTurn = 3 * maxStepsPerTurn,
+): Promise<void> {
+  const total = method.callCount() + count;
   while (method.callCount() < total) {
     const before = method.callCount();
     await new Promise(setImmediate);
     const calls = method.callCount() - before;
     // The pacer's iteration need not begin where this one does.
-    assert.ok(calls <= 3 * maxStepsPerTurn, `${calls} calls in one iteration`);
+    assert.ok(calls <= maxPerTurn, `${calls} calls in one iteration`);
   }
 }
 
@@ -73,6 +83,28 @@ for (const [path, ending] of [
     });
   });
 }
+
+test("the events and the cancellation of watches over HTTP are paced", async (t) => {
+  await using member = await startLocalMember(tempDir(t));
+  await using client = await connect(member.clientUrls[0]!);
+  const session = connectHttp2(member.clientUrls[0]!);
+  t.after(() => session.destroy());
+  const sent = t.mock.method(WatchSender.prototype, "onSent").mock;
+  const closed = t.mock.method(WatchHub.prototype, "closeStream").mock;
+  // No key has enough watchers to count as fan-out.
+  const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
+  const count = 5 * keys.length;
+  for (let index = 0; index < count; index++) {
+    const body = JSON.stringify({ create_request: { key: btoa(keys[index % keys.length]!) } });
+    session.request({ ":method": "POST", ":path": "/v3/watch" }).end(body).resume();
+  }
+  await waitFor("all watches are confirmed", () => sent.callCount() === count);
+  const write = client.txn().then(...keys.map((key) => op.put(key, "")));
+  // The send pacer admits up to 128 streams at a time.
+  await Promise.all([assertPaced(sent, count, 3 * 128), write.commit()]);
+  session.destroy();
+  await assertPaced(closed, count);
+});
 
 const newConnection = () => ({ account: {} }) as ConnectionInfo;
 
