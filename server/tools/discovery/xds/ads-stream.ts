@@ -7,7 +7,14 @@ import type { Clock } from "../../../lib/clock.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { outlierDetectionKey } from "./bootstrap.ts";
 import { type DiscoveryRequest, encodeResponse, type ResourceType, resourceTypes, typeUrlOf } from "./envoy-types.ts";
-import { type Preferences, type Resource, type ResourceCache, type Subscriber, wildcard } from "./resource-cache.ts";
+import {
+  type Preferences,
+  type Resource,
+  type ResourceCache,
+  type Subscriber,
+  timeSliceMs,
+  wildcard,
+} from "./resource-cache.ts";
 
 export interface AdsStreamOptions {
   readonly view: RegistryView;
@@ -45,8 +52,6 @@ const maxRouteNames = 4;
 const maxNameLength = 1024;
 /** Smaller responses, such as most updates of endpoints, are sent even at the memory limit. */
 const largeResponseBytes = 64 * 1024;
-/** Encoding new resources yields to other clients after this long. */
-const timeSliceMs = 5;
 
 const javaUserAgent = "gRPC Java";
 

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { EnvoySettings } from "../../../../recipes/registry/records/envoy-settings.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
+import { TenantQueue } from "../../../transport/tenant-queue.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { encodeFields, encodeResource, type ResourceType } from "./envoy-types.ts";
 import { HostResolver, type Lookup } from "./host-resolver.ts";
@@ -65,6 +66,8 @@ export interface ResourceCacheOptions {
 export const wildcard = "*";
 /** The first change after a quiet period is published at once. Later ones are collected for this long. */
 export const coalesceMs = 50;
+/** Encoding resources yields to the event loop after this long. */
+export const timeSliceMs = 5;
 export const lookupIntervalMs = 5_000;
 /** Envoy accepts no new cluster while it waits for the endpoints of another, so the wait for lookups must be short. */
 export const maxLookupWaitMs = 1_000;
@@ -92,6 +95,9 @@ export class ResourceCache {
   readonly #lists = new Set<Entry>();
   readonly #changedServices = new Set<string>();
   readonly #changedHosts = new Set<string>();
+  /** The entries that wait to be encoded again. Services take turns, because clients decide how many entries each has. */
+  readonly #updates = new TenantQueue<Entry>();
+  readonly #queued = new Set<Entry>();
   /** The services in the lists. */
   #services: ReadonlySet<string>;
   /** The settings of the services that have any. An object is replaced only by a different one. */
@@ -203,15 +209,35 @@ export class ResourceCache {
     }
     if (areListsStale) {
       this.#services = new Set(this.#view.allNames);
-      for (const entry of this.#lists) stale.add(entry);
+      for (const entry of this.#lists) {
+        // Envoy must get a cluster before the route that leads to it. There are at most two lists of clusters.
+        if (entry.type === "cluster") this.#update(entry);
+        else stale.add(entry);
+      }
     }
     this.#changedServices.clear();
     this.#changedHosts.clear();
-    for (const entry of stale) this.#update(entry);
+    const isUpdating = !this.#updates.isEmpty;
+    for (const entry of stale) {
+      if (this.#queued.has(entry)) continue;
+      this.#queued.add(entry);
+      this.#updates.push(entry.service === undefined ? this.#lists : this.#byService.get(entry.service), entry);
+    }
+    if (!isUpdating) this.#updateSome();
     this.#coalesceTimer = this.#clock.setTimer(coalesceMs, () => {
       this.#coalesceTimer = undefined;
       this.#publish();
     });
+  }
+
+  #updateSome(): void {
+    const endMs = this.#clock.nowMs() + timeSliceMs;
+    for (let entry = this.#updates.shift(); entry !== undefined; entry = this.#updates.shift()) {
+      this.#queued.delete(entry);
+      if (entry.subscribers.size > 0) this.#update(entry);
+      if (this.#clock.nowMs() >= endMs) break;
+    }
+    if (!this.#updates.isEmpty) this.#clock.nextTurn(() => this.#updateSome());
   }
 
   /** Returns whether the settings of the service have changed. */

@@ -7,6 +7,7 @@ import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
 import type { KeyPair, KeyPairSource } from "../../../lib/system/system-https.ts";
+import { EvictionQueue } from "../../../transport/eviction-queue.ts";
 
 /** What happens to a new connection. */
 export type Admission = "accept" | "delay" | "reject";
@@ -15,6 +16,9 @@ export interface XdsListenerOptions {
   readonly grpc: Server;
   /** Default: plaintext. */
   readonly tls: KeyPairSource | undefined;
+  /** Beyond this number, a connection without a stream is closed for each new one. */
+  readonly maxConnections: number;
+  readonly onConnectionLimit: (peer: string) => void;
   readonly admit: () => Admission;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -30,12 +34,17 @@ export const evictionGraceMs = 100;
 const reconnectMs = 2_000;
 const certificateIntervalMs = 5_000;
 
+const addressOf = (peer: string): string => peer.slice(0, peer.lastIndexOf(":"));
+
 export class XdsListener {
   readonly #options: XdsListenerOptions;
   readonly #server = createServer((socket) => this.#onConnection(socket));
   readonly #credentials: ServerCredentials;
   /** All connections, keyed by `ADDRESS:PORT`, which is how grpc-js names a peer. */
   readonly #sockets = new Map<string, Socket>();
+  /** The peers whose connection has no stream. */
+  readonly #idle = new EvictionQueue<string>();
+  readonly #streamCounts = new WeakMap<Socket, number>();
   /** The connections whose handshake is being delayed. */
   readonly #delayed = new Set<Socket>();
   readonly #evicted = new WeakSet<Socket>();
@@ -61,6 +70,20 @@ export class XdsListener {
 
   get port(): number {
     return (this.#server.address() as AddressInfo).port;
+  }
+
+  /** Keeps the connection of `peer` from giving way to new ones, until the returned function is called. */
+  retain(peer: string): () => void {
+    const socket = this.#sockets.get(peer);
+    const addStreams = (added: number): void => {
+      if (socket === undefined || socket.destroyed) return;
+      const count = (this.#streamCounts.get(socket) ?? 0) + added;
+      this.#streamCounts.set(socket, count);
+      if (count === 0) this.#idle.add(addressOf(peer), peer);
+      else this.#idle.delete(addressOf(peer), peer);
+    };
+    addStreams(1);
+    return () => addStreams(-1);
   }
 
   /** Sends GOAWAY on all connections, so that the next stream of each client needs a new one. */
@@ -116,13 +139,18 @@ export class XdsListener {
     if (admission === "reject") return void socket.destroy();
     const peer = `${socket.remoteAddress}:${socket.remotePort}`;
     this.#sockets.set(peer, socket);
+    this.#idle.add(addressOf(peer), peer);
     // A reset during the delay only closes the socket.
     socket.on("error", () => undefined);
     socket.once("close", () => {
-      if (this.#sockets.get(peer) === socket) this.#sockets.delete(peer);
+      if (this.#sockets.get(peer) === socket) {
+        this.#sockets.delete(peer);
+        this.#idle.delete(addressOf(peer), peer);
+      }
       this.#delayed.delete(socket);
       this.#serving.delete(socket);
     });
+    if (this.#sockets.size > this.#options.maxConnections) this.#closeIdle();
     if (admission === "accept") {
       this.#serve(socket);
       return;
@@ -130,6 +158,14 @@ export class XdsListener {
     this.#delayed.add(socket);
     const timer = this.#options.clock.setTimer(handshakeDelayMs, () => this.#serve(socket));
     socket.once("close", () => timer.cancel());
+  }
+
+  /** Closes the new connection itself if all others have streams. */
+  #closeIdle(): void {
+    const peer = this.#idle.shift()!;
+    this.#sockets.get(peer)!.destroy();
+    this.#sockets.delete(peer);
+    this.#options.onConnectionLimit(peer);
   }
 
   #serve(socket: Socket): void {

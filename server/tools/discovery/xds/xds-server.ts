@@ -5,6 +5,7 @@ import { raceAbort } from "../../../../sdk/internal/abort.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { LogFields, Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
+import { maxDescriptors } from "../../../lib/system/system-descriptors.ts";
 import { unmapped } from "../../../lib/system/system-dual-stack.ts";
 import type { KeyPairSource } from "../../../lib/system/system-https.ts";
 import type { RegistryView } from "../registry-view.ts";
@@ -28,6 +29,8 @@ export interface XdsServerOptions extends XdsOptions {
   readonly logger: Logger;
   /** Default: 10,000. */
   readonly maxStreams?: number;
+  /** Default: {@link defaultMaxConnections}. */
+  readonly maxConnections?: number;
   /** The memory for encoded resources, subscriptions and unacknowledged responses. Default: {@link defaultMaxCacheBytes}. */
   readonly maxCacheBytes?: number;
   /** Default: the system resolver. */
@@ -65,6 +68,9 @@ export const shedGraceMs = 1_000;
 export const defaultMaxCacheBytes = (limitBytes: number): number =>
   Math.min(512 * 1024 * 1024, limitBytes > 0 ? limitBytes / 4 : Number.POSITIVE_INFINITY);
 
+/** Leaves half of the file descriptors to DNS, the Consul API and the connections to the cluster. */
+const defaultMaxConnections = (): number => Math.min(11_000, Math.floor(maxDescriptors() / 2));
+
 export class XdsServer {
   readonly #options: XdsServerOptions;
   readonly #logger: Logger;
@@ -80,13 +86,24 @@ export class XdsServer {
   #shedTimer: Timer | undefined;
 
   private constructor(options: XdsServerOptions) {
-    const { view, tls, clock, lookup = systemLookup } = options;
+    const { view, tls, clock, lookup = systemLookup, maxConnections = defaultMaxConnections() } = options;
     const logger = options.logger.child("discovery/xds");
     this.#options = options;
     this.#logger = logger;
     this.#cache = new ResourceCache({ view, lookup, clock, logger });
     this.#maxCacheBytes = options.maxCacheBytes ?? defaultMaxCacheBytes(process.constrainedMemory() ?? 0);
-    this.#listener = new XdsListener({ grpc: this.#grpc, tls, admit: () => this.#admit(), clock, logger });
+    this.#listener = new XdsListener({
+      grpc: this.#grpc,
+      tls,
+      maxConnections,
+      onConnectionLimit: (peer) => {
+        const reason = `the limit of ${maxConnections} connections is reached`;
+        this.#warnOnce("closed an xDS connection that has no stream", reason, { peer: unmapped(peer) });
+      },
+      admit: () => this.#admit(),
+      clock,
+      logger,
+    });
     this.#unsubscribes = [view.onChange(() => this.#onViewChange()), view.onStaleChange(() => this.#shedIfStale())];
     const serve = (call: AdsCall): void => void this.#serve(call);
     // Responses are already encoded.
@@ -205,6 +222,7 @@ export class XdsServer {
     const gauge = metrics.gauge("quorate_registry_xds_streams");
     gauge.set(this.#streams.set(stream, peer).size);
     signal.addEventListener("abort", () => stream.end());
+    const release = this.#listener.retain(peer);
     try {
       if (this.#streams.size > maxStreams) {
         const message = `failed to accept the stream: the limit of ${maxStreams} is reached; run more registry servers`;
@@ -213,6 +231,7 @@ export class XdsServer {
       yield* stream.run(requests);
     } finally {
       stream.end();
+      release();
       this.#streams.delete(stream);
       gauge.set(this.#streams.size);
     }

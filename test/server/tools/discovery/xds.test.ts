@@ -15,6 +15,7 @@ import {
   coalesceMs,
   lookupIntervalMs,
   maxLookupWaitMs,
+  ResourceCache,
 } from "../../../../server/tools/discovery/xds/resource-cache.ts";
 import { evictionGraceMs, handshakeDelayMs } from "../../../../server/tools/discovery/xds/xds-listener.ts";
 import {
@@ -555,6 +556,46 @@ test("streams, names and memory are limited, and a stream that ends releases the
     for (const xds of [first, second]) xds[Symbol.dispose]();
     await streams(0);
   }
+});
+
+test("at the connection limit, a connection without a stream gives way to a new one", async () => {
+  await using world = await start({ maxConnections: 2 });
+  const xds = world.connect();
+  await xds.expectSilence();
+  const idle = world.observe();
+  await idle.sees("remoteSettings");
+  await world.observe().sees("remoteSettings");
+  assert.ok(world.logged.some(({ message }) => message === "closed an xDS connection that has no stream"));
+  await idle.sees("close");
+  await xds.expectSilence();
+});
+
+test("a service with many zone lists is encoded in time slices, in turn with other services", async (t) => {
+  await using world = await start();
+  const clock = new VirtualClock();
+  const turns: (() => void)[] = [];
+  const updated: string[] = [];
+  clock.nextTurn = (callback) => void turns.push(callback);
+  // Each update takes a whole slice.
+  clock.nowMs = () => updated.length * 10;
+  const cache = new ResourceCache({ view: world.view, lookup: async () => [], clock, logger: silentLogger });
+  t.after(() => cache.close());
+  const subscribe = (service: string, zone: string) => {
+    const preferences = { zones: [zone], hasOutlierDetection: false, ignoresEmptyList: false };
+    const subscriber = (): void => void updated.push(`${service} ${zone}`);
+    const resource = cache.subscribe("endpoints", `grpc/${service}`, preferences, subscriber);
+    return () => cache.unsubscribe(resource, subscriber);
+  };
+  const unsubscribes = [subscribe("db", "a"), ...["a", "b", "c", "d"].map((zone) => subscribe("web", zone))];
+  await world.add("web", "10.0.0.1:80");
+  assert.deepEqual(updated, ["web a"]);
+  await world.add("db", "10.0.0.2:80");
+  await clock.advance(coalesceMs);
+  unsubscribes.pop()!();
+  for (const turn of turns) turn();
+  assert.deepEqual(updated, ["web a", "web b", "db a", "web c"]);
+  for (const unsubscribe of unsubscribes) unsubscribe();
+  assert.equal(cache.sizeBytes, 0);
 });
 
 test("a shutdown ends the streams with UNAVAILABLE, and an address in use is a named error", async () => {
