@@ -57,7 +57,8 @@ const unavailable: HttpResponse = {
 
 export function createClientHttpHandler(options: ClientHttpHandlerOptions): HttpHandler {
   const { config, memory, services, observer, routes, isStarting, clusterId, appliedIndex, clock, random } = options;
-  const calls = new LocalCalls(services, { observer, pacer: new StepPacer(clock, () => false), clock });
+  const pacer = new StepPacer(clock, () => false);
+  const calls = new LocalCalls(services, { observer, pacer, clock });
   const maxMessageBytes = config.maxRequestBytes + grpcOverheadBytes;
   const callers = new HttpCallers(
     completeLimits(memory.transportLimits),
@@ -76,7 +77,11 @@ export function createClientHttpHandler(options: ClientHttpHandlerOptions): Http
   if (config.enableV2)
     mounts["v2"] = createV2({ calls, callers, basicAuth, bodyPool, clusterId, appliedIndex, clock, random });
   for (const [name, handler] of Object.entries(mounts)) {
-    mounts[name] = (request) => (isStarting() ? unavailable : handler(request));
+    mounts[name] = async (request) => {
+      // One read can carry thousands of requests, whose handlers run outside the transport's time slice.
+      if (request.protocol === "HTTP/2") await pacer.wait(request.connection);
+      return isStarting() ? unavailable : handler(request);
+    };
   }
   if (!config.enableV2) mounts["v2"] = createDisabledV2(options.logger);
   const router = createRouter({ ...options.mounts, ...mounts }, routes);

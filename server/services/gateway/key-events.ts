@@ -142,9 +142,8 @@ async function* streamChanges(
   caller: LocalCaller,
 ): AsyncGenerator<string, bigint | undefined, undefined> {
   const done = new AbortController();
-  const signal = AbortSignal.any([done.signal, caller.signal]);
   try {
-    const requests = watchRequests(options, subscription, signal);
+    const requests = watchRequests(options, subscription, done.signal);
     for await (const bytes of options.calls.stream("/etcdserverpb.Watch/Watch", requests, caller)) {
       const { created, canceled, compactRevision, cancelReason, events, header } = WatchResponse.decode(bytes);
       if (canceled && compactRevision > 0n) return compactRevision;

@@ -84,12 +84,13 @@ for (const [path, ending] of [
   });
 }
 
-test("the events and the cancellation of watches over HTTP are paced", async (t) => {
+test("the start, events and cancellation of watches over HTTP are paced", async (t) => {
   await using member = await startLocalMember(tempDir(t));
   await using client = await connect(member.clientUrls[0]!);
   const session = connectHttp2(member.clientUrls[0]!);
   t.after(() => session.destroy());
   const sent = t.mock.method(WatchSender.prototype, "onSent").mock;
+  const opened = t.mock.method(WatchHub.prototype, "openStream").mock;
   const closed = t.mock.method(WatchHub.prototype, "closeStream").mock;
   // No key has enough watchers to count as fan-out.
   const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
@@ -98,6 +99,7 @@ test("the events and the cancellation of watches over HTTP are paced", async (t)
     const body = JSON.stringify({ create_request: { key: btoa(keys[index % keys.length]!) } });
     session.request({ ":method": "POST", ":path": "/v3/watch" }).end(body).resume();
   }
+  await assertPaced(opened, count);
   await waitFor("all watches are confirmed", () => sent.callCount() === count);
   const write = client.txn().then(...keys.map((key) => op.put(key, "")));
   // The send pacer admits up to 128 streams at a time.
