@@ -2,8 +2,8 @@
 // read, deletion or disconnect can make thousands of calls continue, and their promise callbacks would run without a break.
 
 import type { Clock } from "../lib/clock.ts";
+import { TenantQueue } from "../lib/collections/tenant-queue.ts";
 import type { ConnectionInfo } from "../transport/call-context.ts";
-import { TenantQueue } from "../transport/tenant-queue.ts";
 
 export const maxStepsPerTurn = 16;
 

@@ -3,7 +3,7 @@
 // When a fleet connects, each process grants or renews its lease and creates its watches, and etcd's client creates them
 // one at a time. Holding back a confirmation therefore holds back that client's next request, which keeps the input queue short.
 import type { Clock } from "../lib/clock.ts";
-import { type Tenant, TenantQueue } from "./tenant-queue.ts";
+import { type Tenant, TenantQueue } from "../lib/collections/tenant-queue.ts";
 
 /** The responses that pass in one event loop iteration. At least one does, so that none waits forever. */
 const perTurn = { backlogged: 1, idle: 8 } as const;

@@ -5,7 +5,7 @@
 //
 // The wait never depends on a client: output leaves the buffers whether or not the socket's peer reads.
 import type { Clock } from "../lib/clock.ts";
-import { type Tenant, TenantQueue } from "./tenant-queue.ts";
+import { type Tenant, TenantQueue } from "../lib/collections/tenant-queue.ts";
 
 /** Limits the unwritten output. The slab pool retains the same amount. */
 const maxOutputBytes = 4 * 1024 * 1024;

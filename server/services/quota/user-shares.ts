@@ -12,6 +12,7 @@
 import type { AuthStore } from "../../core/state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { EvictionQueue } from "../../lib/collections/eviction-queue.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics/metrics.ts";
 import type { Share, WaitableShare } from "../../lib/share.ts";
@@ -23,7 +24,6 @@ import type {
   EvictableConnections,
   SharedResource,
 } from "../../transport/connection-account.ts";
-import { EvictionQueue } from "../../transport/eviction-queue.ts";
 import { type LendableAmounts, type ShareLimits, type UsageShare, UserUsage } from "./user-usage.ts";
 
 export interface UserSharesOptions {

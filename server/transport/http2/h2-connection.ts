@@ -1,11 +1,11 @@
 // Connects an H2Session to its socket. It limits the bytes read per event loop iteration, batches writes, and pauses
 // reading while the socket's write buffer is full.
 import type { Clock } from "../../lib/clock.ts";
+import type { Tenant } from "../../lib/collections/tenant-queue.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ByteSocket } from "../byte-socket.ts";
 import type { ConnectionAccount } from "../connection-account.ts";
 import type { TransportLimits } from "../limits.ts";
-import type { Tenant } from "../tenant-queue.ts";
 import type { Flushable, FlushQueue } from "./flush-queue.ts";
 import { H2Session, type H2SessionOptions } from "./h2-session.ts";
 import type { InputQueue, InputTarget } from "./input-queue.ts";

@@ -2,9 +2,9 @@
 // memory or file descriptors. At a limit an old handshake gives way, so that they cannot lock other clients out either.
 import type { Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
+import { EvictionQueue } from "../../lib/collections/eviction-queue.ts";
 import { unmapped } from "../../lib/system/system-dual-stack.ts";
 import type { EvictableConnections } from "../connection-account.ts";
-import { EvictionQueue } from "../eviction-queue.ts";
 
 /**
  * Younger handshakes give way only at the total limit. Behind a load balancer all clients have one address, and a burst of them

@@ -4,10 +4,10 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
 import type { Clock, Timer } from "../../../lib/clock.ts";
+import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
 import type { KeyPair, KeyPairSource } from "../../../lib/system/system-https.ts";
-import { EvictionQueue } from "../../../transport/eviction-queue.ts";
 
 /** What happens to a new connection. */
 export type Admission = "accept" | "delay" | "reject";
