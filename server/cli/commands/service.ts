@@ -191,7 +191,8 @@ const minTtlMs = 4000;
 function readRegistration(context: CommandContext): RegisterOptions {
   const instance = readInstance(context, "register");
   const check = readCheck(context);
-  if (context.flags.durationMs("ttl") < minTtlMs) throw badArguments(`invalid --ttl: expected at least ${minTtlMs / 1000}s`);
+  if (context.flags.durationMs("ttl") < minTtlMs)
+    throw badArguments(`invalid --ttl: expected at least ${minTtlMs / 1000}s`);
   // The command runs until it is stopped, so it outlasts an outage of any length.
   return { ...instance, ...(check === undefined ? {} : { check }), timeout: Number.POSITIVE_INFINITY };
 }
