@@ -19,6 +19,8 @@ export class H2HttpExchange implements StreamOwner {
   readonly #controller = new AbortController();
   #hasResponded = false;
   #isFinished = false;
+  /** Set if the transport has rejected the request while its handler was running. */
+  #rejection: CallAborted | undefined = undefined;
   #waitingSinceMs: number | undefined = undefined;
   #wake: (() => void) | undefined = undefined;
 
@@ -34,7 +36,7 @@ export class H2HttpExchange implements StreamOwner {
       encoding: "identity",
       decode: (bytes, start, end) => bytes.subarray(start, end),
       onTaken: (bytes) => stream.consumed(bytes),
-      onFailure: () => this.#end(textResponse(400, "failed to read the request body")),
+      onFailure: () => this.#reject(400, "failed to read the request body"),
     });
   }
 
@@ -49,7 +51,7 @@ export class H2HttpExchange implements StreamOwner {
 
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (end > start && !this.#body.push(false, bytes, start, end)) {
-      this.#end(textResponse(503, "too many request bytes waiting to be processed"));
+      this.#reject(503, "too many request bytes waiting to be processed");
     } else if (isLast) this.#body.end();
   }
 
@@ -75,7 +77,7 @@ export class H2HttpExchange implements StreamOwner {
     if (this.#hasResponded || !this.#stream.isReceiving) return;
     this.#waitingSinceMs ??= nowMs;
     if (nowMs - this.#waitingSinceMs >= this.#options.limits.requestTimeoutMs) {
-      this.#end(textResponse(408, "timed out waiting for the request body"));
+      this.#reject(408, "timed out waiting for the request body");
     }
   }
 
@@ -101,12 +103,21 @@ export class H2HttpExchange implements StreamOwner {
     if (!this.#isFinished) this.#finish();
   }
 
+  /** Ends the exchange and aborts the handler, which would otherwise take a truncated body for a complete one. */
+  #reject(status: number, text: string): void {
+    if (this.#isFinished) return;
+    this.#rejection = new CallAborted("rejected");
+    if (this.#hasResponded) this.#stream.reset(errorCode.enhanceYourCalm);
+    else this.#end(textResponse(status, text));
+    this.#close();
+  }
+
   /** Resets the stream after the response body has failed. */
   #fail(error: unknown): void {
     if (this.#isFinished) return;
     this.#options.onError(error, this.#head.path);
     this.#stream.reset(errorCode.internalError);
-    this.#close(undefined);
+    this.#close();
   }
 
   #request(): HttpRequest {
@@ -134,7 +145,7 @@ export class H2HttpExchange implements StreamOwner {
     const body = typeof response.body === "string" ? Buffer.from(response.body) : (response.body as Uint8Array);
     const isBodiless = body === undefined || body.length === 0 || this.#head.method === "HEAD";
     this.#sendHead(response, body?.length ?? 0, isBodiless);
-    if (isBodiless) this.#close(undefined);
+    if (isBodiless) this.#close();
     else {
       this.#send(body);
       if (!this.#isFinished) this.#finish();
@@ -154,16 +165,16 @@ export class H2HttpExchange implements StreamOwner {
   #send(bytes: Uint8Array): void {
     if (this.#stream.send([bytes])) return;
     this.#stream.reset(errorCode.enhanceYourCalm);
-    this.#close(undefined);
+    this.#close();
   }
 
   #finish(): void {
-    this.#close(undefined);
+    this.#close();
     this.#stream.end("bare");
   }
 
-  /** Finishes the exchange, and aborts its signal if `error` is given. */
-  #close(error: CallAborted | undefined): void {
+  /** Finishes the exchange, and aborts its signal if there is an error. */
+  #close(error = this.#rejection): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
     this.#body.close(error);

@@ -7,10 +7,13 @@ import { connect as connectHttp2 } from "node:http2";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
 import { ConnectionMux } from "../../../server/transport/connection-mux.ts";
+import { CallAborted } from "../../../server/transport/grpc/grpc-status.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
+import type { HttpHandler, HttpRequest } from "../../../server/transport/http/http-handler.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { TestPki } from "./support/certificates.ts";
@@ -176,6 +179,38 @@ test("HTTP/1.1: oversized or incomplete headers and missing bodies close the con
     assert.match(client.received.toString(), new RegExp(`^HTTP/1.1 ${status} `));
   }
 });
+
+for (const [when, status, limits] of [
+  ["times out", 408, { requestTimeoutMs: 1 }],
+  ["exceeds the receive budget", 503, { maxReceiveBufferBytes: 1 }],
+  ["exceeds the receive budget during a streaming response", 200, { maxReceiveBufferBytes: 1 }],
+] as const) {
+  test(`HTTP/2: a handler cannot read a request body that ${when}`, async (t) => {
+    let received: HttpRequest | undefined;
+    const http: HttpHandler = async (request) => {
+      received = request;
+      const aborted = once(request.signal, "abort");
+      if (status !== 200) await aborted;
+      async function* body(): AsyncGenerator<string> {
+        yield "started";
+        await aborted;
+      }
+      return { status: 200, body: body() };
+    };
+    await using open = await createTestMux({ limits, http });
+    const session = connectHttp2((await open.listen("http://127.0.0.1:0")).url);
+    t.after(() => session.destroy());
+    // The server resets the stream if it has already responded.
+    const stream = session.request({ ":method": "PUT", ":path": "/" }).on("error", () => undefined);
+    const response = once(stream, "response");
+    if (status === 200) await response;
+    stream.write("the first half");
+    assert.equal((await response)[0][":status"], status);
+    await waitFor("the request is aborted", () => received?.signal.aborted === true);
+    await assert.rejects(text(received!.body), CallAborted);
+    session.destroy();
+  });
+}
 
 test("HTTP/1.1: a response announces that the connection closes if the request body is incomplete", async () => {
   await using open = await createTestMux();
