@@ -136,8 +136,7 @@ class KeysHandler {
     const { header } = await store.txn({ success: reads }, caller);
     const fromRevision = waitIndex === 0n ? header.revision + 1n : waitIndex;
     await this.#assertNotCompacted(path, fromRevision, header.revision, caller);
-    const times = new NodeTimes(store, caller, this.#options.clock);
-    const events = eventsOf(store, { path, isRecursive, fromRevision }, caller, times);
+    const events = eventsOf(store, { path, isRecursive, fromRevision }, caller, this.#options.clock);
     return {
       status: 200,
       headers: this.#headersAt(header.revision, header.raftTerm),
@@ -151,7 +150,7 @@ class KeysHandler {
     try {
       await this.#store.range({ key: fileKey(path), revision: from, keysOnly: true }, caller);
     } catch (error) {
-      if (isDenied(error)) throw error;
+      if (!(error instanceof ServerError && error.code === Status.OUT_OF_RANGE)) throw error;
       throw new V2Error(401, `the requested history has been cleared [${from}]`, current);
     }
   }
@@ -319,7 +318,7 @@ async function* eventsOf(
   store: LocalStore,
   { fromRevision, ...wait }: Wait,
   caller: LocalCaller,
-  times: NodeTimes,
+  clock: Clock,
 ): AsyncGenerator<NodeEvent, void, undefined> {
   const { path } = wait;
   const creations = watchedKeys(wait).map((keys) => ({ ...keys, startRevision: fromRevision, prevKv: true }));
@@ -333,6 +332,8 @@ async function* eventsOf(
       const change = { isDeletion, kv, previous: prevKv, ...pathOfKey(kv.key) };
       return isHiddenBelow(path, change.path) ? [] : [change];
     });
+    // A cache for the whole stream would grow without limit, and would miss that a lease has expired.
+    const times = new NodeTimes(store, caller, clock);
     const sideEffects = sideEffectsOf(changes);
     for (const change of changes) {
       if (!sideEffects.has(change)) yield await toEvent(change, times);

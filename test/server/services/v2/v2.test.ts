@@ -81,6 +81,11 @@ test("/v2/keys", async (t) => {
         ["delete", "/other"],
       ],
     );
+    await call("PUT", "/expiring", { value: "1", ttl: "500" });
+    await waitFor("the node is reported", () => lines.length === 4);
+    await client.lease.revoke((await client.kv.get("/v2/keys/expiring"))!.leaseId!);
+    await waitFor("the end of its lease is reported", () => lines.length === 5);
+    assert.equal(lines[4]?.action, "expire");
     stream.abort();
     await assert.rejects(read, { name: "AbortError" });
   });
