@@ -26,6 +26,7 @@ test("only the window of a member's fault excuses a failed call", () => {
 test("only the window of a member's fault excuses a stall", () => {
   const read = { kind: "completed", activity: "read", source: "app1" } as const;
   assert.deepEqual(problemsAfter("kill", { ...read, startMs: 0, atMs: 9000 }), []);
+  assert.equal(problemsAfter("kill", { ...read, startMs: -3000, atMs: 100 }).length, 1);
   assert.deepEqual(problemsAfter("kill", { ...read, startMs: 9000, atMs: 11_000 }), []);
   assert.deepEqual(problemsAfter("kill", { ...read, startMs: 8000, atMs: 11_000 }), [
     "read of app1, 11.0 s after kill (x), took 3.0 s",
@@ -44,10 +45,13 @@ test("steady growth is a leak, but a warm-up or a brief peak is not", () => {
   assert.equal(checkUsage([{ subject: "m1", kind: "descriptors", values: [] }]).length, 1);
 });
 
-test("an error in a log is a problem, and so is background work that never ran", () => {
-  const error = '{"level":"error","msg":"failed to save backup"}';
-  const { problems } = checkLog([error, '{"level":"info","msg":"saved backup"}']);
-  assert(problems.includes(error));
-  assert(problems.includes('no member logged "pruned backup"'));
-  assert(!problems.includes('no member logged "saved backup"'));
+test("an error in a log is a problem, and so is background work that has stopped or never ran", () => {
+  const lines = [
+    '{"level":"error","ts":"2026-01-01T00:00:00Z","msg":"failed to renew certificates"}',
+    '{"level":"info","ts":"2026-01-01T00:30:00Z","msg":"pruned backup"}',
+    '{"level":"info","ts":"2026-01-01T00:55:00Z","msg":"saved backup"}',
+  ];
+  const problems = checkLog(lines, new Date("2026-01-01T01:00:00Z")).problems.join();
+  assert.match(problems, /failed to renew.*"pruned backup".*"completed auto-compaction"/);
+  assert.doesNotMatch(problems, /saved backup/);
 });

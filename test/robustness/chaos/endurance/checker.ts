@@ -68,10 +68,12 @@ export function checkCalls(
     const durationMs = event.kind === "completed" ? event.atMs - event.startMs : 0;
     summary.slowestMs = Math.max(summary.slowestMs, durationMs);
 
-    if (fault !== "none" && fault !== deployFault) continue;
+    const isExcused = fault !== "none" && fault !== deployFault;
+    // A fault does not excuse the time that a call had already waited.
+    const unexcusedMs = isExcused ? durationMs - (event.atMs - latest!.atMs) : durationMs;
     const call = `${event.activity} of ${event.source}, ${describeTime(event.atMs, latest)},`;
-    if (event.kind === "failed") problems.push(`${call} failed: ${event.error}`);
-    if (durationMs > limits.maxRoundMs) problems.push(`${call} took ${seconds(durationMs)}`);
+    if (event.kind === "failed" && !isExcused) problems.push(`${call} failed: ${event.error}`);
+    if (unexcusedMs > limits.maxRoundMs) problems.push(`${call} took ${seconds(durationMs)}`);
   }
   return { byFault, problems };
 }
@@ -90,14 +92,20 @@ const expectedMessages = [
   "renewed a client certificate",
 ];
 
-/** Counts the background work in the members' logs. Work that never ran is a problem, and so is any error. */
-export function checkLog(lines: readonly string[]): { counts: Map<string, number>; problems: string[] } {
+/** Each kind of background work runs at least every five minutes. */
+const maxWorkAgeMinutes = 10;
+
+/** Counts the background work in the members' logs. Work that stopped before `end` is a problem, and so is any error. */
+export function checkLog(lines: readonly string[], end: Date): { counts: Map<string, number>; problems: string[] } {
   const counts = new Map<string, number>();
   const problems = lines.filter((line) => /"level":"(error|panic|fatal)"/.test(line));
+  const isRecent = (line: string): boolean =>
+    end.getTime() - Date.parse(JSON.parse(line).ts) <= maxWorkAgeMinutes * 60_000;
   for (const message of expectedMessages) {
-    const count = lines.filter((line) => line.includes(`"msg":"${message}"`)).length;
-    counts.set(message, count);
-    if (count === 0) problems.push(`no member logged "${message}"`);
+    const matches = lines.filter((line) => line.includes(`"msg":"${message}"`));
+    counts.set(message, matches.length);
+    if (!matches.some(isRecent))
+      problems.push(`no member logged "${message}" in the last ${maxWorkAgeMinutes} minutes`);
   }
   return { counts, problems };
 }

@@ -61,9 +61,9 @@ function table(header: readonly string[], rows: readonly (readonly (string | num
 }
 
 function evaluate({ recorder, usage, logLines }: EnduranceDeployment): { tables: string[]; problems: string[] } {
+  const log = checkLog(logLines, new Date());
   const verdict = check(recorder, documentedLimits);
   const calls = checkCalls(recorder, documentedLimits);
-  const log = checkLog(logLines);
   const faults = eventsOf(recorder, "fault");
   const callRows = [...calls.byFault].map(([name, { completed, failed, slowestMs }]) => {
     const count = faults.filter(({ fault }) => fault === name).length;
