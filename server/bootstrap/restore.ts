@@ -28,6 +28,7 @@ import { PkiDir } from "../pki/pki-dir.ts";
 import { caNames } from "../pki/pki-paths.ts";
 import { openCas } from "../pki/recovery.ts";
 import { endRetirement, settleRetirement } from "../pki/retire.ts";
+import { tlsMarkerName } from "../pki/start-policy.ts";
 import { type RestoreRecord, restoreRecordName, waitMsFor, writeRestoreRecord } from "./restore-fence.ts";
 
 export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {
@@ -194,7 +195,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   const lock = await lockDir(dir, { clock, onLost: () => undefined });
   try {
-    for (const name of ["store", "identity.json", restoreRecordName])
+    for (const name of ["store", "identity.json", restoreRecordName, tlsMarkerName])
       rmSync(join(dir, name), { recursive: true, force: true });
     // The cluster ID depends on this, so members restored from different data cannot join each other.
     const settings = ` ${bumpRevision} ${bumpRevision > 0}${sessionTtlMs === undefined ? "" : ` ${sessionTtlMs}`}`;
@@ -211,6 +212,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     });
     const record = takeover && recordOf(origin, options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
+    if (options.recovery !== undefined) await systemDisk.open(join(dir, tlsMarkerName), "create").close();
     await lock.release();
     await fsyncCurrentGeneration(join(dir, "store"));
     await systemDisk.syncDir(dir);

@@ -8,12 +8,9 @@ import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, Start
 import { isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
-import { PkiSetupError } from "../pki/start-policy.ts";
+import { PkiSetupError, tlsMarkerName } from "../pki/start-policy.ts";
 import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
-
-/** An empty file in the member directory. It exists once the member has started with managed certificates. */
-const markerName = "requires-tls";
 
 /**
  * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.
@@ -52,6 +49,7 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
       path: config.dataDir,
       hasData: env.disk.list(memberDir).includes("identity.json"),
       hasRun: hasDirectoryId(env.disk, memberDir),
+      requiresTls: env.disk.list(memberDir).includes(tlsMarkerName),
       initialClusterSize: config.initialCluster.length,
       readMembers: () => readStoredMembers(context, memberDir),
     })
@@ -61,19 +59,19 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
 
 /** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
 function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
-  const hasOwnPki = config.clientTls !== undefined || config.peerTls !== undefined;
-  if (hasOwnPki || !env.disk.list(memberDir).includes(markerName)) return;
+  const hasOwnPki = config.clientTls !== undefined && config.peerTls !== undefined;
+  if (hasOwnPki || !env.disk.list(memberDir).includes(tlsMarkerName)) return;
   throw new StartError(
-    `failed to start the member: ${config.dataDir} was used with managed certificates, but its PKI directory was not ` +
-      `found. Set --pki-dir; to run without TLS, delete ${join(memberDir, markerName)}`,
+    `failed to find the PKI directory: ${config.dataDir} was used with managed certificates. ` +
+      `Set --pki-dir; to run without TLS, delete ${join(memberDir, tlsMarkerName)}`,
   );
 }
 
 /** Call it once the member has an identity. Until then, a restore may need the directory to be empty. */
 export async function recordTlsRequired({ env: { disk }, logger }: MemberContext, memberDir: string): Promise<void> {
-  if (disk.list(memberDir).includes(markerName)) return;
+  if (disk.list(memberDir).includes(tlsMarkerName)) return;
   try {
-    await disk.open(join(memberDir, markerName), "create").close();
+    await disk.open(join(memberDir, tlsMarkerName), "create").close();
     await disk.syncDir(memberDir);
   } catch (error) {
     // A member must be able to start on a full disk.

@@ -375,7 +375,8 @@ export class ManagedPki {
     const { clock } = this.#options;
     if (token?.caHash === undefined) {
       throw new Error(
-        `${caDirOf(this.#dir.path)} does not contain the CA keys. Copy them there from another member or a backup, or ` +
+        `${caDirOf(this.#dir.path)} does not contain the CA keys. If they are elsewhere, set --pki-dir. ` +
+          "Otherwise copy them there from another member or a backup, or " +
           "start with the --join and --token that `quorate token create` prints" +
           (hasData ? `. To create new CAs for a single member, run \`quorate cert create-ca ${this.#dir.path}\`` : ""),
       );

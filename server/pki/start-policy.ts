@@ -1,8 +1,12 @@
 // Decides whether a member with managed certificates may start, and whether it may create CAs. Both checks keep a member
 // that has lost its data or its CAs from silently becoming a new cluster.
 import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
 import type { SidecarUser } from "./sidecar-user.ts";
+
+/** An empty file in the member directory. A start with managed certificates creates it, and so does a restore of the CAs. */
+export const tlsMarkerName = "requires-tls";
 
 /** See `pki` in the member's configuration. */
 export interface PkiSettings {
@@ -20,6 +24,8 @@ export interface DataDirState {
   readonly hasData: boolean;
   /** Whether a member has run on it. */
   readonly hasRun: boolean;
+  /** Whether it has the file {@link tlsMarkerName}. */
+  readonly requiresTls: boolean;
   /** The number of members in `--initial-cluster`. */
   readonly initialClusterSize: number;
   readonly readMembers: () => Promise<readonly { readonly peerUrls: readonly string[] }[]>;
@@ -57,12 +63,20 @@ export interface CaPlan {
  * `init` creates missing CAs for a member that has never run, or has run alone and without TLS. It does not if a peer
  * URL is https, as with managed certificates: peers and clients may then still trust the CAs that were lost.
  *
- * @throws PkiSetupError if the member has plaintext peers, which could no longer reach it.
+ * @throws PkiSetupError if the member has plaintext peers, which could no longer reach it, or if a restore has written
+ *   its CAs to another directory.
  */
 export async function planCas(settings: PkiSettings, data: DataDirState): Promise<CaPlan> {
   const unchanged = { createsCas: false, securesExistingData: false };
   const providesCas = settings.isInit || settings.sharedCaDir !== undefined;
   if (!providesCas || existsSync(caDirOf(settings.dir))) return unchanged;
+  if (!data.hasRun && data.requiresTls && settings.sharedCaDir === undefined) {
+    throw new PkiSetupError(
+      `failed to find the CAs of ${data.path}: ${caDirOf(settings.dir)} does not exist. Set --pki-dir to the directory ` +
+        "that the restore or the previous start used; to create new CAs, which no existing client trusts, delete " +
+        join(data.path, "member", tlsMarkerName),
+    );
+  }
   if (!data.hasRun) return { createsCas: settings.isInit, securesExistingData: false };
   if (!data.hasData) return unchanged;
   const members = await data.readMembers();

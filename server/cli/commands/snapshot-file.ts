@@ -67,7 +67,7 @@ const restore: Command = {
     "revoked with their keys, and the first start waits until the old sessions have expired.",
   flags: [
     ...identityFlags,
-    flag.string("recovery-key", "Key that `init` printed; restores the CAs into --pki-dir (default <data-dir>.pki)"),
+    flag.string("recovery-key", "The cluster's recovery key; restores the CAs into --pki-dir (default <data-dir>.pki)"),
     flag.string("recovery-key-file", "File that contains --recovery-key, such as /dev/stdin"),
     flag.boolean("exact", "Restore as etcdutl does: no automatic bump, keep all leases, and start without waiting"),
     flag.duration(

@@ -44,7 +44,7 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
       .filter(([name]) => (table.setting(name)?.text ?? "") !== "")
       .map(([name, suggestion]) => ({
         label: table.label(name),
-        found: "a member without managed certificates",
+        found: `no managed certificates in ${dir}`,
         expected: "`quorate init`, a join token from such a cluster, or --pki-dir",
         suggestion,
       }));

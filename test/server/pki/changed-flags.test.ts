@@ -14,6 +14,7 @@ test("a member does not fall back to plaintext if its --pki-dir is omitted", asy
   await cluster.stop(node);
   const runInPlaintext = async () => (await startLocalMember(node.dataDir)).close();
   await assert.rejects(runInPlaintext, /Set --pki-dir; to run without TLS, delete .*requires-tls$/);
+  await assert.rejects(startLocalMember(node.dataDir, undefined, ["--peer-auto-tls"]), /Set --pki-dir/);
   rmSync(join(node.dataDir, "member", "requires-tls"));
   await runInPlaintext();
 });

@@ -43,6 +43,8 @@ test("a snapshot and the recovery key restore a cluster that existing clients tr
     node = await cluster.define("init");
     const { status, stderr } = await restore(file, node, flag);
     assert.equal(status, 0, stderr);
+    const elsewhere = await cluster.define("init", `--data-dir=${node.dataDir}`, `--pki-dir=${node.dataDir}.other`);
+    await assert.rejects(cluster.start(elsewhere), /failed to find the CAs.*Set --pki-dir/);
     await cluster.start(node);
     assert.equal(await mustRunCli(`--endpoints=${node.clientUrl}`, ...app, "get", "a"), "a\n1\n");
     assert.equal(await hasCas(node), 1);

@@ -219,7 +219,7 @@ test("flags that cannot take effect are rejected", async () => {
     [["--shared-ca-dir=/cas", "--join=https://a:2380", "--token=x"], /the shared CAs admit the member/],
     [["--shared-ca-dir=/cas", "--cert-file=a.pem"], /the cluster manages its certificates/],
     [["--shared-ca-dir=/cas", "--tls-san=a:2379"], /without a port/],
-    [["--tls-san=a"], /a member without managed certificates/],
+    [["--tls-san=a"], /no managed certificates in/],
   ] as const) {
     const resolved = await resolveConfig(flags, {}, isInit);
     assert(resolved.kind === "problems");
