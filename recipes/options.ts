@@ -3,6 +3,6 @@ import type { SessionInit } from "./session/session-source.ts";
 
 /** The options of every recipe that attaches keys to a session. */
 export interface RecipeOptions {
-  /** The session that the recipe's keys are attached to, or options for it. Default: the client's default session. */
+  /** The session of the recipe's ephemeral keys, or options for it. Default: the client's default session. */
   readonly session?: SessionInit | undefined;
 }

@@ -45,10 +45,10 @@ export abstract class Lockable {
   }
 
   /**
-   * Acquires the lock in FIFO order among sessions. Not reentrant: a second call waits for the release, even in the same
-   * process, and emits a process warning if that takes 5 s. Retries while the cluster is unavailable. A call without
-   * `timeout` emits a process warning after 5 minutes, because a holder that hangs keeps its session. With `timeout: 0`,
-   * only a free lock is acquired, and the cluster has 3 s to respond.
+   * Acquires the lock in FIFO order among sessions. Not reentrant: a second call is another contender, even in the
+   * same process, and emits a process warning if it waits for the first for 5 s. Retries while the cluster is unavailable.
+   * A call without `timeout` emits a process warning after 5 minutes, because a holder that hangs keeps its session. With
+   * `timeout: 0`, only a free lock is acquired, and the cluster has 3 s to respond.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
