@@ -204,12 +204,14 @@ export class Http1Adapter {
       else socket.end(timeoutResponse, () => socket.destroy());
       return;
     }
-    for (const { message, response, startedAtMs, isStreaming, blockedSinceMs } of exchanges) {
+    for (const { message, response, controller, startedAtMs, isStreaming, blockedSinceMs } of exchanges) {
       if (blockedSinceMs !== undefined && nowMs - blockedSinceMs >= this.#stallTimeoutMs) socket.destroy();
       const isLate = !message.complete && nowMs - startedAtMs >= this.#options.limits.requestTimeoutMs;
       // If the response is streaming, the request body may be a long-lived stream too.
       if (!isLate || isStreaming) continue;
-      if (response.headersSent) message.destroy();
+      controller.abort(new CallAborted("rejected"));
+      // A pipelined response waits behind others, and the handler must not get the rest of the body meanwhile.
+      if (response.headersSent || response.socket === null) message.destroy();
       else {
         response.once("finish", () => message.destroy());
         response.writeHead(408, { connection: "close", "content-length": "0" }).end();

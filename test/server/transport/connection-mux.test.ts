@@ -171,6 +171,8 @@ test("HTTP/1.1: oversized or incomplete headers and missing bodies close the con
     ["GET /page HTTP/1.1\r\nhost: x\r\nx-half: ", 408],
     ["POST /echo HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\nhalf", 408],
     [`GET /page HTTP/1.1\r\nhost: x\r\nx-large: ${"l".repeat(20_000)}`, 431],
+    // A 408 would wait behind the first response, which never ends.
+    ["GET /wait HTTP/1.1\r\nhost: x\r\n\r\nPOST /echo HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\nhalf", 200],
     ["GET /page HTTP/9.9\r\n\r\n", 400],
   ] as const) {
     const client = await BareSocket.connect(port!);
@@ -178,6 +180,7 @@ test("HTTP/1.1: oversized or incomplete headers and missing bodies close the con
     await client.closed();
     assert.match(client.received.toString(), new RegExp(`^HTTP/1.1 ${status} `));
   }
+  assert.deepEqual(open.errors, []);
 });
 
 for (const [when, status, limits] of [
