@@ -43,6 +43,8 @@ export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> 
   readonly takeover: Takeover | undefined;
   /** Decrypts the CAs in the snapshot with `key`, and writes them to the PKI directory `pkiDir`. */
   readonly recovery?: { readonly key: string; readonly pkiDir: string } | undefined;
+  /** Whether the member has CAs after the restore. It then fails to start without them. Default: false. */
+  readonly keepsCas?: boolean;
   /** Accept a snapshot whose hash is missing or does not match. */
   readonly skipsHashCheck: boolean;
   /** Called periodically with the completed fraction, from 0 to 1. */
@@ -212,7 +214,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     });
     const record = takeover && recordOf(origin, options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
-    if (options.recovery !== undefined) await systemDisk.open(join(dir, tlsMarkerName), "create").close();
+    if (options.keepsCas) await systemDisk.open(join(dir, tlsMarkerName), "create").close();
     await lock.release();
     await fsyncCurrentGeneration(join(dir, "store"));
     await systemDisk.syncDir(dir);

@@ -9,6 +9,7 @@ import { isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
 import { PkiSetupError, tlsMarkerName } from "../pki/start-policy.ts";
+import { parseListenUrl } from "../transport/listen-url.ts";
 import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
 
@@ -59,11 +60,12 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
 
 /** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
 function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
-  const hasOwnPki = config.clientTls !== undefined && config.peerTls !== undefined;
+  const hasTls = (urls: readonly string[]): boolean => urls.some((url) => parseListenUrl(url).isTls);
+  const hasOwnPki = hasTls(config.listenClientUrls) && hasTls(config.listenPeerUrls);
   if (hasOwnPki || !env.disk.list(memberDir).includes(tlsMarkerName)) return;
   throw new StartError(
     `failed to find the PKI directory: ${config.dataDir} was used with managed certificates. ` +
-      `Set --pki-dir; to run without TLS, delete ${join(memberDir, tlsMarkerName)}`,
+      `Set --pki-dir; to run without TLS for clients or peers, delete ${join(memberDir, tlsMarkerName)}`,
   );
 }
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
 import type { SidecarUser } from "./sidecar-user.ts";
 
-/** An empty file in the member directory. A start with managed certificates creates it, and so does a restore of the CAs. */
+/** An empty file in the member directory. A start with managed certificates creates it, and so does a restore that keeps the CAs. */
 export const tlsMarkerName = "requires-tls";
 
 /** See `pki` in the member's configuration. */
@@ -63,8 +63,8 @@ export interface CaPlan {
  * `init` creates missing CAs for a member that has never run, or has run alone and without TLS. It does not if a peer
  * URL is https, as with managed certificates: peers and clients may then still trust the CAs that were lost.
  *
- * @throws PkiSetupError if the member has plaintext peers, which could no longer reach it, or if a restore has written
- *   its CAs to another directory.
+ * @throws PkiSetupError if the member has plaintext peers, which could no longer reach it, or if a restore has kept
+ *   its CAs in another directory.
  */
 export async function planCas(settings: PkiSettings, data: DataDirState): Promise<CaPlan> {
   const unchanged = { createsCas: false, securesExistingData: false };

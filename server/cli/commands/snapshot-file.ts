@@ -103,6 +103,7 @@ const restore: Command = {
         member,
         ...mode,
         recovery,
+        keepsCas: recovery !== undefined || new PkiDir(memberPkiDirOf(context, member.dataDir)).canSign,
         skipsHashCheck: context.flags.boolean("skip-hash-check"),
         clock: systemClock,
         signal: stop.signal,

@@ -13,8 +13,11 @@ test("a member does not fall back to plaintext if its --pki-dir is omitted", asy
   const node = await cluster.start(await cluster.define("init", `--pki-dir=${join(cluster.dir, "custom")}`));
   await cluster.stop(node);
   const runInPlaintext = async () => (await startLocalMember(node.dataDir)).close();
-  await assert.rejects(runInPlaintext, /Set --pki-dir; to run without TLS, delete .*requires-tls$/);
-  await assert.rejects(startLocalMember(node.dataDir, undefined, ["--peer-auto-tls"]), /Set --pki-dir/);
+  await assert.rejects(
+    runInPlaintext,
+    /Set --pki-dir; to run without TLS for clients or peers, delete .*requires-tls$/,
+  );
+  await assert.rejects(startLocalMember(node.dataDir, undefined, ["--auto-tls", "--peer-auto-tls"]), /Set --pki-dir/);
   rmSync(join(node.dataDir, "member", "requires-tls"));
   await runInPlaintext();
 });

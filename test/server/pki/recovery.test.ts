@@ -83,6 +83,7 @@ test("a wrong key restores nothing, and other CAs are not overwritten", async ()
   const { stderr } = await restore(file, target, `--pki-dir=${founder.pki.path}`);
   assert.match(stderr, /The member keeps the CAs.* init .*--pki-dir/s);
   assert.doesNotMatch(stderr, /restore with --recovery-key-file/);
+  await assert.rejects(cluster.start(target), /failed to find the CAs/);
 });
 
 test("doctor asks for a recovery key until there is one for the current CAs", async (t) => {
