@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { openBackupLocation } from "../../../server/backup/location.ts";
+import { mustRunCli } from "../../server/pki/managed-cluster.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -68,7 +69,7 @@ test("services survive the loss of all three members and a restore from S3", { s
     return founder.stdout;
   };
   await startCluster();
-  const created = await quorate("cert", "create-recovery-key", `--pki-dir=${pkiDir}`);
+  const created = await mustRunCli("cert", "create-recovery-key", `--pki-dir=${pkiDir}`);
   const recoveryKey = `--recovery-key=${/qrk1[^\s"]+/.exec(created)![0]}`;
   await quorate("cert", "issue", "root", `--pki-dir=${pkiDir}`, `--output=${certDir}`);
   const clientOptions = {
