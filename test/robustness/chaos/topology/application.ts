@@ -71,6 +71,8 @@ async function attempt(activity: Activity, operation: () => Promise<unknown>): P
     if (!(error instanceof QuorateError)) throw error;
     // Only a pause or the shutdown aborts a call.
     if (error.code === "ABORTED") return;
+    // The shutdown can also end a waiter's session before the waiter has noticed its signal.
+    if (error.code === "SESSION_LOST" && quorate.signal.aborted) return;
     report({ kind: "failed", activity, error: `${error.code}: ${error.message}` });
     await sleep(paceMs);
   }
@@ -212,7 +214,8 @@ function sample(view: View, source: { staleForMs(): number }, readVersion: () =>
 function sampleViews(): void {
   sample("configuration", config, () => config.current.version);
   sample("resolver", beacon, () => beacon.endpoints[0]?.metadata.version ?? 0);
-  sample("observer", observer, () => observedRevision);
+  // A new instance has no view of the leader yet, rather than one that is as old as the cluster.
+  if (observedRevision > 0) sample("observer", observer, () => observedRevision);
 }
 
 async function observeLeader(): Promise<void> {
