@@ -204,7 +204,8 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await save();
       await client.kv.put("services/web/a", goValue("10.0.0.2:80"));
       await using catalog = await new Registry(client).openCatalog();
-      await using discovery = await startDiscovery(client);
+      // A stale view ends blocking queries early, so a slow restore would decide the response.
+      await using discovery = await startDiscovery(client, { staleAfterMs: Number.POSITIVE_INFINITY });
       const { revision } = catalog;
       let changedRevision = 0n;
       catalog.on("change", ({ deltas }) => (changedRevision = deltas.get("web")?.revision ?? changedRevision));
@@ -231,7 +232,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       const client = await open({ storeReplacedPolicy: "follow" });
       await save();
       await client.kv.put("config/color", "undone");
-      await using reader = new Topic(client, "news").read({ signal: AbortSignal.timeout(30_000) });
+      await using reader = new Topic(client, "news").read({ signal: t.signal });
       await reader.ready;
       await restore();
       await assert.rejects(reader.next(), { code: "FUTURE_REVISION", message: /is ahead of store revision/ });
