@@ -117,7 +117,7 @@ export class H2HttpExchange implements StreamOwner {
     if (this.#isFinished) return;
     this.#options.onError(error, this.#head.path);
     this.#stream.reset(errorCode.internalError);
-    this.#close();
+    this.#close(new CallAborted("rejected"));
   }
 
   #request(): HttpRequest {
@@ -165,7 +165,7 @@ export class H2HttpExchange implements StreamOwner {
   #send(bytes: Uint8Array): void {
     if (this.#stream.send([bytes])) return;
     this.#stream.reset(errorCode.enhanceYourCalm);
-    this.#close();
+    this.#close(new CallAborted("rejected"));
   }
 
   #finish(): void {
