@@ -86,6 +86,7 @@ export class MemberMemory {
     this.total = new MemoryBudget(totalBytes);
     const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte), share(1 / 12, 256 * mebibyte));
     this.transportPools = {
+      input: pool("deferred_input", share(1 / 4, defaultLimits.maxServerReceiveBufferBytes), 8 * mebibyte),
       receive: pool(
         "receive_buffers",
         share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * maxMessageBytes),

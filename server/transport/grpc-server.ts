@@ -99,10 +99,10 @@ export class GrpcServer {
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
     this.#timers = new CallTimers(this.#clock);
     this.#flushQueue = new FlushQueue(this.#clock);
-    this.#inputQueue = new InputQueue(this.#clock);
+    this.#pools = options.pools ?? createPools(this.limits);
+    this.#inputQueue = new InputQueue(this.#clock, this.#pools.input);
     this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
     this.#gate = new BacklogGate(this.#clock, () => this.#inputQueue.isBacklogged || this.#flushQueue.isBacklogged);
-    this.#pools = options.pools ?? createPools(this.limits);
   }
 
   /** Whether buffered responses fill at least half of either server-wide response pool. */

@@ -4,6 +4,8 @@ import type { TransportLimits } from "./limits.ts";
 import { ServerSendQuota } from "./send-quota.ts";
 
 export interface TransportPools {
+  /** Input that waits for its turn to be parsed. */
+  readonly input: MemoryBudget;
   /** Incomplete messages, and messages that a handler has not read yet. */
   readonly receive: MemoryBudget;
   /** Requests whose handlers are running. */
@@ -20,6 +22,7 @@ export interface TransportPools {
 export function createPools(limits: TransportLimits): TransportPools {
   const responses = (): MemoryBudget => new MemoryBudget(limits.maxServerSendBufferBytes);
   return {
+    input: new MemoryBudget(limits.maxServerReceiveBufferBytes),
     receive: new MemoryBudget(limits.maxServerReceiveBufferBytes),
     requests: new MemoryBudget(limits.maxServerRequestBytes),
     headers: new MemoryBudget(limits.maxServerHeadersHeldBytes),

@@ -72,7 +72,7 @@ export class H2Connection implements Flushable, InputTarget {
       onFinished: (reason, isGraceful) => this.#onFinished(reason, isGraceful),
     });
     const { socket } = options;
-    socket.on("data", (chunk) => this.#onData(chunk));
+    socket.on("data", (chunk) => this.receive(chunk));
     socket.on("drain", () => this.#onSocketDrain());
     socket.on("end", () => this.#onDisconnected(true));
     socket.on("error", (error: NodeJS.ErrnoException) => {
@@ -91,14 +91,15 @@ export class H2Connection implements Flushable, InputTarget {
     this.#bytesThisTurn += count * requestBytes;
   }
 
-  #onData(chunk: Buffer): void {
+  /** Processes bytes from the socket, now or in their turn. */
+  receive(chunk: Buffer): void {
     if (this.#inputQueue.defer(this, chunk, this.#deferred !== undefined)) {
       (this.#deferred ??= []).push(chunk);
       this.#deferredBytes += chunk.length;
       if (this.#deferredBytes >= maxDeferredBytes) this.#socket.pause();
     } else {
       this.receiveDeferred();
-      this.receive(chunk);
+      this.#process(chunk);
     }
   }
 
@@ -117,7 +118,7 @@ export class H2Connection implements Flushable, InputTarget {
         if (this.#deferred.length === 0) this.#deferred = undefined;
         this.#inputQueue.release(chunk);
       }
-      this.receive(part);
+      this.#process(part);
     }
     if (wasPaused) this.#maybeResume();
     return this.#deferred !== undefined;
@@ -129,8 +130,7 @@ export class H2Connection implements Flushable, InputTarget {
     this.session.onDisconnected(this.#endReason, isByClient);
   }
 
-  /** Processes bytes received from the socket. */
-  receive(chunk: Buffer): void {
+  #process(chunk: Buffer): void {
     this.#onBytes?.(chunk.length, 0);
     const { streams } = this.session;
     const requestsBefore = streams.openedCount;

@@ -7,6 +7,7 @@
 // deferred input therefore waits for up to another slice.
 import type { Clock } from "../../lib/clock.ts";
 import { type Tenant, TenantQueue } from "../../lib/collections/tenant-queue.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 
 export interface InputTarget {
   readonly tenant: Tenant;
@@ -24,12 +25,14 @@ const untimedReads = 16;
 /** What a connection may process in one turn. Without a tenant, a larger chunk is never deferred. */
 const stepBytes = 4096;
 const chunkOverheadBytes = 192;
-const maxDeferredBytes = 4 * 1024 * 1024;
+
+/** A chunk counts twice, because a paused socket reads ahead by about as much. */
+const memoryOf = (chunk: Uint8Array): number => 2 * chunk.length + chunkOverheadBytes;
 
 export class InputQueue {
   readonly #clock: Clock;
   readonly #waiting = new TenantQueue<InputTarget>();
-  #deferredBytes = 0;
+  readonly #pool: MemoryBudget;
   #reads = 0;
   /** The end of the current slice. It is set while a turn is scheduled. */
   #endMs: number | undefined;
@@ -37,8 +40,10 @@ export class InputQueue {
   /** The end of the slice for accepting connections, once it has begun. */
   #acceptEndMs: number | undefined;
 
-  constructor(clock: Clock) {
+  /** @param pool Limits the deferred input. What does not fit is processed at once. */
+  constructor(clock: Clock, pool: MemoryBudget) {
     this.#clock = clock;
+    this.#pool = pool;
   }
 
   /** Whether input waits for a later iteration. */
@@ -60,8 +65,8 @@ export class InputQueue {
       if (this.#endMs === undefined) this.#schedule(nowMs + turnMs);
       if (nowMs < this.#endMs!) return false;
     }
-    if ((tenant === undefined && chunk.length > stepBytes) || this.#deferredBytes >= maxDeferredBytes) return false;
-    this.#deferredBytes += chunk.length + chunkOverheadBytes;
+    if (tenant === undefined && chunk.length > stepBytes) return false;
+    if (!this.#pool.tryReserve(memoryOf(chunk))) return false;
     if (!isWaiting) this.#waiting.push(tenant, target);
     return true;
   }
@@ -72,7 +77,7 @@ export class InputQueue {
   }
 
   release(chunk: Uint8Array): void {
-    this.#deferredBytes -= chunk.length + chunkOverheadBytes;
+    this.#pool.release(memoryOf(chunk));
   }
 
   #schedule(endMs: number): void {

@@ -49,22 +49,25 @@ function accountsOn(clock: SteppedClock) {
   return (commonName: string) => shares.open({ address: "10.0.0.1", commonName, drain() {}, destroy() {} });
 }
 
-/** Each of staging's 40 connections sends 64 KB and a ping. The server needs 1 ms per 1,000 bytes. */
-function floodInput() {
+/** Each of staging's 100 connections sends 64 KB and a ping. The server needs 1 ms per 1,000 bytes. */
+function floodInput({ isSentWithPreface = false } = {}) {
   const clock = new SteppedClock();
   const accountOf = accountsOn(clock);
   const server = new GrpcServer({ clock, onBytes: (receivedBytes) => void (clock.elapsedMs += receivedBytes / 1000) });
-  const connect = (user: string): MemorySocket => {
+  const connect = (user: string, received: Buffer): MemorySocket => {
     const socket = new MemorySocket();
-    server.accept(socket, { peer: "10.0.0.1:1", isTls: false, clientCertificate: undefined, account: accountOf(user) });
-    socket.deliver(preface);
-    clock.iterate();
+    server.accept(
+      socket,
+      { peer: "10.0.0.1:1", isTls: false, clientCertificate: undefined, account: accountOf(user) },
+      received,
+    );
     return socket;
   };
-  const production = connect("production");
-  const staging = Array.from({ length: 40 }, () => connect("staging"));
+  const production = connect("production", preface);
   const ignoredFrame = frame(0xfa, 0, 0, Buffer.alloc(16_000));
+  const first = isSentWithPreface ? Buffer.concat([preface, ignoredFrame]) : preface;
   const startMs = clock.elapsedMs;
+  const staging = Array.from({ length: 100 }, () => connect("staging", first));
   for (const socket of staging) {
     for (let i = 0; i < 4; i++) socket.deliver(ignoredFrame);
     socket.deliver(ping);
@@ -108,6 +111,11 @@ test("a user's flood of input is processed in slices, and another user's request
   assert(hasPong(production));
   while (clock.turns.length > 0) assert(clock.iterate() < 10);
   assert(staging.every((socket) => hasPong(socket) && !socket.isPaused));
+});
+
+test("input that arrives with the connection preface takes turns too", () => {
+  const { readMs } = floodInput({ isSentWithPreface: true });
+  assert(readMs < 20, `one iteration took ${readMs} ms`);
 });
 
 test("deferred input and new connections get alternate slices", () => {
