@@ -89,8 +89,7 @@ function createChecks({ replica, isStarting }: HttpRoutesOptions): {
     replica.machine.mvcc.current("health");
   };
   return {
-    data_corruption: async () =>
-      replica.machine.alarms.isRaised("corrupt") ? `alarm activated: ${alarmNames.corrupt}` : undefined,
+    data_corruption: async () => (mayBeCorrupt(replica) ? `alarm activated: ${alarmNames.corrupt}` : undefined),
     serializable_read: () => problemOf(async () => read()),
     // On a stalled member the read would only time out.
     linearizable_read: async () =>
@@ -103,6 +102,16 @@ function createChecks({ replica, isStarting }: HttpRoutesOptions): {
     non_learner: async () =>
       replica.raftStatus().confState.learners.includes(replica.memberId) ? "the member is a learner" : undefined,
   };
+}
+
+/**
+ * Whether a CORRUPT alarm names this member or no member at all. Unlike in etcd, the other members stay ready, because they
+ * still serve reads, watches and lease renewals.
+ */
+function mayBeCorrupt({ machine: { alarms, members }, memberId: ownId }: Replica): boolean {
+  const isOtherMember = (id: bigint): boolean =>
+    id !== ownId && (members.get(id) !== undefined || members.wasRemoved(id));
+  return alarms.list().some(({ type, memberId }) => type === "corrupt" && !isOtherMember(memberId));
 }
 
 const alarmNames: { readonly [T in AlarmType]: string } = { "no-space": "NOSPACE", corrupt: "CORRUPT" };

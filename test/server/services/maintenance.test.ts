@@ -44,6 +44,25 @@ test("an alarm fails /health until it is disarmed, unless it is excluded", async
   assert.deepEqual(await health(), well);
 });
 
+test("a CORRUPT alarm fails /readyz unless it names another member", async (t) => {
+  await using member = await startLocalMember(tempDir(t));
+  const url = member.clientUrls[0] as string;
+  const { client, close } = openMaintenance(url);
+  t.after(close);
+  const statusWithAlarmOf = async (memberID: bigint): Promise<number> => {
+    await client.alarm({ action: AlarmRequest_AlarmAction.ACTIVATE, alarm: AlarmType.CORRUPT, memberID });
+    const { status } = await fetch(`${url}/readyz`);
+    await client.alarm({ action: AlarmRequest_AlarmAction.DEACTIVATE, alarm: AlarmType.CORRUPT, memberID });
+    return status;
+  };
+  const body = JSON.stringify({ peerURLs: ["http://127.0.0.1:1"], isLearner: true });
+  const added = await fetch(`${url}/v3/cluster/member/add`, { method: "POST", body });
+  const other = (await added.json()) as { member: { ID: string } };
+  assert.equal(await statusWithAlarmOf(BigInt(other.member.ID)), 200);
+  assert.equal(await statusWithAlarmOf(member.memberId), 503);
+  assert.equal(await statusWithAlarmOf(0n), 503);
+});
+
 test("a downgrade is reported, also after a restart, until it is cancelled", async (t) => {
   const { VALIDATE, ENABLE, CANCEL } = DowngradeRequest_DowngradeAction;
   const dataDir = tempDir(t);
