@@ -63,6 +63,11 @@ export interface BootstrapConfig {
   readonly statefulSet?: string;
   /** Turns this member's data into a new single-member cluster. Default false. */
   readonly forceNewCluster: boolean;
+  /**
+   * The longest TTL of a session that holds locks. After `forceNewCluster` or `initialSnapshot`, the member waits for that
+   * long, plus 10% and a second, before it serves; 0 skips the wait. Default: 60,000.
+   */
+  readonly maxSessionTtlMs?: number;
   /** Compares this member's data with its peers' before serving. Default false. */
   readonly initialCorruptCheck: boolean;
 }

@@ -3,6 +3,7 @@
 import { randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
+import { passForceFence } from "./bootstrap/force-fence.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./bootstrap/initial-snapshot.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
@@ -715,11 +716,11 @@ async function listenForClients(
 /** Starts Raft, and resolves once the member has a leader and its state is current. */
 async function startAndCatchUp(
   context: MemberContext,
-  { credentials, core }: OpenedMember,
+  { credentials, storage, core }: OpenedMember,
   fence: RestoreFence | undefined,
 ): Promise<void> {
   const { identity } = credentials;
-  const { env, config, logger } = context;
+  const { env, config, logger, parts } = context;
   await fence?.wait();
   await core.start().catch((error: unknown) => {
     throw error instanceof DataDirMismatchError ? dataDirMismatchError(identity, config, error) : error;
@@ -728,6 +729,14 @@ async function startAndCatchUp(
   await waitForFirstRead(core.replica, env.clock);
   await beginHistory(core.replica, fence?.lineageId ?? 0, { randomId, clock: env.clock, logger });
   await fence?.finish();
+  await passForceFence(core.replica, {
+    disk: env.disk,
+    dir: storage.dirs.dir,
+    maxSessionTtlMs: config.maxSessionTtlMs,
+    clock: env.clock,
+    logger: logger.child("bootstrap/force-fence"),
+    onOpened: (close) => parts.add(close),
+  });
   if (config.initialCorruptCheck) await runInitialCorruptionCheck(core.replica);
 }
 

@@ -578,6 +578,10 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"history_id","jsonName":"historyId","number":1,"type":"fixed64"},
     {"name":"is_forced","jsonName":"isForced","number":2,"type":"bool"},
   ],
+  "quoratepb.RevisionBumpCommand": [
+    {"name":"revision","jsonName":"revision","number":1,"type":"int64"},
+    {"name":"session_ttl_seconds","jsonName":"sessionTtlSeconds","number":2,"type":"int64"},
+  ],
   "quoratepb.FeatureVersionCommand": [
     {"name":"version","jsonName":"version","number":1,"type":"uint32"},
   ],

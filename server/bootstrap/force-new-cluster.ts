@@ -1,6 +1,6 @@
 // Implements `--force-new-cluster`, the recovery from a permanent loss of quorum. Appends entries that remove all other
 // members and marks the whole WAL as committed: an acknowledged write may be among the entries that this member did not
-// yet know to be committed.
+// yet know to be committed. force-fence.ts deals with the writes that it lacks.
 
 import { join } from "node:path";
 import type { ConfChange } from "../core/raft/conf-change.ts";
@@ -17,10 +17,14 @@ import { type Identity, type InitialPeer, StartError } from "../datadir/identity
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "../peers/known-directories.ts";
+import { createForceFence } from "./force-fence.ts";
 import type { RegistrationOptions } from "./register-data-dir.ts";
 
 export interface ForceOptions {
   readonly identity: Identity;
+  readonly disk: Disk;
+  /** The member directory. */
+  readonly dir: string;
   readonly wal: Wal;
   readonly machine: StateMachine;
   /** Raft configuration at the applied index. */
@@ -87,6 +91,8 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
     );
   }
   const others = othersIn(options);
+  const isFlagLeftOn = !options.isFromFile && directories.isForced && others.length === 0;
+  if (!isFlagLeftOn) await createForceFence(options.disk, options.dir);
   const commands: MembershipCommand[] = [
     // Has no effect if this member is already a voter.
     { kind: "member-promote", id: identity.memberId },

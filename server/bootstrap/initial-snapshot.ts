@@ -80,7 +80,7 @@ export async function restoreInitialSnapshot(
   // Imported lazily, because a restore needs LMDB.
   const { RestoreError, readRevision, restoreMember } = await import("./restore.ts");
   const { openRestoreSource } = await import("../backup/restore-source.ts");
-  const { name, dataDir, initialAdvertisePeerUrls: peerUrls } = config;
+  const { name, dataDir, maxSessionTtlMs, initialAdvertisePeerUrls: peerUrls } = config;
   const log = logger.child("bootstrap/restore");
   log.log("info", "no member has data; restoring the initial snapshot", { url });
   try {
@@ -92,7 +92,7 @@ export async function restoreInitialSnapshot(
       member: { ...config, initialCluster: [{ name, peerUrls }] },
       bumpRevision: "auto",
       // The other members may listen at the old URLs while they wait to join.
-      takeover: { maxSessionTtlMs: undefined, skipsOldClusterCheck: false, emptyPeerUrls: otherPeerUrls(config) },
+      takeover: { maxSessionTtlMs, skipsOldClusterCheck: false, emptyPeerUrls: otherPeerUrls(config) },
       skipsHashCheck: false,
       clock,
       signal,

@@ -27,7 +27,7 @@ interface PublishOptions {
  */
 export async function publish(replica: Replica, member: MemberAttributes, options: PublishOptions): Promise<void> {
   await beginHistory(replica, 0, options);
-  await propose(replica, { kind: "member-publish", member }, options);
+  await proposeWithRetries(replica, { kind: "member-publish", member }, options);
 }
 
 /**
@@ -39,17 +39,26 @@ export async function publish(replica: Replica, member: MemberAttributes, option
 export async function beginHistory(replica: Replica, lineageId: number, options: PublishOptions): Promise<void> {
   if (replica.machine.historyId !== 0n) return;
   const historyId = historyIdIn(lineageId, options.randomId());
-  await propose(replica, { kind: "history-begin", historyId, isForced: false }, options);
+  await proposeWithRetries(replica, { kind: "history-begin", historyId, isForced: false }, options);
 }
 
-async function propose(replica: Replica, command: InternalCommand, { clock, logger }: PublishOptions): Promise<void> {
+/**
+ * Proposes a command of the startup until it is applied, which may happen more than once.
+ *
+ * @throws ReplicaError `stopped`, `stopped-waiting`
+ */
+export async function proposeWithRetries(
+  replica: Replica,
+  command: InternalCommand,
+  { clock, logger }: Pick<PublishOptions, "clock" | "logger">,
+): Promise<void> {
   for (;;) {
     try {
       await replica.proposeInternal(command, systemUser);
       return;
     } catch (error) {
       if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
-      logger.log("warn", "failed to publish member attributes; retrying", { error: error.code });
+      logger.log("warn", "failed to commit a startup entry; retrying", { entry: command.kind, error: error.code });
       await sleep(clock, retryMs);
     }
   }

@@ -26,6 +26,8 @@ export interface RestoreRecord {
 }
 
 export const restoreRecordName = "restore.json";
+/** The default session TTL of etcd's Go client. The SDK's is shorter. */
+export const defaultSessionTtlMs = 60_000;
 /** Long enough for two lost SYNs: missing an old member that still runs could give a lock two holders. */
 const connectTimeoutMs = 5000;
 /** How long a port forwarder has to close an accepted connection. */
@@ -64,7 +66,7 @@ export interface RestoreFenceOptions {
  * @throws StartError if a member of the old cluster is running.
  */
 export async function openRestoreFence(options: RestoreFenceOptions): Promise<RestoreFence | undefined> {
-  const { disk, dir, clock, logger } = options;
+  const { disk, dir, clock } = options;
   if (!disk.list(dir).includes(restoreRecordName)) return undefined;
   const path = join(dir, restoreRecordName);
   const { lineageId, oldPeerUrls, waitMs } = readRecord(disk, path);
@@ -75,21 +77,28 @@ export async function openRestoreFence(options: RestoreFenceOptions): Promise<Re
   if (running.length > 0) throw new StartError(`failed to start the restored member: ${stillRunning(running)}`);
   return {
     lineageId,
-    async wait() {
-      const endMs = clock.nowMs() + waitMs;
-      for (let leftMs = waitMs; leftMs > 0; leftMs = endMs - clock.nowMs()) {
-        logger.log("warn", "waiting for the sessions of the old cluster to expire", {
-          remaining: `${Math.ceil(leftMs / 1000)}s`,
-        });
-        await sleep(clock, Math.min(Math.ceil(leftMs), reminderMs), closing.signal);
-        closing.signal.throwIfAborted();
-      }
-    },
+    wait: () => waitForOldSessions(waitMs, options, closing.signal),
     async finish() {
       disk.remove(path);
       await disk.syncDir(dir);
     },
   };
+}
+
+/** Waits for `waitMs`, and logs the progress. Rejects if `signal` is aborted. */
+export async function waitForOldSessions(
+  waitMs: number,
+  { clock, logger }: Pick<RestoreFenceOptions, "clock" | "logger">,
+  signal: AbortSignal,
+): Promise<void> {
+  const endMs = clock.nowMs() + waitMs;
+  for (let leftMs = waitMs; leftMs > 0; leftMs = endMs - clock.nowMs()) {
+    logger.log("warn", "waiting for the sessions of the old cluster to expire", {
+      remaining: `${Math.ceil(leftMs / 1000)}s`,
+    });
+    await sleep(clock, Math.min(Math.ceil(leftMs), reminderMs), signal);
+    signal.throwIfAborted();
+  }
 }
 
 function readRecord(disk: Disk, path: string): RestoreRecord {

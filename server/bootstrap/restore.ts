@@ -29,7 +29,13 @@ import { caNames } from "../pki/pki-paths.ts";
 import { openCas } from "../pki/recovery.ts";
 import { endRetirement, settleRetirement } from "../pki/retire.ts";
 import { tlsMarkerName } from "../pki/start-policy.ts";
-import { type RestoreRecord, restoreRecordName, waitMsFor, writeRestoreRecord } from "./restore-fence.ts";
+import {
+  defaultSessionTtlMs,
+  type RestoreRecord,
+  restoreRecordName,
+  waitMsFor,
+  writeRestoreRecord,
+} from "./restore-fence.ts";
 
 export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {
   readonly path: string;
@@ -65,9 +71,6 @@ export interface RestoreResult extends ImportResult {
   /** The encrypted CAs, if the snapshot contains them. */
   readonly sealedCas: string | undefined;
 }
-
-/** The default session TTL of etcd's Go client. The SDK's is shorter. */
-const defaultSessionTtlMs = 60_000;
 
 /** The restore failed, and its partial output was removed. */
 export class RestoreError extends Error {

@@ -244,6 +244,8 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
   if (isForced) {
     const force = {
       identity,
+      disk,
+      dir,
       wal,
       machine,
       confState,

@@ -71,6 +71,14 @@ export interface HistoryBeginCommand {
   isForced: boolean;
 }
 
+/** Ends a recovery with --force-new-cluster. */
+export interface RevisionBumpCommand {
+  /** The new current and compact revision. */
+  revision: bigint;
+  /** Leases with at most this TTL are revoked. */
+  sessionTtlSeconds: bigint;
+}
+
 /** Raises the cluster feature version. Every build must be able to decode it, whatever the version. */
 export interface FeatureVersionCommand {
   version: number;
@@ -666,6 +674,81 @@ export const HistoryBeginCommand: MessageFns<HistoryBeginCommand> = {
     const message = createBaseHistoryBeginCommand();
     message.historyId = (object.historyId !== undefined && object.historyId !== null) ? BigInt(object.historyId) : 0n;
     message.isForced = object.isForced ?? false;
+    return message;
+  },
+};
+
+function createBaseRevisionBumpCommand(): RevisionBumpCommand {
+  return { revision: 0n, sessionTtlSeconds: 0n };
+}
+
+export const RevisionBumpCommand: MessageFns<RevisionBumpCommand> = {
+  encode(message: RevisionBumpCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revision !== 0n) {
+      if (BigInt.asIntN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type int64 too large");
+      }
+      writer.uint32(8).int64(message.revision);
+    }
+    if (message.sessionTtlSeconds !== 0n) {
+      if (BigInt.asIntN(64, message.sessionTtlSeconds) !== message.sessionTtlSeconds) {
+        throw new globalThis.Error("value provided for field message.sessionTtlSeconds of type int64 too large");
+      }
+      writer.uint32(16).int64(message.sessionTtlSeconds);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevisionBumpCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevisionBumpCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revision = reader.int64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sessionTtlSeconds = reader.int64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RevisionBumpCommand>): RevisionBumpCommand {
+    return RevisionBumpCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RevisionBumpCommand>): RevisionBumpCommand {
+    const message = createBaseRevisionBumpCommand();
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.sessionTtlSeconds = (object.sessionTtlSeconds !== undefined && object.sessionTtlSeconds !== null)
+      ? BigInt(object.sessionTtlSeconds)
+      : 0n;
     return message;
   },
 };

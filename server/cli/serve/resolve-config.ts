@@ -25,7 +25,7 @@ import type { LogSettings } from "./log-output.ts";
 import { parseFlags } from "./parse-flags.ts";
 import type { Discovery } from "./peer-discovery/settings.ts";
 import { resolveBackup } from "./resolve-backup.ts";
-import { resolveJoin } from "./resolve-join.ts";
+import { resolveJoin, resolveMaxSessionTtl } from "./resolve-join.ts";
 import { resolveLog } from "./resolve-log.ts";
 import { resolvePki } from "./resolve-pki.ts";
 import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
@@ -165,6 +165,7 @@ function resolveMember(
     initialClusterToken: table.string("initial-cluster-token"),
     ...resolveJoin(table, dataDir, environment, problems),
     forceNewCluster: table.boolean("force-new-cluster"),
+    ...resolveMaxSessionTtl(table, problems),
     strictReconfigCheck: table.boolean("strict-reconfig-check"),
     authToken: resolveAuthToken(table, problems),
     authTokenTtlMs: table.integer("auth-token-ttl") * 1000,

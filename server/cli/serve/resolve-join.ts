@@ -106,6 +106,22 @@ function resolveInitialSnapshot(table: SettingsTable, problems: Problem[]): Join
   return { initialSnapshot };
 }
 
+/** Omits the default, which a restore raises to the longest TTL of a lock in its snapshot. */
+export function resolveMaxSessionTtl(table: SettingsTable, problems: Problem[]): Pick<MemberConfig, "maxSessionTtlMs"> {
+  const name = "max-session-ttl";
+  if (table.setting(name) === undefined) return {};
+  const maxSessionTtlMs = table.durationMs(name);
+  if (maxSessionTtlMs < 0) {
+    problems.push({
+      label: table.label(name),
+      found: `"${table.string(name)}"`,
+      expected: "0 or more",
+      suggestion: table.assignment(name, "60s"),
+    });
+  }
+  return { maxSessionTtlMs };
+}
+
 function resolveStatefulSet(table: SettingsTable, environment: Environment, problems: Problem[]): JoinSettings {
   const statefulSet = table.string("kubernetes-statefulset");
   if (statefulSet === "") return {};

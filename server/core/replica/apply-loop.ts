@@ -252,7 +252,7 @@ export class ApplyLoop {
     }
     const { id, principal, stamp, command } = proposals.envelopeOf(entry.data);
     // Undelivered events may refer to revisions that the compaction would remove.
-    if (command.kind === "compact" && !this.#isDelivered) return false;
+    if ((command.kind === "compact" || command.kind === "revision-bump") && !this.#isDelivered) return false;
     // Build a response only if a client waits on this member, which is not so on other members or in WAL replay.
     const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.maxResponseBytes() : 0;
     const begun = machine.begin(

@@ -84,7 +84,7 @@ export interface ReplicaOptions {
   /** Called in order with the events of each applied command, before its proposer gets the response. */
   readonly onEvents: (batch: AppliedBatch) => void;
   readonly onRoleState: (state: RoleState) => void;
-  /** Called when a snapshot has replaced the state, before any request reads the new state. */
+  /** Called when a snapshot or a revision bump has replaced the state, before any request reads the new state. */
   readonly onStateReplaced: () => void;
   /** Called when this member has been removed from its cluster. It should then stop. */
   readonly onRemoved: () => void;

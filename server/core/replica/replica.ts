@@ -638,6 +638,10 @@ export class Replica {
     this.leaseBindings.onResult(outcome.result);
     if (outcome.result.kind === "compact") this.maintenance.onCompacted();
     else if (outcome.result.kind === "alarm") this.maintenance.onAlarms();
+    else if (outcome.result.kind === "revision-bump") {
+      this.#options.onStateReplaced();
+      this.maintenance.onStateReplaced();
+    }
     this.simpleTokens.onResult(outcome.result);
   }
 

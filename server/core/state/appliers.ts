@@ -1,6 +1,7 @@
 // The appliers: one function per command kind, which applies that command to the state.
 
 import { InvariantError } from "../../lib/assert.ts";
+import type { ByteString } from "../../lib/byte-string.ts";
 import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath, type TxnState, writesOf } from "./apply-txn.ts";
 import { applyAuth } from "./auth/apply-auth.ts";
@@ -91,12 +92,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     const keys = machine.leases.tryKeysOf(id, machine.options.incrementalDeleteThreshold);
     if (keys === undefined) return IncrementalDelete.ofLease(machine, id);
     const outcome = machine.write((txn) => {
-      for (const key of keys) {
-        const version = machine.mvcc.current(key);
-        // Without this check, a corrupt index row would delete a key that is not attached to the lease.
-        if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
-        deleteVersion(machine, txn, version);
-      }
+      deleteLeaseKeys(machine, txn, id, keys);
       return { kind: "lease-revoke", id, revision: machine.revision };
     });
     machine.leases.remove(id);
@@ -122,6 +118,22 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   "history-begin"(machine, { historyId, isForced }) {
     if (machine.historyId === 0n || isForced) machine.historyId = historyId;
     return done({ kind: "history-begin" });
+  },
+  // It is applied in one step, because the member has neither clients nor peers yet.
+  "revision-bump"(machine, { revision, sessionTtlSeconds }) {
+    const { leases, mvcc } = machine;
+    const sessions = [...leases.list()].filter(({ ttlSeconds }) => ttlSeconds <= sessionTtlSeconds);
+    const revokedLeaseIds = sessions.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
+    const { result } = machine.write((txn) => {
+      for (const id of revokedLeaseIds) {
+        deleteLeaseKeys(machine, txn, id, leases.tryKeysOf(id, Number.MAX_SAFE_INTEGER)!);
+        leases.remove(id);
+      }
+      return { kind: "revision-bump", revokedLeaseIds };
+    });
+    mvcc.skipTo(Math.max(revision, mvcc.currentRevision + 1));
+    // The events of the deletes are compacted, so no watcher gets them.
+    return done(result);
   },
   "member-add": applyMembershipChange,
   "member-remove": applyMembershipChange,
@@ -177,6 +189,15 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return done({ kind: "feature-version" });
   },
 };
+
+function deleteLeaseKeys(machine: ApplyState, txn: WriteTxn, id: bigint, keys: readonly ByteString[]): void {
+  for (const key of keys) {
+    const version = machine.mvcc.current(key);
+    // Without this check, a corrupt index row would delete a key that is not attached to the lease.
+    if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
+    deleteVersion(machine, txn, version);
+  }
+}
 
 function applyMembershipChange(machine: ApplyState, command: MembershipCommand): ApplyOutcome {
   applyMembership(machine.members, command);

@@ -22,6 +22,7 @@ import {
   MemberPublishCommand,
   QuotaCountCommand,
   QuotaSetCommand,
+  RevisionBumpCommand,
   SettingChangeCommand,
 } from "../../../proto/gen/quoratepb/command.ts";
 import { assert } from "../../lib/assert.ts";
@@ -89,6 +90,7 @@ const kindNumbers = {
   setting: 42,
   "quota-set": 43,
   "quota-count": 44,
+  "revision-bump": 45,
 } as const satisfies { readonly [K in Command["kind"]]: number };
 
 const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
@@ -167,6 +169,11 @@ function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>
     }
     case "history-begin":
       return HistoryBeginCommand.encode(command).finish();
+    case "revision-bump":
+      return RevisionBumpCommand.encode({
+        revision: BigInt(command.revision),
+        sessionTtlSeconds: BigInt(command.sessionTtlSeconds),
+      }).finish();
     case "member-add":
       return encodeMemberChange({ ...command.member, peerUrls: command.member.peerUrls }, command.learnersMax);
     case "member-update":
@@ -309,6 +316,10 @@ function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
     }
     case kindNumbers["history-begin"]:
       return { kind: "history-begin", ...HistoryBeginCommand.decode(body) };
+    case kindNumbers["revision-bump"]: {
+      const { revision, sessionTtlSeconds } = RevisionBumpCommand.decode(body);
+      return { kind: "revision-bump", revision: Number(revision), sessionTtlSeconds: Number(sessionTtlSeconds) };
+    }
     case kindNumbers["member-add"]:
     case kindNumbers["member-update"]:
     case kindNumbers["member-remove"]:

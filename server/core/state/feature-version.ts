@@ -74,6 +74,8 @@ export const requiredFeatureVersions: { readonly [K in Command["kind"]]: number 
   // Exception: this entry is needed to leave version 1. It is proposed only when every member supports version 2 or
   // later.
   "feature-version": 1,
+  // Exception: only the sole member of a forced cluster applies this entry. Those that join it start from a snapshot.
+  "revision-bump": 1,
 };
 
 /** This member cannot run at the feature version of its cluster or data directory. The message includes the remedy. */

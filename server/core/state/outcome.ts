@@ -42,6 +42,7 @@ const noLeases: readonly bigint[] = [];
 /** Returns the IDs of the leases that a command has ended. */
 export function endedLeasesOf(result: CommandResult): readonly bigint[] {
   if (result.kind === "lease-revoke") return [result.id];
+  if (result.kind === "revision-bump") return result.revokedLeaseIds;
   if (result.kind === "auth" || result.kind === "lease-checkpoint") return result.removedLeaseIds ?? noLeases;
   return noLeases;
 }
@@ -56,6 +57,7 @@ export type CommandResult =
   | ({ readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] } & RemovedLeases)
   | { readonly kind: "member-publish" }
   | { readonly kind: "history-begin" }
+  | { readonly kind: "revision-bump"; readonly revokedLeaseIds: readonly bigint[] }
   /** An auth change was applied. */
   | ({ readonly kind: "auth"; readonly revision: number } & RemovedLeases)
   /** A token was issued and is valid from this entry on. The token refers to the entry by its `index`. */

@@ -56,7 +56,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
   own.push("pki-dir", "advertise-host", "shared-ca-dir", "tls-san");
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after", "moved-members");
-  own.push("initial-snapshot", "kubernetes-statefulset");
+  own.push("initial-snapshot", "max-session-ttl", "kubernetes-statefulset");
   own.push("audit-log", "audit-log-writes");
   own.push("history-retention", "auto-defrag", "auto-disarm", "backup-location", "backup-interval", "max-backups");
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());

@@ -6,7 +6,7 @@ import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 import { expectExit } from "./cluster/expect-exit.ts";
 
 const timeoutMs = 60_000;
-const force = ["--force-new-cluster"];
+const force = ["--force-new-cluster", "--max-session-ttl=0"];
 
 async function ask<T>(member: ClusterMember, method: string, request: object): Promise<T> {
   const answer = await member.wire.call(method, request, { deadlineMs: 10_000 });
@@ -56,7 +56,7 @@ test("--force-new-cluster recovers from one of three members and rejects the old
   const found = await get(a, "money");
   assert.equal(Buffer.from(found.kvs[0]?.value ?? []).toString(), "100");
   assert.equal(found.kvs[0]?.lease, 7n);
-  assert.equal(found.header.revision, header.revision);
+  assert(found.header.revision > header.revision);
   await put(a, "money", "200");
   assert.deepEqual(
     (await cluster.listMembers())?.map(({ ID }) => ID),

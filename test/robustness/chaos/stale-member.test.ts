@@ -36,7 +36,7 @@ test("a member restored from an older copy stops, and refuses to start until it 
   await Promise.all([leader.process.kill(), other.process.kill()]);
   await expectExit(stale, reason);
 
-  stale.process.start(["--force-new-cluster"]);
+  stale.process.start(["--force-new-cluster", "--max-session-ttl=0"]);
   assert(await stale.process.untilReady(60_000), stale.process.logTail);
   await stale.process.kill();
   stale.process.start();

@@ -7,7 +7,7 @@ import { pkiMutants, renewalMutants, renewalStorageMutants, revocationMutants } 
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { replicaMutants } from "./replica.ts";
-import { bootstrapMutants, restoreMutants } from "./restore.ts";
+import { bootstrapMutants, forceMutants, restoreMutants } from "./restore.ts";
 import { servicesMutants } from "./services.ts";
 import { stateMutants } from "./state.ts";
 import { storageMutants } from "./storage.ts";
@@ -29,6 +29,7 @@ export const allMutants: readonly Mutant[] = [
   ...restoreMutants,
   ...revocationMutants,
   ...bootstrapMutants,
+  ...forceMutants,
   ...servicesMutants,
   ...stateMutants,
   ...storageMutants,

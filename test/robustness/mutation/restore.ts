@@ -18,6 +18,24 @@ export const restoreMutants: readonly Mutant[] = [
   },
 ];
 
+/** Mutants of `--force-new-cluster`. test/server/backup/force-fence.test.ts kills them. */
+export const forceMutants: readonly Mutant[] = [
+  {
+    name: "restore/forced-serves-at-once",
+    description: "A forced cluster grants locks before the sessions of the old cluster have expired.",
+    file: "server/bootstrap/force-fence.ts",
+    line: "waitMsFor(maxSessionTtlMs)",
+    broken: "0",
+  },
+  {
+    name: "restore/forced-reuses-revisions",
+    description: "A forced cluster continues from its own revision, so it reuses the fencing tokens of lost writes.",
+    file: "server/bootstrap/force-fence.ts",
+    line: "previous + chooseBump(previous, options)",
+    broken: "previous",
+  },
+];
+
 /** Mutants of the guards for members that have lost all their volumes. test/server/pki/shared-cas.test.ts kills them. */
 export const bootstrapMutants: readonly Mutant[] = [
   {

@@ -41,6 +41,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["services/user-without-limit", "server/services/user-shares", "each user gets a quarter of the connections"],
   ["discovery/consul-field-overflows", "server/tools/discovery/consul-kv", "a ModifyIndex fits in 31 bits"],
   ["restore/backups-ignored", "server/pki/shared-cas", "backups of an earlier cluster prevent an empty one"],
+  ["restore/forced-serves-at-once", "server/backup/force-fence", "a lock from a lost write"],
+  ["restore/forced-reuses-revisions", "server/backup/force-fence", "a lock from a lost write"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
   ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(

@@ -122,7 +122,7 @@ const derivations: { readonly [name: string]: (from: string, to: string, locatio
   },
   async "--force-new-cluster"(from, to) {
     copyOf(from, to);
-    return ["--force-new-cluster"];
+    return ["--force-new-cluster", "--max-session-ttl=0"];
   },
 };
 
@@ -145,7 +145,7 @@ test("a member that keeps restarting with --force-new-cluster prunes the backups
   const original = filesIn(location);
   const saved: string[] = [];
   for (let period = 0; period < 4; period++) {
-    await using member = await start(dataDir, location, period, ["--force-new-cluster"]);
+    await using member = await start(dataDir, location, period, ["--force-new-cluster", "--max-session-ttl=0"]);
     saved.push(...member.saved());
   }
   assert.deepEqual(filesIn(location), [...original, ...saved.slice(2)].sort());

@@ -26,6 +26,7 @@ async function bootstrap(cluster: ManagedCluster, shared: string): Promise<[Node
   const defined = [await cluster.define(), await cluster.define(), await cluster.define()];
   const flags = [
     ...[`--shared-ca-dir=${shared}`, "--rejoin-file=none", "--heartbeat-interval=50", "--election-timeout=500"],
+    "--max-session-ttl=0",
     `--initial-cluster=${defined.map(({ peerUrl }) => `${new URL(peerUrl).host}=${peerUrl}`)}`,
     `--join=${defined.map(({ peerUrl }) => peerUrl)}`,
   ];

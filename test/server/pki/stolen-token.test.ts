@@ -143,7 +143,9 @@ test("a revoked token does not come back with a copy of the data directory and -
   await cluster.stop(founder);
   rmSync(founder.dataDir, { recursive: true });
   cpSync(copy, founder.dataDir, { recursive: true });
-  founder.member = (await cluster.start({ ...founder, flags: [...founder.flags, "--force-new-cluster"] })).member;
+  founder.member = (
+    await cluster.start({ ...founder, flags: [...founder.flags, "--force-new-cluster", "--max-session-ttl=0"] })
+  ).member;
   assert.match((await enrollWith(founder, token)).error, /created before --force-new-cluster/);
   assert.match(await requestKeys(founder, tls), /created before --force-new-cluster/);
   await asRoot(founder, "token", "create", `--token=${token}`);

@@ -326,7 +326,7 @@ export class Maintenance {
     });
   }
 
-  /** Call when a snapshot has replaced the state. */
+  /** Call when a snapshot or a revision bump has replaced the state. */
   onStateReplaced(): void {
     this.keyHashes.onStateReplaced();
     this.onAlarms();

@@ -455,6 +455,14 @@ export class MvccStore implements ScanSource {
     this.#compactRevision = revision;
   }
 
+  /** Advances to a later revision. It also compacts, because every revision above the compact revision must have an event. */
+  skipTo(revision: number): void {
+    assert(this.isAtCommandBoundary, "revisions skipped while a command is partially applied");
+    assert(revision > this.#currentRevision, `cannot skip from revision ${this.#currentRevision} to ${revision}`);
+    this.#currentRevision = revision;
+    this.#compactRevision = revision;
+  }
+
   /**
    * Runs one step of physical compaction, covering up to `maxRows` events and about 1 MiB. Returns true if nothing more
    * can be removed for now; rows of pinned revisions are left for later. Call it only between commands. A crash between

@@ -1,0 +1,70 @@
+// Gives a cluster that `--force-new-cluster` has created the guarantees of a restored one (restore-fence.ts).
+//
+// The member cannot know which acknowledged writes it lacks: it may have lagged, or its data may be an old copy. Those
+// writes may have issued revisions and granted locks. So before it serves clients or admits members, it waits until the
+// old holders have given up, revokes the sessions and bumps the revision. Raft runs meanwhile, so that old members that
+// reach this one are stopped at the beginning of the wait.
+//
+// A file records that this is due. A start that is interrupted begins again, also without the flag.
+import { join } from "node:path";
+import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
+import type { Replica } from "../core/replica/replica.ts";
+import type { Disk } from "../lib/disk.ts";
+import { proposeWithRetries } from "./publish.ts";
+import { defaultSessionTtlMs, type RestoreFenceOptions, waitForOldSessions, waitMsFor } from "./restore-fence.ts";
+
+export interface ForceFenceOptions extends RestoreFenceOptions {
+  /** The longest session TTL in the old cluster. Default: a minute. */
+  readonly maxSessionTtlMs: number | undefined;
+}
+
+const fenceFileName = "force-unfinished";
+/** Exceeds the writes of a week at 1,500 per second. */
+const fallbackBump = 1_000_000_000;
+
+/** Call it before the WAL records the new cluster. */
+export async function createForceFence(disk: Disk, dir: string): Promise<void> {
+  if (!disk.list(dir).includes(fenceFileName)) await disk.open(join(dir, fenceFileName), "create").close();
+  await disk.syncDir(dir);
+}
+
+/** Call it once the member has applied its WAL, and before it serves. Rejects if the member is closed first. */
+export async function passForceFence(replica: Replica, options: ForceFenceOptions): Promise<void> {
+  const { disk, dir } = options;
+  if (!disk.list(dir).includes(fenceFileName)) return;
+  // If there are other members, the forced start ended before it had changed the WAL.
+  if (replica.machine.members.list().length === 1) await takeOver(replica, options);
+  disk.remove(join(dir, fenceFileName));
+  await disk.syncDir(dir);
+}
+
+async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<void> {
+  const { logger, maxSessionTtlMs = defaultSessionTtlMs } = options;
+  const closing = new AbortController();
+  options.onOpened(() => closing.abort());
+  await waitForOldSessions(waitMsFor(maxSessionTtlMs), options, closing.signal);
+  const { mvcc } = replica.machine;
+  const previous = mvcc.currentRevision;
+  const revision = previous + chooseBump(previous, options);
+  // A shorter wait means that the cluster has been down for a while, and its sessions must end all the same.
+  const sessionTtlSeconds = Math.ceil(Math.max(maxSessionTtlMs, defaultSessionTtlMs) / 1000);
+  await proposeWithRetries(replica, { kind: "revision-bump", revision, sessionTtlSeconds }, options);
+  logger.log("warn", "revoked the sessions of the old cluster, bumped the revision and compacted the history", {
+    "previous-revision": previous,
+    revision: mvcc.currentRevision,
+  });
+}
+
+function chooseBump(revision: number, { clock, logger }: ForceFenceOptions): number {
+  try {
+    return bumpOf(revision, "auto", clock.wallMs());
+  } catch (error) {
+    if (!(error instanceof RevisionError)) throw error;
+    // An earlier restore may have put the revision ahead of a correct clock, and that must not prevent a recovery.
+    logger.log("warn", "failed to derive a higher revision from the clock; using a fixed bump", {
+      bump: fallbackBump,
+      advice: "Check this machine's clock, and save a new backup: the restore of an older one could reuse revisions.",
+    });
+    return fallbackBump;
+  }
+}

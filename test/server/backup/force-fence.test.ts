@@ -1,0 +1,98 @@
+// `--force-new-cluster` on data that lacks acknowledged writes, here an old copy of a single member's directory.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Mutex, openSession } from "../../../recipes/everything.ts";
+import { connect } from "../../../sdk/index.ts";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { systemEnv } from "../../../server/member/system-env.ts";
+import { startMemberOn } from "../../../server/server.ts";
+import { SkippingClock } from "../../support/local-cluster.ts";
+import { copyOf } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { createMemoryLogger } from "../transport/support/test-mux.ts";
+
+const noWait = "--max-session-ttl=0";
+const force = "--force-new-cluster";
+
+async function start(
+  dataDir: string,
+  flags: readonly string[] = [],
+  { clock = new SkippingClock(), logger = createMemoryLogger(), signal = new AbortController().signal } = {},
+) {
+  const urls = ["listen-client", "advertise-client", "listen-peer"].map((name) => `--${name}-urls=http://127.0.0.1:0`);
+  const resolved = await resolveConfig([`--data-dir=${dataDir}`, ...urls, ...flags], {});
+  assert(resolved.kind === "config");
+  const env = { ...systemEnv, clock, hasOwnProcess: false };
+  return startMemberOn(env, resolved.config.member, { logger, signal, onFailed: assert.ifError });
+}
+
+async function revisionAfter(...args: Parameters<typeof start>): Promise<number> {
+  await using member = await start(...args);
+  return member.replica.machine.mvcc.currentRevision;
+}
+
+test("a lock from a lost write gets no second holder, and its token is not reused", async (t) => {
+  const dataDir = tempDir(t);
+  await revisionAfter(dataDir);
+  const copy = copyOf(dataDir, join(tempDir(t), "copy"));
+  await using old = await start(dataDir);
+  await using holder = await connect({ endpoints: old.clientUrls });
+  for (let i = 0; i < 10; i++) await holder.kv.put("lost", "value");
+  const lost = await new Mutex(holder, "lock", { session: await openSession(holder, { ttl: "5s" }) }).acquire();
+  await old.close();
+
+  await using forced = await start(copy, [force, "--max-session-ttl=5s"]);
+  await using client = await connect({ endpoints: forced.clientUrls });
+  await using lock = await new Mutex(client, "lock").acquire();
+  assert(lost.signal.aborted, "the lock has two holders");
+  assert(lock.token > lost.token, "the fencing token was reused");
+});
+
+test("sessions and history end, also during an alarm, and other leases are kept", async (t) => {
+  const dataDir = tempDir(t);
+  {
+    await using old = await start(dataDir);
+    await using client = await connect({ endpoints: old.clientUrls });
+    for (const ttl of ["60s", "10m"] as const) {
+      const { id } = await client.lease.grant({ ttl });
+      await client.kv.put(ttl, "value", { leaseId: id });
+    }
+    await old.replica.proposeInternal({ kind: "alarm", alarm: { memberId: 0n, type: "corrupt" }, isRaised: true });
+  }
+  await using forced = await start(dataDir, [force, noWait]);
+  const { leases, mvcc } = forced.replica.machine;
+  assert.equal(leases.size, 1);
+  assert.equal(mvcc.current("60s"), undefined);
+  assert.notEqual(mvcc.current("10m"), undefined);
+  assert.equal(mvcc.compactRevision, mvcc.currentRevision);
+  await waitFor("the history is removed", () => mvcc.position.sweptRevision === mvcc.currentRevision);
+});
+
+test("a start without the flag completes an interrupted one, and a flag that is left on bumps only once", async (t) => {
+  const dataDir = tempDir(t);
+  const original = await revisionAfter(dataDir);
+  const [logger, stop] = [createMemoryLogger(), new AbortController()];
+  const interrupted = start(dataDir, [force], { logger, signal: stop.signal });
+  await waitFor("the member waits", () => logger.lines.some(({ message }) => message.includes("sessions of the old")));
+  stop.abort();
+  await assert.rejects(interrupted, { name: "AbortError" });
+  const completed = await revisionAfter(dataDir, [noWait]);
+  assert(completed > original);
+
+  const forced = await revisionAfter(dataDir, [force, noWait]);
+  assert(forced > completed);
+  assert.equal(await revisionAfter(dataDir, [force]), forced);
+  writeFileSync(join(dataDir, "member/force-new-cluster"), "");
+  assert((await revisionAfter(dataDir, [noWait])) > forced);
+});
+
+test("the revision rises even if it is ahead of the clock", async (t) => {
+  const dataDir = tempDir(t);
+  const original = await revisionAfter(dataDir);
+  const clock = new SkippingClock();
+  clock.skipWall(Date.UTC(2019) - Date.now());
+  assert.equal(await revisionAfter(dataDir, [force, noWait], { clock }), original + 1_000_000_000);
+});
