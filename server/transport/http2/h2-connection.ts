@@ -8,7 +8,7 @@ import type { ConnectionAccount } from "../connection-account.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { Flushable, FlushQueue } from "./flush-queue.ts";
 import { H2Session, type H2SessionOptions } from "./h2-session.ts";
-import type { InputQueue, InputTarget } from "./input-queue.ts";
+import { type InputQueue, type InputTarget, stepBytes } from "./input-queue.ts";
 
 export interface H2ConnectionOptions extends H2SessionOptions {
   readonly socket: ByteSocket;
@@ -124,10 +124,15 @@ export class H2Connection implements Flushable, InputTarget {
     return this.#deferred !== undefined;
   }
 
-  /** What the client sent before it closed the connection comes first, such as the cancellation of a lease binding. */
+  /**
+   * What the client sent before it closed the connection comes first, such as the cancellation of a lease binding. More than
+   * one turn's input is discarded, or a flood would get out of its turn by closing. The connection then counts as dropped,
+   * so its bound leases wait for their TTL.
+   */
   #onDisconnected(isByClient: boolean): void {
-    if (isByClient) this.receiveDeferred();
-    this.session.onDisconnected(this.#endReason, isByClient);
+    const isComplete = isByClient && this.#deferredBytes <= stepBytes;
+    if (isComplete) this.receiveDeferred();
+    this.session.onDisconnected(this.#endReason, isComplete);
   }
 
   #process(chunk: Buffer): void {

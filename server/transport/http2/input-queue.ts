@@ -23,7 +23,7 @@ const turnMs = 4;
 /** A slice is timed only after this many reads, so that a lone client rarely costs an extra iteration. */
 const untimedReads = 16;
 /** What a connection may process in one turn. Without a tenant, a larger chunk is never deferred. */
-const stepBytes = 4096;
+export const stepBytes = 4096;
 const chunkOverheadBytes = 192;
 
 /** A chunk counts twice, because a paused socket reads ahead by about as much. */

@@ -118,6 +118,13 @@ test("input that arrives with the connection preface takes turns too", () => {
   assert(readMs < 20, `one iteration took ${readMs} ms`);
 });
 
+test("a flood does not get out of its turn by closing its connections", () => {
+  const { clock, staging } = floodInput();
+  const startMs = clock.elapsedMs;
+  for (const socket of staging) socket.clientEnds();
+  assert.equal(clock.elapsedMs, startMs);
+});
+
 test("deferred input and new connections get alternate slices", () => {
   const { clock, server } = floodInput();
   const hasProcessedInput = Array.from({ length: 10 }, () => {
