@@ -1,4 +1,4 @@
-// `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`, which produces the tables of docs/benchmarks.md.
+// `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`.
 import { cliUsage, runCli } from "./cli/cli.ts";
 import { crashUsage, runCrash } from "./crash/crash.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
@@ -13,11 +13,13 @@ import { memoryUsage, runMemory } from "./memory/memory.ts";
 import { UsageError } from "./options.ts";
 import { realisticUsage } from "./realistic/options.ts";
 import { runRealistic } from "./realistic/realistic.ts";
+import { recordUsage, runRecord } from "./record/record.ts";
 import { releasesUsage, runReleases } from "./releases/releases.ts";
 import { runSdk, sdkUsage } from "./sdk/sdk.ts";
 
 const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
+  ["record", { run: runRecord, usage: recordUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
   ["cli", { run: runCli, usage: cliUsage }],
   ["fleet", { run: runFleet, usage: fleetUsage }],

@@ -11,6 +11,7 @@ import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, parseFlags } from "../options.ts";
 import { Cluster } from "../realistic/cluster.ts";
+import type { Recorder } from "../realistic/results.ts";
 import { quorateTarget } from "../target.ts";
 
 export const crashUsage = `Usage: npm run bench -- crash [options]
@@ -21,7 +22,9 @@ Measures the time from SIGKILL to the next holder of a lock, and to the removal 
   --help
 `;
 
-export async function runCrash(args: readonly string[]): Promise<number> {
+type Sample = [lockMs: number, resolverMs: number];
+
+export async function runCrash(args: readonly string[], record?: Recorder): Promise<number> {
   const text = { type: "string" } as const;
   const {
     members = "3",
@@ -42,8 +45,10 @@ export async function runCrash(args: readonly string[]): Promise<number> {
     await Promise.all(cluster.members.map((member) => member.start()));
     const endpoints = cluster.members.map(({ endpoint }) => endpoint);
     await using client = await connect({ endpoints });
-    const samples: number[][] = [];
+    const samples: Sample[] = [];
     while (samples.length < count) samples.push(await measure(client, endpoints, `crash-${samples.length}`));
+    for (const [lockMs, resolverMs] of samples)
+      record?.({ mode: "plain", row: "crash", server: "quorate" }, { lockMs, resolverMs });
     const rows = ["the next holder has the lock", "the instance is removed"].map((title, i) => {
       const times = samples.map((sample) => sample[i]!);
       return [title, median(times).toFixed(0), Math.max(...times).toFixed(0)];
@@ -60,7 +65,7 @@ export async function runCrash(args: readonly string[]): Promise<number> {
   }
 }
 
-async function measure(client: Client, endpoints: readonly string[], name: string): Promise<number[]> {
+async function measure(client: Client, endpoints: readonly string[], name: string): Promise<Sample> {
   const program = `import { connect, Mutex, Registry } from "${new URL("../../../recipes/everything.js", import.meta.url)}";
     const client = await connect({ endpoints: ${JSON.stringify(endpoints)} });
     const session = { revokeOnDisconnect: true };
@@ -77,7 +82,7 @@ async function measure(client: Client, endpoints: readonly string[], name: strin
     await using resolver = await registry.resolve(name);
     const startMs = performance.now();
     const elapsedMs = (): number => performance.now() - startMs;
-    const times = [new Mutex(client, name).runExclusive(elapsedMs), once(resolver, "change").then(elapsedMs)];
+    const times = [new Mutex(client, name).runExclusive(elapsedMs), once(resolver, "change").then(elapsedMs)] as const;
     await child.kill();
     return await Promise.all(times);
   } finally {

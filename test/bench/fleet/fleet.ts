@@ -10,7 +10,7 @@ import { formatTable } from "../lib/text-table.ts";
 import { numberOf, parseFlags, UsageError } from "../options.ts";
 import { Cluster, type Setup, writeCertificates } from "../realistic/cluster.ts";
 import { buildDriver } from "../realistic/driver.ts";
-import type { Figures } from "../realistic/results.ts";
+import type { Figures, Recorder } from "../realistic/results.ts";
 import { targetFlags, targetsOf } from "../target.ts";
 
 export const fleetUsage = `Usage: npm run bench -- fleet [options]
@@ -39,7 +39,7 @@ const phases = [
 type Options = ReturnType<typeof parseFleetOptions>;
 type Run = ReadonlyMap<string, Figures>;
 
-export async function runFleet(args: readonly string[]): Promise<number> {
+export async function runFleet(args: readonly string[], record?: Recorder): Promise<number> {
   const options = parseFleetOptions(args);
   if (options.help) {
     process.stdout.write(fleetUsage);
@@ -54,7 +54,9 @@ export async function runFleet(args: readonly string[]): Promise<number> {
     for (let run = 1; run <= options.runs; run++) {
       for (const target of inOrderOfRun(targets, run)) {
         process.stderr.write(`run ${run} of ${options.runs}: ${target.name}\n`);
-        samples.get(target)!.push(await measure({ target, mode, workDir, driverProgram }, options));
+        const measured = await measure({ target, mode, workDir, driverProgram }, options);
+        samples.get(target)!.push(measured);
+        for (const [row, figures] of measured) record?.({ mode, row, server: target.name }, figures);
       }
     }
     const row = (title: string, digits: number, figureOf: (run: Run) => number, summarize = median): string[] => [

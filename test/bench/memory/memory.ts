@@ -12,6 +12,7 @@ import { median } from "../lib/statistics.ts";
 import { formatShort, formatTable } from "../lib/text-table.ts";
 import { numberOf, parseFlags } from "../options.ts";
 import { Cluster, credentials, type Setup, writeCertificates } from "../realistic/cluster.ts";
+import type { Recorder } from "../realistic/results.ts";
 import { targetFlags, targetsOf } from "../target.ts";
 
 export const memoryUsage = `Usage: npm run bench -- memory [options]
@@ -25,10 +26,10 @@ A run takes three minutes. The load is paced, so all servers run at the same tim
   --help
 `;
 
-const phases = [
-  { title: "after startup", putsPerSecond: 0, seconds: 0 },
-  { title: "after 60,000 puts in two minutes", putsPerSecond: 500, seconds: 120 },
-  { title: "after another minute of 25 puts a second", putsPerSecond: 25, seconds: 60 },
+export const memoryPhases = [
+  { name: "memory-startup", title: "after startup", putsPerSecond: 0, seconds: 0 },
+  { name: "memory-loaded", title: "after 60,000 puts in two minutes", putsPerSecond: 500, seconds: 120 },
+  { name: "memory-light", title: "after another minute of 25 puts a second", putsPerSecond: 25, seconds: 60 },
 ];
 const batchesPerSecond = 25;
 const keyCount = 1000;
@@ -36,7 +37,7 @@ const keyCount = 1000;
 const requestTimeout = "60s";
 const value = "v".repeat(200);
 
-export async function runMemory(args: readonly string[]): Promise<number> {
+export async function runMemory(args: readonly string[], record?: Recorder): Promise<number> {
   const flags = parseFlags(args, { ...targetFlags, secure: { type: "boolean" } });
   if (flags.help) {
     process.stdout.write(memoryUsage);
@@ -54,13 +55,13 @@ export async function runMemory(args: readonly string[]): Promise<number> {
       const measurements = targets.map((target) => {
         // This checkout's SDK may not use the pipeline with another build, which would change the load on that server.
         const checkout = target.name === "baseline" ? flags.baseline! : repositoryRoot;
-        return measure({ target, mode, workDir, driverProgram: "" }, checkout);
+        return measure({ target, mode, workDir, driverProgram: "" }, checkout, record);
       });
       samples.push(await Promise.all(measurements));
     }
     const table = formatTable(
       [{ title: "MiB, largest of three members", align: "left" }, ...targets.map(({ name }) => ({ title: name }))],
-      phases.map(({ title }, phase) => [
+      memoryPhases.map(({ title }, phase) => [
         title,
         ...targets.map((_, target) => formatShort(median(samples.map((run) => run[target]![phase]!)))),
       ]),
@@ -73,20 +74,22 @@ export async function runMemory(args: readonly string[]): Promise<number> {
 }
 
 /** Returns the MiB of the largest member at the end of each phase. */
-async function measure(setup: Setup, sdkCheckout: string): Promise<number[]> {
+async function measure(setup: Setup, sdkCheckout: string, record?: Recorder): Promise<number[]> {
   await using cluster = await Cluster.plan(setup, 3);
   await Promise.all(cluster.members.map((member) => member.start()));
   await using client = await connectAsUser(cluster, sdkCheckout);
   const mebibytes: number[] = [];
   let count = 0;
   const put = () => client.kv.put(`bench/${count++ % keyCount}`, value);
-  for (const { putsPerSecond, seconds } of phases) {
+  for (const { name, putsPerSecond, seconds } of memoryPhases) {
     const startMs = performance.now();
     for (let batch = 1; batch <= seconds * batchesPerSecond; batch++) {
       await Promise.all(Array.from({ length: putsPerSecond / batchesPerSecond }, put));
       await sleep(Math.max(0, startMs + (batch * 1000) / batchesPerSecond - performance.now()));
     }
-    mebibytes.push(Math.max(...cluster.members.map(({ pid }) => anonymousMemoryBytes(pid!))) / 2 ** 20);
+    const anonymousMib = Math.max(...cluster.members.map(({ pid }) => anonymousMemoryBytes(pid!))) / 2 ** 20;
+    mebibytes.push(anonymousMib);
+    record?.({ mode: setup.mode, row: name, server: setup.target.name }, { anonymousMib });
   }
   return mebibytes;
 }

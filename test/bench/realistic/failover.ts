@@ -1,4 +1,5 @@
-// The time from the failure of a leader to the next acknowledged write, seen by two clients at once.
+// The time from the failure of a leader to the next acknowledged write, seen by three clients at once.
+import assert from "node:assert/strict";
 import { setMaxListeners } from "node:events";
 import { connect } from "../../../sdk/index.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
@@ -26,10 +27,19 @@ class Acknowledgements {
   }
 }
 
-async function writeWithSdk(cluster: Cluster, acknowledgements: Acknowledgements): Promise<AsyncDisposable> {
+/** The client knows all members, and starts on the one at `url`. */
+async function writeWithSdk(
+  cluster: Cluster,
+  url: string,
+  acknowledgements: Acknowledgements,
+): Promise<AsyncDisposable> {
   const { caFile, members } = cluster;
   const security = caFile === undefined ? {} : { tls: { caFile }, credentials };
-  const client = await connect({ endpoints: members.map(({ endpoint }) => endpoint), ...security });
+  const client = await connect({ endpoints: url, ...security });
+  await client.kv.put("/bench/sdk", "");
+  client.setEndpoints(members.map(({ endpoint }) => endpoint));
+  await client.kv.put("/bench/sdk", "");
+  assert.equal(client.inspect().endpoints.find(({ isCurrent }) => isCurrent)?.url, url);
   const stopped = new AbortController();
   setMaxListeners(0, stopped.signal);
   const timer = setInterval(() => {
@@ -50,25 +60,36 @@ async function writeWithSdk(cluster: Cluster, acknowledgements: Acknowledgements
 }
 
 /**
- * Kills or suspends the leader, and brings it back after both clients have recovered. The clients are new, so that no
+ * Kills or suspends the leader, and brings it back after all clients have recovered. The clients are new, so that no
  * reconnection backoff carries over from an earlier failure.
  */
-export async function failLeader(cluster: Cluster, how: "kill" | "pause"): Promise<{ goMs: number; sdkMs: number }> {
+export async function failLeader(
+  cluster: Cluster,
+  how: "kill" | "pause",
+): Promise<{ goMs: number; sdkOnFollowerMs: number; sdkOnLeaderMs: number }> {
   const go = new Acknowledgements();
-  const sdk = new Acknowledgements();
+  const onFollower = new Acknowledgements();
+  const onLeader = new Acknowledgements();
   await using driver = cluster.drive(["write-steadily"]);
   driver.onReport = (_, { sentMs = 0, atMs = 0 }) => go.add(sentMs, atMs);
-  await using _writer = await writeWithSdk(cluster, sdk);
   const leader = await cluster.leader();
-  await Promise.all([go.firstSentAfter(0), sdk.firstSentAfter(0)]);
+  const follower = cluster.members.find((member) => member !== leader)!;
+  await using _followerWriter = await writeWithSdk(cluster, follower.endpoint, onFollower);
+  await using _leaderWriter = await writeWithSdk(cluster, leader.endpoint, onLeader);
+  await Promise.all([go, onFollower, onLeader].map((client) => client.firstSentAfter(0)));
   await sleep(settleMs + Math.random() * heartbeatMs);
   const failedMs = monotonicMs();
   await leader[how]();
   // A write that was sent earlier may have been committed by the old leader.
   const goneMs = monotonicMs();
-  const [goAtMs, sdkAtMs] = await Promise.all([go.firstSentAfter(goneMs), sdk.firstSentAfter(goneMs)]);
+  const outageMsOf = async (client: Acknowledgements) => (await client.firstSentAfter(goneMs)) - failedMs;
+  const outages = {
+    goMs: await outageMsOf(go),
+    sdkOnFollowerMs: await outageMsOf(onFollower),
+    sdkOnLeaderMs: await outageMsOf(onLeader),
+  };
   if (how === "kill") await leader.start();
   else leader.resume();
   await driver.finish();
-  return { goMs: goAtMs - failedMs, sdkMs: sdkAtMs - failedMs };
+  return outages;
 }

@@ -17,14 +17,12 @@ Measures through etcd's Go client, on 200,000 keys with 1 KiB random values. Req
   --modes NAMES              plain, or secure for TLS and auth; default: both
   --runs N                   interleaved runs; default 5. With 0, only loads the data for --reuse
   --probe-runs N             additional runs that measure the latency of other clients; default 1
-  --kills N                  leader kills per server and mode, divided among the runs; default: one per run
+  --kills N                  leader failures per server and mode, divided among the runs; default: one per run
   --seconds N                measured time of rows that repeat a small request; default 1.5
   --warm-up N                seconds before that; default 2. With 0, lists have no warm-up either
   --reuse                    use the data that an earlier invocation loaded with a program at the same path
   --data DIR                 directory for the servers' data; default ${defaultDataRoot}
-  --out FILE                 merge the results into a JSON file, replacing the figures that were measured again
-  --publish FILE             instead of measuring, merge such a file into test/bench/realistic/results.recorded.json
-                             and regenerate the tables and the chart of docs/benchmarks.md
+  --out FILE                 write the samples to a JSON file
   --help
 
 test/bench/README.md lists the other benchmarks. Each has its own --help.
@@ -57,7 +55,6 @@ export function parseRealisticOptions(args: readonly string[]) {
     reusesData: values.reuse ?? false,
     dataRoot: values.data ?? defaultDataRoot,
     out: values.out,
-    publish: values.publish,
     help: values.help ?? false,
   };
 }
@@ -79,7 +76,6 @@ function parseFlags(args: readonly string[]) {
     reuse: flag,
     data: text,
     out: text,
-    publish: text,
     help: flag,
   } as const;
   try {

@@ -11,20 +11,15 @@ import { type Setup, writeCertificates } from "./cluster.ts";
 import { directoryOf, load } from "./data-sets.ts";
 import { buildDriver } from "./driver.ts";
 import { parseRealisticOptions, type RealisticOptions, realisticUsage } from "./options.ts";
-import { publish } from "./page.ts";
 import { formatResults } from "./report.ts";
-import { addFigures, type Figures, type Results, saveResults } from "./results.ts";
+import { addFigures, type Figures, type Recorder, type Results, saveResults } from "./results.ts";
 import { rows, type Scenario } from "./rows.ts";
 import { scenarios, startOnce } from "./scenarios.ts";
 
-export async function runRealistic(args: readonly string[]): Promise<number> {
+export async function runRealistic(args: readonly string[], record?: Recorder): Promise<number> {
   const options = parseRealisticOptions(args);
   if (options.help) {
     process.stdout.write(realisticUsage);
-    return 0;
-  }
-  if (options.publish !== undefined) {
-    publish(options.publish);
     return 0;
   }
   // Node parses these certificates at every start, which would count against the startup rows.
@@ -36,7 +31,7 @@ export async function runRealistic(args: readonly string[]): Promise<number> {
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
   if (options.modes.includes("secure")) await writeCertificates(workDir);
   if (!(await untilQuiet(3))) process.stderr.write("warning: the machine is busy, so the results are unreliable\n");
-  const benchmark = new Benchmark(options, workDir, await buildDriver(options.dataRoot));
+  const benchmark = new Benchmark(options, workDir, await buildDriver(options.dataRoot), record);
   await benchmark.run();
   process.stdout.write(`${formatResults(benchmark.results)}\n`);
   return benchmark.hasFailed ? 1 : 0;
@@ -58,8 +53,10 @@ class Benchmark {
   readonly #options: RealisticOptions;
   readonly #targets: readonly BenchTarget[];
   readonly #files: Pick<Setup, "workDir" | "driverProgram">;
+  readonly #record: Recorder | undefined;
 
-  constructor(options: RealisticOptions, workDir: string, driverProgram: string) {
+  constructor(options: RealisticOptions, workDir: string, driverProgram: string, record?: Recorder) {
+    this.#record = record;
     this.#options = options;
     this.#targets = targetsOf(options);
     this.#files = { workDir, driverProgram };
@@ -103,9 +100,12 @@ class Benchmark {
     for (const mode of modes) {
       for (const target of inOrderOfRun(this.#targets, run)) {
         const record = (row: string, figures: Figures): void => {
+          if (!rowNames.has(row)) return;
           // The probe slows the request down, so its runs contribute only its own figures.
           const kept = Object.entries(figures).filter(([name]) => name.startsWith("others") === isProbe);
-          if (rowNames.has(row)) addFigures(this.results, { mode, row, server: target.name }, Object.fromEntries(kept));
+          const cell = { mode, row, server: target.name };
+          addFigures(this.results, cell, Object.fromEntries(kept));
+          this.#record?.(cell, Object.fromEntries(kept));
         };
         const title = `${[...rowNames].join(" + ")}, ${isProbe ? "probe " : ""}run ${run}, ${mode}, ${target.name}`;
         const startMs = performance.now();

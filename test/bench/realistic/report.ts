@@ -1,14 +1,13 @@
-// Medians, ratios and verdicts, and the table for the terminal.
+// Medians and ratios, and the table for the terminal.
 import { median, spreadOf } from "../lib/statistics.ts";
 import { formatCount, formatShort, formatTable } from "../lib/text-table.ts";
 import { type Cell, type Mode, modes, type Results, samplesOf } from "./results.ts";
 import { type Row, rows } from "./rows.ts";
 
-export const medianOf = (results: Results, cell: Cell, figure = "value"): number =>
-  median(samplesOf(results, cell, figure));
+const medianOf = (results: Results, cell: Cell, figure = "value"): number => median(samplesOf(results, cell, figure));
 
 /** Another server's median divided by Quorate's, so above 1 Quorate is better. NaN if either is missing. */
-export const ratioOf = (results: Results, mode: Mode, row: string, server: string, figure = "value"): number =>
+const ratioOf = (results: Results, mode: Mode, row: string, server: string, figure = "value"): number =>
   medianOf(results, { mode, row, server }, figure) / medianOf(results, { mode, row, server: "quorate" }, figure);
 
 export function formatValue({ unit }: Row, value: number): string {
@@ -17,7 +16,7 @@ export function formatValue({ unit }: Row, value: number): string {
 }
 
 /** Rows that repeat a small request have a p99, and their CPU time is per operation. */
-export function formatCpu(results: Results, cell: Cell): string {
+function formatCpu(results: Results, cell: Cell): string {
   const cpuMs = medianOf(results, cell, "cpuMs");
   if (Number.isNaN(cpuMs)) return "-";
   return samplesOf(results, cell, "p99Ms").length > 0

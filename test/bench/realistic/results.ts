@@ -1,10 +1,9 @@
-// The measurements of the realistic benchmark, in a form that can be merged across invocations.
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+// The measurements of a benchmark run.
+import { readFileSync, writeFileSync } from "node:fs";
 
 /** `secure` has TLS for clients and peers, and auth. */
 export const modes = ["plain", "secure"] as const;
 export type Mode = (typeof modes)[number];
-export const modeTitles = { plain: "plaintext", secure: "TLS and auth" } as const;
 
 /** One measurement of one row. `value` is in the row's unit; the other names include theirs. */
 export type Figures = { readonly [figure: string]: number };
@@ -23,6 +22,9 @@ export interface Cell {
   readonly server: string;
 }
 
+/** Receives each measurement of a benchmark. */
+export type Recorder = (cell: Cell, figures: Figures) => void;
+
 const seriesOf = ({ mode, row, server }: Cell, figure: string): string => `${mode}/${row}/${server}/${figure}`;
 
 export const samplesOf = (results: Results, cell: Cell, figure: string): readonly number[] =>
@@ -33,18 +35,10 @@ export function addFigures(results: Results, cell: Cell, figures: Figures): void
     results.samples[seriesOf(cell, figure)] = [...samplesOf(results, cell, figure), Number(value.toPrecision(4))];
 }
 
-/** A series in `newer` replaces the whole series in `older`, so that samples of two builds are never mixed. */
-const mergeResults = (older: Results, newer: Results): Results => ({
-  machine: newer.machine,
-  servers: { ...older.servers, ...newer.servers },
-  samples: { ...older.samples, ...newer.samples },
-});
-
 export const readResults = (path: string): Results => JSON.parse(readFileSync(path, "utf8")) as Results;
 
-/** Merges into a file, which is created if necessary. It has one series per line, sorted, for readable diffs. */
-export function saveResults(path: string, results: Results): void {
-  const { machine, servers, samples } = existsSync(path) ? mergeResults(readResults(path), results) : results;
+/** Writes one series per line, sorted, for readable diffs. */
+export function saveResults(path: string, { machine, servers, samples }: Results): void {
   const sorted = Object.fromEntries(Object.entries(samples).sort(([a], [b]) => (a < b ? -1 : 1)));
   const text = JSON.stringify({ machine, servers, samples: sorted }, undefined, 2);
   writeFileSync(path, `${text.replace(/\[[^\]"]*\]/g, (list) => list.replace(/\s/g, ""))}\n`);

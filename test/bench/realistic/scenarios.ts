@@ -88,15 +88,16 @@ async function runReplicated(run: Run): Promise<void> {
     const flags = [...run.driverFlags, ...warmUp, "-value-bytes=256"];
     run.record(row, await cluster.step("put-lone", flags, [await cluster.leader()]));
   }
-  for (const [row, how, count] of [
-    ["failover", "kill", run.kills],
-    ["silent", "pause", 1],
+  for (const [row, how] of [
+    ["failover", "kill"],
+    ["silent", "pause"],
   ] as const) {
-    if (!run.rows.has(row) && !run.rows.has(`${row}-sdk`)) continue;
-    for (let i = 0; i < count; i++) {
-      const { goMs, sdkMs } = await failLeader(cluster, how);
+    if (![...run.rows].some((name) => name.startsWith(row))) continue;
+    for (let i = 0; i < run.kills; i++) {
+      const { goMs, sdkOnFollowerMs, sdkOnLeaderMs } = await failLeader(cluster, how);
       run.record(row, { value: goMs });
-      run.record(`${row}-sdk`, { value: sdkMs });
+      run.record(`${row}-sdk`, { value: sdkOnFollowerMs });
+      run.record(`${row}-sdk-leader`, { value: sdkOnLeaderMs });
     }
   }
 }
@@ -132,11 +133,17 @@ async function runSize(run: Run): Promise<void> {
 }
 
 const cliRepetitions = 3;
+/** etcd waits for a random election timeout, so a few samples say little. */
+const startupRepetitions = 5;
 
 async function runStartup(run: Run): Promise<void> {
-  await using cluster = await Cluster.plan(run, 1);
-  run.record("startup", await startTimed(cluster));
+  for (let i = 0; i < startupRepetitions; i++) {
+    await using empty = await Cluster.plan(run, 1);
+    run.record("startup", await startTimed(empty));
+  }
   if (!run.rows.has("cli-get")) return;
+  await using cluster = await Cluster.plan(run, 1);
+  await cluster.members[0]!.start();
   await cluster.secure();
   const { kind, program, programArgs } = run.target;
   const cli = kind === "etcd" ? join(dirname(program), "etcdctl") : program;

@@ -14,6 +14,7 @@ import { median } from "../lib/statistics.ts";
 import { formatCount, formatTable } from "../lib/text-table.ts";
 import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
 import { Cluster, credentials, writeCertificates } from "../realistic/cluster.ts";
+import type { Recorder } from "../realistic/results.ts";
 import { type BenchTarget, etcdTarget, quorateTarget, targetFlags } from "../target.ts";
 import { type Figures, type Job, rows } from "./rows.ts";
 
@@ -40,7 +41,7 @@ interface Contender extends Pick<Job, "library" | "checkout"> {
   start(): Promise<Server>;
 }
 
-export async function runSdk(args: readonly string[]): Promise<number> {
+export async function runSdk(args: readonly string[], record?: Recorder): Promise<number> {
   const options = parseSdkOptions(args);
   if (options.help) {
     process.stdout.write(sdkUsage);
@@ -70,7 +71,11 @@ export async function runSdk(args: readonly string[]): Promise<number> {
           warmUpSeconds,
         };
         const { stdout } = await mustRun(process.execPath, [program, JSON.stringify(job)]);
-        samples.get(contender)!.push(JSON.parse(stdout));
+        const measured: { [row: string]: Figures } = JSON.parse(stdout);
+        samples.get(contender)!.push(measured);
+        const mode = options.isSecure ? "secure" : "plain";
+        for (const [row, figures] of Object.entries(measured))
+          record?.({ mode, row: `sdk-${row}`, server: contender.title }, { ...figures });
       }
     }
     const tableOf = (title: string, figure: keyof Figures): string =>

@@ -1,6 +1,7 @@
 // `npm run chaos -- endurance` runs the matrix's application on a secure cluster under routine operations. Linux only.
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { markdownTable } from "../../../support/markdown-table.ts";
 import { parseOptionsOrExit } from "../../../support/parse-options.ts";
 import { sleep } from "../../../support/wait.ts";
 import { check, seconds } from "../topology/checker.ts";
@@ -56,10 +57,6 @@ async function operate(deployment: EnduranceDeployment, durationMs: number): Pro
   }
 }
 
-function table(header: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
-  return [header, header.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
-}
-
 function evaluate({ recorder, usage, logLines }: EnduranceDeployment): { tables: string[]; problems: string[] } {
   const log = checkLog(logLines, new Date());
   const verdict = check(recorder, documentedLimits);
@@ -79,9 +76,12 @@ function evaluate({ recorder, usage, logLines }: EnduranceDeployment): { tables:
   );
   return {
     tables: [
-      table(["Fault", "Count", "Completed calls", "Failed calls", "Slowest call", "Slowest recovery"], callRows),
-      table(["Process", "Resource", "First third", "Second third", "Last third"], usageRows),
-      table(["Log message", "Count"], [...log.counts]),
+      markdownTable(
+        ["Fault", "Count", "Completed calls", "Failed calls", "Slowest call", "Slowest recovery"],
+        callRows,
+      ),
+      markdownTable(["Process", "Resource", "First third", "Second third", "Last third"], usageRows),
+      markdownTable(["Log message", "Count"], [...log.counts]),
     ],
     problems: [...violations, ...checkUsage(usage), ...log.problems, ...calls.problems],
   };

@@ -1,4 +1,5 @@
 // Formats the results of the matrix as Markdown.
+import { markdownTable } from "../../../support/markdown-table.ts";
 import { seconds, type Verdict, type Violation } from "./checker.ts";
 import type { TopologyFault } from "./faults.ts";
 import type { Row, RowResult } from "./matrix.ts";
@@ -34,8 +35,10 @@ function cellsOf({ topology, security, faults, verdict }: RowResult, columns: re
 
 export function formatTable(results: readonly RowResult[], columns: readonly TopologyFault[]): string {
   const header = ["Topology", "TLS and auth", ...columns.map(({ title }) => title), "Unreported age", "Checks"];
-  const rows = [header, header.map(() => "---"), ...results.map((result) => cellsOf(result, columns))];
-  return rows.map((cells) => `| ${cells.join(" | ")} |`).join("\n");
+  return markdownTable(
+    header,
+    results.map((result) => cellsOf(result, columns)),
+  );
 }
 
 /** Returns one line for each unexpected violation and each incomplete row. */

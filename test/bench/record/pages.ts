@@ -1,0 +1,174 @@
+// Generates the benchmark figures in the README and the docs from results.recorded.json.
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { markdownTable } from "../../support/markdown-table.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { median } from "../lib/statistics.ts";
+import { formatCount, formatShort } from "../lib/text-table.ts";
+import { memoryPhases } from "../memory/memory.ts";
+import { formatValue } from "../realistic/report.ts";
+import { type Mode, type Results, readResults, samplesOf } from "../realistic/results.ts";
+import { type Row, rows } from "../realistic/rows.ts";
+import { rows as sdkRows } from "../sdk/rows.ts";
+
+export const recordedPath = join(repositoryRoot, "test/bench/record/results.recorded.json");
+export const pagePaths = ["README.md", "docs/overview.md", "docs/benchmarks.md", "docs/operations/sizing.md"].map(
+  (path) => join(repositoryRoot, path),
+);
+/** The rows that are also measured with TLS and auth. */
+export const secureRows = ["put", "get", "put-lone", "put-lone-3-warm"];
+
+/** A smaller difference is within the noise of three runs. */
+const minRatio = 1.25;
+const servers = ["quorate", "etcd"] as const;
+
+export function writePages(): void {
+  const results = readResults(recordedPath);
+  for (const path of pagePaths) writeFileSync(path, updatePage(readFileSync(path, "utf8"), results));
+}
+
+/** Replaces the text between each `<!-- generated: NAME -->` and the next `<!-- end -->`. */
+export function updatePage(page: string, results: Results): string {
+  return page.replace(/(<!-- generated: (\S+) -->\n).*?(<!-- end -->)/gs, (_, start, name, end) => {
+    const generate = parts[name];
+    if (generate === undefined) throw new Error(`failed to generate the part ${name}: no such part`);
+    return `${start}${generate(results)}\n${end}`;
+  });
+}
+
+const parts: { readonly [name: string]: (results: Results) => string } = {
+  setup: ({ machine, servers }) => `${Object.values(servers).join(", ")}. ${machine}.`,
+  readme: readmeFigures,
+  overview: (results) =>
+    comparisonTable(results, rowsNamed("put", "get", "put-lone-3-warm", "list-paged", "delete-prefix", "failover")),
+  sdk: sdkTable,
+  fleet: fleetTable,
+  crash: crashSentence,
+  faster: (results) => verdictTable(results, "faster"),
+  similar: (results) => verdictTable(results, "similar"),
+  slower: (results) => verdictTable(results, "slower"),
+  secure: (results) => comparisonTable(results, rowsNamed(...secureRows), "secure"),
+  failover: failoverTable,
+  memory: memoryTable,
+  throughput: throughputTable,
+};
+
+const rowsNamed = (...names: string[]): Row[] => rows.filter(({ name }) => names.includes(name));
+const isFailover = ({ name }: Row): boolean => /^(failover|silent)/.test(name);
+
+/** @throws Error if the figure was not measured, so that no page shows a gap. */
+function valuesOf(results: Results, row: string, server: string, figure = "value", mode: Mode = "plain") {
+  const samples = samplesOf(results, { mode, row, server }, figure);
+  if (samples.length === 0)
+    throw new Error(
+      `failed to generate the pages: ${mode}/${row}/${server}/${figure} has no samples; record them again`,
+    );
+  return samples;
+}
+
+const medianOf = (...args: Parameters<typeof valuesOf>): number => median(valuesOf(...args));
+
+/** A server wins only if the medians differ clearly, and its worst run beats the other's best. */
+export function verdictOf(results: Results, row: string): "faster" | "similar" | "slower" {
+  const [quorate, etcd] = [valuesOf(results, row, "quorate"), valuesOf(results, row, "etcd")];
+  const beats = (a: readonly number[], b: readonly number[]): boolean =>
+    median(a) * minRatio <= median(b) && Math.max(...a) < Math.min(...b);
+  if (beats(quorate, etcd)) return "faster";
+  return beats(etcd, quorate) ? "slower" : "similar";
+}
+
+function verdictTable(results: Results, verdict: ReturnType<typeof verdictOf>): string {
+  const selected = rows.filter((row) => !isFailover(row) && verdictOf(results, row.name) === verdict);
+  return comparisonTable(results, selected);
+}
+
+function comparisonTable(results: Results, selected: readonly Row[], mode: Mode = "plain"): string {
+  const lines = selected.map((row) => {
+    const quorate = medianOf(results, row.name, "quorate", "value", mode);
+    const etcd = medianOf(results, row.name, "etcd", "value", mode);
+    return [row.title, formatValue(row, quorate), formatValue(row, etcd), (etcd / quorate).toFixed(2)];
+  });
+  return markdownTable(["Operation", "Quorate", "etcd", "Ratio"], lines);
+}
+
+function failoverTable(results: Results): string {
+  const summaryOf = (values: readonly number[]): string =>
+    `${formatCount(median(values))} (${formatCount(Math.max(...values))})`;
+  const lines = rows
+    .filter(isFailover)
+    .map(({ name, title }) => [title, ...servers.map((server) => summaryOf(valuesOf(results, name, server)))]);
+  return markdownTable(["Milliseconds: median (maximum)", "Quorate", "etcd"], lines);
+}
+
+function sdkTable(results: Results): string {
+  const contenders = ["Quorate", "SDK on etcd", "etcd3 on etcd", "Redis"];
+  // The other libraries lack some recipes.
+  const rateOf = (row: string, server: string): string =>
+    formatCount(median(samplesOf(results, { mode: "plain", row: `sdk-${row}`, server }, "perSecond")));
+  const lines = sdkRows.map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]);
+  return markdownTable(["Operations per second", ...contenders], lines);
+}
+
+function readmeFigures(results: Results): string {
+  const contenders = ["Quorate", "etcd3 on etcd", "Redis"];
+  const rateOf = (row: string, server: string): string =>
+    formatCount(Number(medianOf(results, `sdk-${row}`, server, "perSecond").toPrecision(2)));
+  const table = markdownTable(
+    ["Operations per second from one Node.js process", "Quorate", "`etcd3` on etcd", "Redis with `appendfsync always`"],
+    sdkRows
+      .filter(({ name }) => ["get", "put", "lock", "lock-single"].includes(name))
+      .map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]),
+  );
+  const cpuRatioOf = (row: string): string =>
+    (medianOf(results, row, "quorate", "cpuMs") / medianOf(results, row, "etcd", "cpuMs")).toFixed(1);
+  const crashSeconds = (medianOf(results, "crash", "quorate", "lockMs") / 1000).toFixed(2);
+  return `${table}
+
+A member uses ${cpuRatioOf("fleet-update")} times etcd's CPU time when 5,000 instances update their registrations, and ${cpuRatioOf("fleet-register")} times when they connect.
+With [crash detection](docs/guide/sessions.md#crash-detection), a killed process loses its locks in ${crashSeconds} s.`;
+}
+
+function fleetTable(results: Results): string {
+  const lineOf = (title: string, row: string): string[] => [
+    title,
+    ...servers.map((server) => formatShort(medianOf(results, row, server, "cpuMs") / 1000)),
+  ];
+  return markdownTable(
+    ["CPU seconds of the member", "Quorate", "etcd"],
+    [
+      lineOf("all connect and register", "fleet-register"),
+      lineOf("15 s of keepalives", "fleet-keep-alive"),
+      lineOf("every instance updates its record", "fleet-update"),
+    ],
+  );
+}
+
+function crashSentence(results: Results): string {
+  const timeOf = (figure: string): string => `${formatCount(medianOf(results, "crash", "quorate", figure))} ms`;
+  return `The next holder has the lock ${timeOf("lockMs")} after SIGKILL, and a resolver removes the instance after ${timeOf("resolverMs")}.`;
+}
+
+function memoryTable(results: Results): string {
+  const lineOf = (title: string, row: string): string[] => [
+    title,
+    ...servers.map((server) => formatCount(medianOf(results, row, server, "anonymousMib"))),
+  ];
+  return markdownTable(
+    ["Anonymous memory of a member, MiB", "Quorate", "etcd"],
+    [
+      ...memoryPhases.map(({ name, title }) => lineOf(title, name)),
+      lineOf("serving gets from 200,000 keys of 1 KiB", "get"),
+      lineOf("listing all of those keys", "list-all"),
+      lineOf("while 5,000 instances update their registrations", "fleet-update"),
+    ],
+  );
+}
+
+function throughputTable(results: Results): string {
+  const lines = rowsNamed(...secureRows).map((row) => [
+    row.title,
+    formatValue(row, medianOf(results, row.name, "quorate")),
+    formatValue(row, medianOf(results, row.name, "quorate", "value", "secure")),
+  ]);
+  return markdownTable(["Operation", "Plaintext", "TLS and auth"], lines);
+}
