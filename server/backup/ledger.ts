@@ -1,9 +1,10 @@
 // What a cluster knows about its own backups: its identity, the uploads that it has begun, and the last verified one.
 // See "Cluster identity" in DESIGN.md.
 
+import { createHash } from "node:crypto";
 import { historyIdIn, lineageOf } from "../core/state/cluster/lineage.ts";
 import type { Logger } from "../lib/logger.ts";
-import { type BackupInfo, formatIdentity } from "./location.ts";
+import { type BackupInfo, formatIdentity, type StoredBackup } from "./location.ts";
 
 export interface BackupLedgerOptions {
   readonly historyId: () => bigint;
@@ -40,6 +41,12 @@ const maxUploads = 16;
 
 export const isSame = (a: Upload, b: Upload): boolean => a.createdAtMs === b.createdAtMs && a.revision === b.revision;
 
+/** The identity of a cluster that has left `identity` because it found `upload`. The uploader can compute it too. */
+function successorOf(identity: bigint, { createdAtMs, revision }: Upload): bigint {
+  const digest = createHash("sha256").update(`${identity}/${createdAtMs}/${revision}`).digest();
+  return historyIdIn(lineageOf(identity), digest.readBigUInt64BE());
+}
+
 export class BackupLedger {
   readonly #options: BackupLedgerOptions;
   /** Uploads that this member began although it could not write the setting, for example because its disk is full. */
@@ -66,11 +73,17 @@ export class BackupLedger {
    * @param revision The cluster's current revision.
    */
   isOwn(backup: BackupInfo, revision: number): boolean {
-    return backup.revision <= revision && backup.identity === this.identity && !this.isFromCopy(backup);
+    return backup.revision <= revision && backup.identity === this.identity && !this.#isFromCopy(backup);
+  }
+
+  /** Returns the latest backup that shows that another cluster has this identity, or had it until it noticed this one. */
+  findFromCopy(backups: readonly StoredBackup[]): StoredBackup | undefined {
+    const successors = this.#read().uploads.map((upload) => successorOf(this.identity, upload));
+    return backups.findLast((backup) => this.#isFromCopy(backup) || successors.includes(backup.identity));
   }
 
   /** Whether a backup has this cluster's identity, but was saved from a copy of its data directory. */
-  isFromCopy(backup: BackupInfo): boolean {
+  #isFromCopy(backup: BackupInfo): boolean {
     if (backup.identity !== this.identity || !this.#options.hasSettings()) return false;
     const { uploads } = this.#read();
     const [oldest] = uploads;
@@ -81,9 +94,18 @@ export class BackupLedger {
     return isLater && !uploads.some((upload) => isSame(upload, backup));
   }
 
-  /** Replaces the identity. The backups under the previous one become foreign. */
-  async renewIdentity(): Promise<void> {
-    const identity = formatIdentity(historyIdIn(lineageOf(this.identity), this.#options.randomId()));
+  /**
+   * Replaces the identity. The backups under the previous one become foreign.
+   *
+   * @param fromCopy What {@link findFromCopy} has returned for `backups`.
+   */
+  async renewIdentity(fromCopy: BackupInfo, backups: readonly BackupInfo[]): Promise<void> {
+    const successor = successorOf(this.identity, fromCopy);
+    // A third copy may have found the same backup.
+    const isTaken = backups.some((backup) => backup.identity === successor);
+    const identity = formatIdentity(
+      isTaken ? historyIdIn(lineageOf(this.identity), this.#options.randomId()) : successor,
+    );
     const ledger: Ledger = { ...this.#read(), identity, uploads: [] };
     await this.#options.setSetting(ledgerSetting, JSON.stringify(ledger));
     this.#unwritten = [];

@@ -38,6 +38,8 @@ export const maxCheckIntervalMs = 12_000;
 const leaderCheckIntervalMs = 100;
 /** How often the leader looks for foreign backups between two of its own. */
 const refreshIntervalMs = 60_000;
+/** The time that another copy of the data directory gets to find a backup of this member, and to save one of its own. */
+const copyDetectionMs = 30 * 60_000;
 /** After an extra backup, the next one waits for this long plus a multiple of the time that it took. */
 const extraPause = { ms: 60_000, durations: 20 } as const;
 const minRetryMs = 10_000;
@@ -57,6 +59,8 @@ export class BackupScheduler {
   #verifiedMs: number | undefined;
   /** The version of the credentials in the last backup that this member has saved. */
   #savedCredentials: string | undefined;
+  /** Until then, this member may be an undetected copy, with a lower `maxBackups` than the original. */
+  #shrinkAtMs = Number.POSITIVE_INFINITY;
   #extraAtMs = Number.NEGATIVE_INFINITY;
   #failures = 0;
   #retryAtMs = Number.NEGATIVE_INFINITY;
@@ -184,9 +188,9 @@ export class BackupScheduler {
     const { location, ledger, clock, logger } = this.#options;
     this.#refreshAtMs = clock.nowMs() + refreshIntervalMs;
     const backups = await location.list(signal).catch(ignoreMissingDir);
-    const fromCopy = backups.find((backup) => ledger.isFromCopy(backup));
+    const fromCopy = ledger.findFromCopy(backups);
     if (fromCopy !== undefined) {
-      await ledger.renewIdentity();
+      await ledger.renewIdentity(fromCopy, backups);
       this.#verifiedMs = undefined;
       logger.log("warn", "another copy of this cluster's data directory has saved a backup; chose a new identity", {
         url: fromCopy.url,
@@ -241,8 +245,9 @@ export class BackupScheduler {
     const others = own.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
     const replaced = others.filter((other) => previous?.isExtra === true && isSame(other, previous));
     const kept = others.filter((other) => !replaced.includes(other));
+    const limit = startedMs < this.#shrinkAtMs ? Math.max(maxBackups, kept.length) : maxBackups;
     // `kept` excludes the backup just verified, so a wrong clock cannot get that deleted. An extra one displaces none.
-    const oldest = isExtra ? [] : kept.slice(0, Math.max(0, kept.length + 1 - maxBackups));
+    const oldest = isExtra ? [] : kept.slice(0, Math.max(0, kept.length + 1 - limit));
     const pauseMs = isExtra ? extraPause.ms + extraPause.durations * (clock.nowMs() - startedMs) : 0;
     this.#extraAtMs = clock.nowMs() + pauseMs;
     await this.#prune([...replaced, ...oldest], signal).catch((error: Error) => {
@@ -291,6 +296,7 @@ export class BackupScheduler {
       if (!(await verifyDigest(stored)).equals(lastChunk)) throw new VerificationError("another file was read back");
     };
     const url = await location.upload(backup, copies(), verify, signal).finally(() => snapshot.close());
+    this.#shrinkAtMs = Math.min(this.#shrinkAtMs, clock.nowMs() + copyDetectionMs);
     logger.log("info", "saved backup", {
       audit: "backup.save",
       url,

@@ -56,8 +56,8 @@ async function start(dataDir: string, location: string, period = 0, more: readon
       clock.fireEarly(maxCheckIntervalMs);
       await untilIdle();
     },
-    async nextMinute() {
-      clock.skip(60_000);
+    async skipMinutes(minutes: number) {
+      clock.skip(minutes * 60_000);
       await untilIdle();
     },
     [Symbol.asyncDispose]: () => member.close(),
@@ -78,7 +78,7 @@ test("clusters with one cluster ID save and prune only their own backups, and re
   await using production = await start(tempDir(t), location);
   assert.equal(production.clusterId, staging.clusterId);
   assert.equal(production.saved().length, 1);
-  await staging.nextMinute();
+  await staging.skipMinutes(1);
   for (const cluster of [staging, production]) {
     assert.equal(await cluster.foreignFiles(), 1);
     assert.match(await cluster.doctor(), /backup\.foreign/);
@@ -103,7 +103,7 @@ test("clusters with one cluster ID save and prune only their own backups, and re
 
   for (const path of staging.saved().slice(2)) rmSync(path);
   assert((await restore(t, location)).stderr.startsWith(`Restored ${production.saved().at(-1)} `));
-  await production.nextMinute();
+  await production.skipMinutes(1);
   assert.doesNotMatch(await production.doctor(), /backup\.foreign/);
 });
 
@@ -164,32 +164,50 @@ test("unreadable backups of two clusters are listed, but not chosen for a restor
   for (const { stderr } of [listed, await restore(t, location)]) assert.match(stderr, /failed to read .*access denied/);
 });
 
-test("of two copies of a data directory, the second to save a backup chooses a new identity", async (t) => {
+/** Leaves three backups in `location`, the last from period 2, and returns their paths. */
+async function saveThree(dataDir: string, location: string): Promise<string[]> {
+  await using member = await start(dataDir, location, 0, ["--max-backups=3"]);
+  for (let period = 0; period < 2; period++) await member.nextPeriod();
+  return member.saved();
+}
+
+test("a copy of a data directory and its original both stop pruning the backups from before the copy", async (t) => {
   const [location, from, to] = [tempDir(t), tempDir(t), join(tempDir(t), "data")];
-  await (await start(from, location))[Symbol.asyncDispose]();
-  await using copy = await start(copyOf(from, to), location);
+  const shared = await saveThree(from, location);
+  await using copy = await start(copyOf(from, to), location, 2, ["--max-backups=1"]);
   {
-    await using production = await start(from, location);
-    await copy.nextPeriod();
+    await using production = await start(from, location, 2, ["--max-backups=3"]);
     await copy.nextPeriod();
     await production.nextPeriod();
     assert.equal(production.logged("chose a new identity").length, 1);
-    assert.deepEqual(filesIn(location), [...copy.saved(), ...production.saved()].sort());
   }
-  const kept = filesIn(location).filter((path) => !copy.saved().includes(path));
-  await using production = await start(from, location, 1);
-  await production.nextPeriod();
-  for (let period = 0; period < 2; period++) await copy.nextPeriod();
-  assert.deepEqual(filesIn(location), [...kept, ...production.saved(), ...copy.saved().slice(2)].sort());
-  for (const cluster of [copy, production]) assert.deepEqual(cluster.logged("chose a new identity"), []);
-  assert.match((await restore(t, location)).stderr, /holds backups of 2 clusters/);
+  await using production = await start(from, location, 3);
+  await copy.skipMinutes(30);
+  for (let period = 0; period < 2; period++) for (const cluster of [copy, production]) await cluster.nextPeriod();
+  // The copy's first backup has displaced one, as that of production would have.
+  const kept = [...shared.slice(1), copy.saved()[0], copy.saved().at(-1), ...production.saved()];
+  assert.deepEqual(filesIn(location), kept.sort());
+  assert.equal(copy.logged("chose a new identity").length, 1);
+  assert.deepEqual(production.logged("chose a new identity"), []);
+  assert.match((await restore(t, location)).stderr, /holds backups of 3 clusters/);
 });
 
-test("a copy that was made before the first backup never prunes the original's backups", async (t) => {
+test("a lower --max-backups takes effect 30 minutes after the member's first backup", async (t) => {
+  const [location, dataDir] = [tempDir(t), tempDir(t)];
+  await saveThree(dataDir, location);
+  await using member = await start(dataDir, location, 3, ["--max-backups=1"]);
+  assert.equal(filesIn(location).length, 3);
+  await member.skipMinutes(30);
+  await member.nextPeriod();
+  assert.deepEqual(filesIn(location), member.saved().slice(-1));
+});
+
+test("copies that were made before the first backup prune neither the original's backups nor each other's", async (t) => {
   const [location, from, to] = [tempDir(t), tempDir(t), join(tempDir(t), "data")];
   await (await startLocalMember(from)).close();
   copyOf(from, to);
-  await (await start(from, location))[Symbol.asyncDispose]();
+  const sibling = copyOf(from, join(tempDir(t), "data"));
+  for (const dataDir of [from, sibling]) await (await start(dataDir, location))[Symbol.asyncDispose]();
   const original = filesIn(location);
   await using copy = await start(to, location);
   for (let period = 0; period < 2; period++) await copy.nextPeriod();
