@@ -255,6 +255,33 @@ describe("the Helm chart", { skip }, () => {
     await kubernetes.call("POST", "core/secrets", { metadata: { name: "own" }, data });
   });
 
+  test("with cluster access, rejects a rolling update that would lose the quorum", async () => {
+    const upgrade = ["upgrade", "--install", "roll", chartDir, `${required},fullnameOverride=roll`];
+    await helm(...upgrade);
+    const { spec } = (await kubernetes.call("GET", "apps/statefulsets/roll")).spec.template;
+    spec.volumes.push({ name: "data", emptyDir: {} });
+    const names = ["roll-0", "roll-1", "roll-2"];
+    for (const name of names) await kubernetes.call("POST", "core/pods", { metadata: { name }, spec });
+    const setReady = async (...ordinals: number[]): Promise<void> => {
+      for (const [ordinal, name] of names.entries()) {
+        const conditions = [{ type: "Ready", status: ordinals.includes(ordinal) ? "True" : "False" }];
+        await kubernetes.call("PATCH", `core/pods/${name}/status`, { status: { conditions } });
+      }
+    };
+    await setReady(1, 2);
+    await expectFailure(upgrade, /restarting roll-2 would lose the quorum \(not ready: roll-0\)/);
+    const strategy = async () => (await kubernetes.call("GET", "apps/statefulsets/roll")).spec.updateStrategy;
+    const rolling = await strategy();
+    await helm(...upgrade, "--set=updateStrategy=OnDelete");
+    assert.deepEqual(await strategy(), { type: "OnDelete" });
+    // A healthy cluster, one whose last update broke the first pod that it replaced, and one without a quorum.
+    for (const ordinals of [[0, 1, 2], [0, 1], []]) {
+      await setReady(...ordinals);
+      await helm(...upgrade);
+    }
+    assert.deepEqual(await strategy(), rolling);
+  });
+
   let ids: string[] = [];
 
   test("bootstraps with mutual TLS, RBAC, backups and discovery", async () => {

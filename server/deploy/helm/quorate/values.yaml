@@ -19,6 +19,9 @@ image:
 # 1, 3, 5 or 7. Surplus members leave the cluster before their pods stop.
 replicas: 3
 
+# With OnDelete, an upgrade restarts no member, and you delete the pods in an order that keeps the quorum.
+updateStrategy: RollingUpdate
+
 storage:
   # An upgrade alone cannot change these; see "Growing the volumes" in the guide.
   size: 8Gi

@@ -63,3 +63,31 @@
     {{- end }}
   {{- end }}
 {{- end }}
+
+{{- /*
+The controller replaces Parallel pods from the highest ordinal down, and waits only for those that it has replaced. So it
+restarts a ready pod while lower ones are down. A cluster without a quorum has none to lose, and the upgrade may repair it.
+*/}}
+{{- if ne .Values.updateStrategy "OnDelete" }}
+  {{- $tolerated := div (sub $current 1) 2 }}
+  {{- $down := list }}
+  {{- $critical := "" }}
+  {{- range $ordinal := until $current }}
+    {{- $podName := printf "%s-%d" $name $ordinal }}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace $podName }}
+    {{- $isReady := false }}
+    {{- range dig "status" "conditions" list $pod }}
+      {{- if and (eq .type "Ready") (eq .status "True") }}
+        {{- $isReady = not $pod.metadata.deletionTimestamp }}
+      {{- end }}
+    {{- end }}
+    {{- if not $isReady }}
+      {{- $down = append $down $podName }}
+    {{- else if and $down (eq (len $down) $tolerated) }}
+      {{- $critical = $podName }}
+    {{- end }}
+  {{- end }}
+  {{- if and $critical (le (len $down) $tolerated) }}
+    {{- fail (printf "failed to upgrade: restarting %s would lose the quorum (not ready: %s); wait until the pods are ready, or set updateStrategy=OnDelete and delete those that are not" $critical (join ", " $down)) }}
+  {{- end }}
+{{- end }}

@@ -11,6 +11,10 @@ spec:
   serviceName: {{ $name }}-members
   # No member is ready without a quorum.
   podManagementPolicy: Parallel
+  {{- if eq .Values.updateStrategy "OnDelete" }}
+  # The null removes a default that the API server rejects with this type.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- end }}
   # Lets clients find a restarted member before the next one restarts.
   minReadySeconds: 10
   selector:
