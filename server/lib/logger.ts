@@ -29,6 +29,9 @@ export class MutableLogLevel {
 /** Structured fields of a log entry, by name. The built-in logger prints a bigint in decimal. */
 export type LogFields = { readonly [key: string]: unknown };
 
+/** The caller of the audit events in the server log. */
+export const auditCaller = "audit";
+
 /** A structured logger. */
 export interface Logger {
   /** Writes one entry. Must not throw. */

@@ -2,7 +2,7 @@
 import type { AuditConfig, MemberConfig } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
-import type { LogFields, Logger } from "../lib/logger.ts";
+import { auditCaller, type LogFields, type Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import { createSampledLogger } from "../lib/sampled-logger.ts";
 import { type LogFile, type LogRotation, openLogFile, standardStream } from "../lib/system/system-log-file.ts";
@@ -52,7 +52,7 @@ export function openAudit(
   const { auditLog = "default", auditLogWrites = false } = config;
   const sampled = createSampledLogger(serverLog, clock);
   const own = sampled.child("member/audit");
-  const eventLog = serverLog.child("audit");
+  const eventLog = serverLog.child(auditCaller);
   const unwritten = metrics.counter("quorate_audit_events_dropped_total", { reason: "write_error" });
   let file: LogFile | undefined;
   try {

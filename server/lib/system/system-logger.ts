@@ -1,6 +1,6 @@
 // Formats log entries as lines of text. The JSON format uses etcd's keys, so existing log tooling works. Lines are
 // passed to the caller's `write`, which must not throw.
-import { type LogFields, type Logger, type LogLevel, logLevelRank } from "../logger.ts";
+import { auditCaller, type LogFields, type Logger, type LogLevel, logLevelRank } from "../logger.ts";
 
 /**
  * - `json`: one object per line, `{"level","ts","caller","msg",...}`.
@@ -21,9 +21,11 @@ export interface SystemLoggerOptions {
 export function createSystemLogger(options: SystemLoggerOptions, caller = "quorate"): Logger {
   const { format, write } = options;
   const toLine = formats[format];
+  // Only --audit-log may turn the audit log off. A terminal keeps no record, so the level applies there.
+  const ignoresLevel = caller === auditCaller && format !== "friendly";
   return {
     log(level, message, fields = {}) {
-      if (logLevelRank[level] < logLevelRank[options.level]) return;
+      if (!ignoresLevel && logLevelRank[level] < logLevelRank[options.level]) return;
       write(`${toLine(level, caller, message, fields)}\n`);
     },
     child: (name) => createSystemLogger(options, name),

@@ -25,7 +25,10 @@ import { gunzipSync } from "node:zlib";
 import { connect } from "../../../sdk/index.ts";
 import { type LogSettings, openLogOutputs } from "../../../server/cli/serve/log-output.ts";
 import { chooseFormat, minLevel, welcome } from "../../../server/cli/serve/serve.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { createSystemLogger } from "../../../server/lib/system/system-logger.ts";
+import { openAudit } from "../../../server/member/audit.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram, unbundledProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
@@ -440,6 +443,17 @@ test("human-readable logs omit timestamps, and structured logs include error cau
   assert.match(String(parsed["error"]), /outer[\s\S]*caused by: Error: inner/);
   make("json").log("debug", "left out");
   assert.equal(lines.length, 0);
+});
+
+test("the log level does not drop audit events, except on a terminal", () => {
+  for (const format of ["json", "console", "friendly"] as const) {
+    const lines: string[] = [];
+    const serverLog = createSystemLogger({ level: "fatal", format, write: (line) => lines.push(line) });
+    const audit = openAudit({ name: "a", slowCallMs: 300 }, serverLog, systemClock, noMetrics);
+    audit.logger.log("info", "saved backup", { audit: "backup.save" });
+    audit.close();
+    assert.match(lines.join(""), format === "friendly" ? /^$/ : /^.*audit event.*backup\.save.*\n$/);
+  }
 });
 
 test("systemd is notified when the member is ready", async (t) => {
