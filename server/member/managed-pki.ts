@@ -5,7 +5,7 @@ import { readRejoinFile } from "../bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
-import { isNoSpaceError } from "../lib/disk.ts";
+import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
 import { PkiSetupError, tlsMarkerName } from "../pki/start-policy.ts";
@@ -50,7 +50,7 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
       path: config.dataDir,
       hasData: env.disk.list(memberDir).includes("identity.json"),
       hasRun: hasDirectoryId(env.disk, memberDir),
-      requiresTls: env.disk.list(memberDir).includes(tlsMarkerName),
+      requiresTls: requiresTls(env.disk, memberDir),
       initialClusterSize: config.initialCluster.length,
       readMembers: () => readStoredMembers(context, memberDir),
     })
@@ -58,11 +58,12 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
   return pki;
 }
 
+const requiresTls = (disk: Disk, memberDir: string): boolean => disk.list(memberDir).includes(tlsMarkerName);
+
 /** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
 function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
-  const hasTls = (urls: readonly string[]): boolean => urls.some((url) => parseListenUrl(url).isTls);
-  const hasOwnPki = hasTls(config.listenClientUrls) && hasTls(config.listenPeerUrls);
-  if (hasOwnPki || !env.disk.list(memberDir).includes(tlsMarkerName)) return;
+  const urls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenPeerUrls];
+  if (!requiresTls(env.disk, memberDir) || urls.every((url) => parseListenUrl(url).isTls)) return;
   throw new StartError(
     `failed to find the PKI directory: ${config.dataDir} was used with managed certificates. ` +
       `Set --pki-dir; to run without TLS for clients or peers, delete ${join(memberDir, tlsMarkerName)}`,
@@ -71,7 +72,7 @@ function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): voi
 
 /** Call it once the member has an identity. Until then, a restore may need the directory to be empty. */
 export async function recordTlsRequired({ env: { disk }, logger }: MemberContext, memberDir: string): Promise<void> {
-  if (disk.list(memberDir).includes(tlsMarkerName)) return;
+  if (requiresTls(disk, memberDir)) return;
   try {
     await disk.open(join(memberDir, tlsMarkerName), "create").close();
     await disk.syncDir(memberDir);

@@ -103,21 +103,21 @@ export async function createRecoveryKey(path: string): Promise<string> {
   return key;
 }
 
+/** Returns what to tell the operator about the recovery key of the CAs, or undefined if they have none. */
+export async function describeRecoveryKey(path: string): Promise<string | undefined> {
+  await using client = await connectAsRoot(path);
+  const { recoveryKeyId: id } = await client.raw.call(certificateList, {});
+  return id === "" ? undefined : `The recovery key qrk1.${id} remains valid.`;
+}
+
 /**
  * For a new or restored cluster: creates a recovery key unless the CAs already have one. Returns what to tell the operator.
  * It does not fail, because the member is running and the operator can create the key later.
- *
- * @param insteadOfKey If set, no key is created, and this text is returned if there is none.
  */
-export async function ensureRecoveryKey(
-  path: string,
-  insteadOfKey?: string,
-): Promise<{ readonly key?: string; readonly text: string }> {
+export async function ensureRecoveryKey(path: string): Promise<{ readonly key?: string; readonly text: string }> {
   try {
-    await using client = await connectAsRoot(path);
-    const { recoveryKeyId: id } = await client.raw.call(certificateList, {});
-    if (id !== "") return { text: `The recovery key qrk1.${id} remains valid.` };
-    if (insteadOfKey !== undefined) return { text: insteadOfKey };
+    const existing = await describeRecoveryKey(path);
+    if (existing !== undefined) return { text: existing };
     const key = await createRecoveryKey(path);
     return { key, text: recoveryKeyText(key) };
   } catch (error) {

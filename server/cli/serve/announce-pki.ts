@@ -19,14 +19,23 @@ export async function announcePki(
   const clientCommand = linkPkiDir(dir, process.env) ? program : `${program} --pki-dir=${shellQuote(dir)}`;
   if (joinToken === undefined) return { clientCommand, banner: undefined };
   if (isJournal()) return { clientCommand, banner: "Initialized the cluster, with mutual TLS and RBAC.\n" };
-  // Imported lazily, because it depends on the SDK.
-  const { ensureRecoveryKey } = await import("../credentials/certificates.ts");
-  // A member's redirected output is usually a log. Unlike the token, the key never expires and cannot be revoked.
-  const advice =
-    "No recovery key was created, because stdout is not a terminal. Backups lack the CAs until you run:\n\n" +
-    `  ${clientCommand} cert create-recovery-key`;
-  const { text } = await ensureRecoveryKey(dir, process.stdout.isTTY ? undefined : advice);
+  const text = await announceRecoveryKey(dir, clientCommand);
   return { clientCommand, banner: `${initializedText(config, joinToken, program, clientCommand)}${text}\n\n` };
+}
+
+/** Returns the text to print. A failure is part of that text, because the member is already running. */
+async function announceRecoveryKey(dir: string, clientCommand: string): Promise<string> {
+  // Imported lazily, because it depends on the SDK.
+  const { describeRecoveryKey, ensureRecoveryKey } = await import("../credentials/certificates.ts");
+  // A member's redirected output is usually a log. Unlike the token, the key never expires and cannot be revoked.
+  if (process.stdout.isTTY) return (await ensureRecoveryKey(dir)).text;
+  const command = `${clientCommand} cert create-recovery-key`;
+  const advice = "No recovery key was created, because stdout is not a terminal. Backups lack the CAs until you run:";
+  try {
+    return (await describeRecoveryKey(dir)) ?? `${advice}\n\n  ${command}`;
+  } catch (error) {
+    return `failed to check the recovery key: ${(error as Error).message}; if you have none, run \`${command}\``;
+  }
 }
 
 /** Whether stdout is the journal of systemd, which would store the secrets. The variable alone may be inherited. */

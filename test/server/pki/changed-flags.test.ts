@@ -18,6 +18,14 @@ test("a member does not fall back to plaintext if its --pki-dir is omitted", asy
     /Set --pki-dir; to run without TLS for clients or peers, delete .*requires-tls$/,
   );
   await assert.rejects(startLocalMember(node.dataDir, undefined, ["--auto-tls", "--peer-auto-tls"]), /Set --pki-dir/);
+  const [https, http] = ["https://127.0.0.1:0", "http://localhost:0"];
+  const tls = ["--auto-tls", "--peer-auto-tls", `--listen-client-urls=${https}`, `--listen-peer-urls=${https}`];
+  const runWithTls = async (...flags: string[]) =>
+    (await startLocalMember(node.dataDir, undefined, [...tls, ...flags])).close();
+  for (const flag of ["listen-client-urls", "listen-peer-urls"])
+    await assert.rejects(runWithTls(`--${flag}=${https},${http}`), /Set --pki-dir/);
+  await assert.rejects(runWithTls(`--listen-client-http-urls=${http}`), /Set --pki-dir/);
+  await runWithTls();
   rmSync(join(node.dataDir, "member", "requires-tls"));
   await runInPlaintext();
 });
