@@ -150,10 +150,8 @@ async function apply(context: CommandContext, steps: readonly Step[]): Promise<v
 
 async function awaitMember(context: CommandContext, { config }: Plan, before: UnitState): Promise<void> {
   context.warn("- wait until the member is ready");
-  const addresses = config.sidecars.flatMap(({ flags }) =>
-    flags.filter((each) => /^--(addr|dns-addr|http-addr|xds-addr)=./.test(each)),
-  );
-  const outcome = await waitForUnit(addresses.length, context.flags.durationMs("timeout"), (message) =>
+  const listeners = config.sidecars.reduce((sum, { listenerCount }) => sum + listenerCount, 0);
+  const outcome = await waitForUnit(listeners, context.flags.durationMs("timeout"), (message) =>
     context.io.errors.write(lines(message.split("\n").map((line) => `  ${line}`))),
   );
   const log = "`journalctl -u quorate` shows the log";

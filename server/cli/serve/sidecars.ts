@@ -34,6 +34,8 @@ import type { SettingsTable } from "./settings-table.ts";
 export interface Sidecar {
   readonly name: "console" | "registry";
   readonly flags: readonly string[];
+  /** The number of addresses that it listens on. */
+  readonly listenerCount: number;
 }
 
 const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
@@ -282,6 +284,7 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const registry: Sidecar = {
     name: "registry",
     flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, ...forwarded],
+    listenerCount: [dns, http, table.string("registry-xds-addr")].filter((each) => each !== "").length,
   };
   return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasRegistry(table) ? [registry] : [])];
 }
@@ -310,6 +313,7 @@ function consoleOf(table: SettingsTable): Sidecar {
       `--cert-file=${cert}`,
       `--key-file=${key}`,
     ],
+    listenerCount: 1,
   };
 }
 

@@ -184,6 +184,21 @@ test("a DNS flag requires a DNS address, and the registry sidecar gets no flag t
   assert.deepEqual(resolved.config.sidecars[0]!.flags, ["--dns-addr=", "--http-addr=", "--xds-addr=127.0.0.1:8502"]);
 });
 
+test("a sidecar has one listener for each address that it serves", async () => {
+  const addresses = ["dns", "http", "xds"].map((name, index) => `--registry-${name}-addr=127.0.0.1:${8600 + index}`);
+  for (const count of [0, 1, 2, 3]) {
+    const resolved = await resolveConfig(
+      ["--console", "--registry-check-allow=none", ...addresses.slice(0, count)],
+      {},
+    );
+    assert(resolved.kind === "config");
+    assert.deepEqual(
+      resolved.config.sidecars.map(({ listenerCount }) => listenerCount),
+      [1, count],
+    );
+  }
+});
+
 test("the URLs of the registry servers are validated and passed to the sidecar", async () => {
   const [dns, urls] = ["--registry-dns-addr=127.0.0.1:8600", "--registry-server-urls=http://a:8500,https://[::1]"];
   for (const flags of [[urls], [dns, "--registry-server-urls=a:8500"]]) {
