@@ -15,6 +15,7 @@ const installStamp = join(root, "node_modules", ".quorate-install");
 const buildStamp = join(root, "dist", ".build");
 const lockPrefix = ".build-lock-";
 const maxLockRetryMs = 500;
+const lockTimeoutMinutes = 20;
 
 function run(what, command, args) {
   process.stderr.write(`quorate: ${what}\n`);
@@ -67,11 +68,20 @@ function findOtherLock() {
 async function lock() {
   const file = join(root, `${lockPrefix}${process.pid}`);
   process.once("exit", () => rmSync(file, { force: true }));
+  const deadlineMs = performance.now() + lockTimeoutMinutes * 60_000;
   for (let attempt = 1; ; attempt++) {
     writeFileSync(file, "");
     const other = findOtherLock();
     if (other === undefined) return;
     rmSync(file, { force: true });
+    // The holder may hang, or another program may have the process ID of a killed one.
+    if (performance.now() >= deadlineMs) {
+      const cause = `process ${other.slice(lockPrefix.length)} still holds it after ${lockTimeoutMinutes} minutes`;
+      process.stderr.write(
+        `quorate: failed to acquire the build lock: ${cause}; if it is not a build, delete ${other}\n`,
+      );
+      process.exit(1);
+    }
     if (attempt === 1) process.stderr.write(`quorate: waiting for another build; if there is none, delete ${other}\n`);
     // Random, so that two processes that have both withdrawn do not collide again.
     await sleep(Math.random() * maxLockRetryMs);

@@ -11,6 +11,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 const files = {
   "package-lock.json": "",
   "tsconfig.json": "",
+  "fast-clock.cjs": "let minutes = 0; performance.now = () => (minutes += 10) * 60_000;",
   "node_modules/.quorate-install": createHash("sha256").digest("hex"),
   "node_modules/typescript/bin/tsc": 'require("node:fs").mkdirSync("dist", { recursive: true });',
   "scripts/program-main.cjs": "",
@@ -26,7 +27,7 @@ const files = {
     }`,
 };
 
-test("a build waits for a running one and uses its result, but does not wait for a killed one", async (t) => {
+test("a build waits for a running one and uses its result, but not forever, and not for a killed one", async (t) => {
   const cwd = tempDir(t);
   for (const dir of ["server", "sdk", "recipes", "proto/gen", "test"]) mkdirSync(join(cwd, dir), { recursive: true });
   for (const [path, text] of Object.entries(files)) {
@@ -41,6 +42,9 @@ test("a build waits for a running one and uses its result, but does not wait for
   await killed.kill();
   await using first = prepare();
   await first.waitForOutput("paused");
+  await using timedOut = launchNode(["--require=./fast-clock.cjs", "scripts/prepare.mjs"], { cwd });
+  await timedOut.waitForOutput(`process ${first.child.pid} still holds it`);
+  assert.deepEqual(await timedOut.closed, [1, null]);
   await using second = prepare();
   await second.waitForOutput("quorate: ");
   writeFileSync(join(cwd, "resume"), "");
