@@ -12,8 +12,10 @@ spec:
   # No member is ready without a quorum.
   podManagementPolicy: Parallel
   {{- if eq .Values.updateStrategy "OnDelete" }}
-  # The null removes a default that the API server rejects with this type.
-  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  updateStrategy: { type: OnDelete }
+  {{- else }}
+  # These are the defaults. Server-side apply removes only fields that it has set, and OnDelete allows no partition.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
   {{- end }}
   # Lets clients find a restarted member before the next one restarts.
   minReadySeconds: 10
