@@ -787,6 +787,12 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"token","jsonName":"token","number":2,"type":"string"},
     {"name":"info","jsonName":"info","number":3,"type":"quoratepb.TokenInfo"},
     {"name":"join_urls","jsonName":"joinUrls","number":4,"type":"string","isRepeated":true},
+    {"name":"backup","jsonName":"backup","number":5,"type":"quoratepb.BackupSettings"},
+  ],
+  "quoratepb.BackupSettings": [
+    {"name":"location","jsonName":"location","number":1,"type":"string"},
+    {"name":"interval_ms","jsonName":"intervalMs","number":2,"type":"uint64"},
+    {"name":"max_backups","jsonName":"maxBackups","number":3,"type":"uint64"},
   ],
   "quoratepb.TokenInfo": [
     {"name":"id","jsonName":"id","number":1,"type":"string"},

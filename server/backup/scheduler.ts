@@ -209,7 +209,8 @@ export class BackupScheduler {
       logger.log("warn", "the backup location holds backups of another cluster", {
         latest: url,
         "own-identity": formatIdentity(ledger.identity),
-        advice: "They are never pruned. Give each cluster its own --backup-location, and move or delete these files.",
+        advice:
+          "They are never pruned. Give each cluster its own --backup-location, and archive the files from before a restore or --force-new-cluster.",
       });
     }
     this.#foreignClusters = new Set(latestForeign.keys());

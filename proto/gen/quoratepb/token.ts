@@ -34,6 +34,14 @@ export interface TokenCreateResponse {
     | undefined;
   /** The peer URLs of the voting members. */
   joinUrls: string[];
+  /** The scheduled backups of the responding member, if it has any. */
+  backup: BackupSettings | undefined;
+}
+
+export interface BackupSettings {
+  location: string;
+  intervalMs: bigint;
+  maxBackups: bigint;
 }
 
 export interface TokenInfo {
@@ -167,7 +175,7 @@ export const TokenCreateRequest: MessageFns<TokenCreateRequest> = {
 };
 
 function createBaseTokenCreateResponse(): TokenCreateResponse {
-  return { header: undefined, token: "", info: undefined, joinUrls: [] };
+  return { header: undefined, token: "", info: undefined, joinUrls: [], backup: undefined };
 }
 
 export const TokenCreateResponse: MessageFns<TokenCreateResponse> = {
@@ -183,6 +191,9 @@ export const TokenCreateResponse: MessageFns<TokenCreateResponse> = {
     }
     for (const v of message.joinUrls) {
       writer.uint32(34).string(v!);
+    }
+    if (message.backup !== undefined) {
+      BackupSettings.encode(message.backup, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -232,6 +243,14 @@ export const TokenCreateResponse: MessageFns<TokenCreateResponse> = {
             message.joinUrls.push(reader.string());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.backup = BackupSettings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -255,6 +274,98 @@ export const TokenCreateResponse: MessageFns<TokenCreateResponse> = {
     message.token = object.token ?? "";
     message.info = (object.info !== undefined && object.info !== null) ? TokenInfo.fromPartial(object.info) : undefined;
     message.joinUrls = object.joinUrls?.map((e) => e) || [];
+    message.backup = (object.backup !== undefined && object.backup !== null)
+      ? BackupSettings.fromPartial(object.backup)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseBackupSettings(): BackupSettings {
+  return { location: "", intervalMs: 0n, maxBackups: 0n };
+}
+
+export const BackupSettings: MessageFns<BackupSettings> = {
+  encode(message: BackupSettings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.location !== "") {
+      writer.uint32(10).string(message.location);
+    }
+    if (message.intervalMs !== 0n) {
+      if (BigInt.asUintN(64, message.intervalMs) !== message.intervalMs) {
+        throw new globalThis.Error("value provided for field message.intervalMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.intervalMs);
+    }
+    if (message.maxBackups !== 0n) {
+      if (BigInt.asUintN(64, message.maxBackups) !== message.maxBackups) {
+        throw new globalThis.Error("value provided for field message.maxBackups of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.maxBackups);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSettings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSettings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.location = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.intervalMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.maxBackups = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupSettings>): BackupSettings {
+    return BackupSettings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupSettings>): BackupSettings {
+    const message = createBaseBackupSettings();
+    message.location = object.location ?? "";
+    message.intervalMs = (object.intervalMs !== undefined && object.intervalMs !== null)
+      ? BigInt(object.intervalMs)
+      : 0n;
+    message.maxBackups = (object.maxBackups !== undefined && object.maxBackups !== null)
+      ? BigInt(object.maxBackups)
+      : 0n;
     return message;
   },
 };

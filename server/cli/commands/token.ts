@@ -10,6 +10,7 @@ import { callExtension } from "../client/extension-call.ts";
 import { describeToken, tokenCreate, tokenRevoke, usesTable } from "../credentials/join-tokens.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
 import { lines, print, table } from "../printers/report.ts";
+import { backupFlags } from "../serve/backup-flags.ts";
 
 const feature = "join tokens";
 
@@ -29,8 +30,9 @@ const create: Command = {
     const ttlMs = BigInt(Math.ceil(flags.durationMs("ttl")));
     if (flags.durationMs("ttl") < 0) throw badArguments("--ttl must not be negative");
     const request = { ttlMs, description: flags.string("description"), token: flags.string("token") };
-    const { token, info, joinUrls } = await callExtension(context, feature, tokenCreate, request);
-    const command = withNpxPrefix(`quorate --join ${shellQuote(joinUrls.join())} --token ${token}`, io.environment);
+    const { token, info, joinUrls, backup } = await callExtension(context, feature, tokenCreate, request);
+    const joinFlags = `--join ${shellQuote(joinUrls.join())} --token ${token}${backupFlags(backup)}`;
+    const command = withNpxPrefix(`quorate ${joinFlags}`, io.environment);
     await print(context, { ...(info === undefined ? {} : describeToken(info)), token, joinUrls, command }, () =>
       lines([command]),
     );

@@ -5,7 +5,7 @@ import type { MemberConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { linkPkiDir } from "../credentials/local-credentials.ts";
 import { programName } from "../program-name.ts";
-import { flagsByName } from "./flags-table.ts";
+import { backupFlags } from "./backup-flags.ts";
 
 /**
  * Makes the member's credentials the default of client commands. Returns how to invoke them and, after an
@@ -46,23 +46,12 @@ function isJournal(): boolean {
   return stream === `${dev}:${ino}`;
 }
 
-/** The leader takes the backups, so every member needs these flags. A location contains no credentials. */
-function backupFlags({ backup }: MemberConfig): string {
-  if (backup === undefined) return "";
-  const { location, intervalMs, maxBackups } = backup;
-  const interval = intervalMs % 3600_000 === 0 ? `${intervalMs / 3600_000}h` : `${intervalMs / 1000}s`;
-  return Object.entries({ "backup-location": location, "backup-interval": interval, "max-backups": `${maxBackups}` })
-    .filter(([name, value]) => value !== flagsByName.get(name)?.default)
-    .map(([name, value]) => ` --${name} ${shellQuote(value)}`)
-    .join("");
-}
-
 /** The output of `quorate init`. It contains the token, so it goes to stdout and never to the log. */
 function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
   return `
 Initialized the cluster, with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
 
-  ${program} --join ${shellQuote(config.initialAdvertisePeerUrls.join())} --token ${token}${backupFlags(config)}
+  ${program} --join ${shellQuote(config.initialAdvertisePeerUrls.join())} --token ${token}${backupFlags(config.backup)}
 
 On this machine, client commands authenticate as root:
 

@@ -20,6 +20,8 @@ import type { ServiceOptions } from "./service-options.ts";
 
 export interface TokenServiceOptions extends ServiceOptions {
   readonly clock: Clock;
+  /** Undefined without scheduled backups. */
+  readonly backup?: { readonly location: string; readonly intervalMs: number; readonly maxBackups: number } | undefined;
   /** Undefined without managed certificates. */
   readonly tokenAuthority?: (() => TokenAuthority) | undefined;
 }
@@ -50,7 +52,7 @@ function describe(id: string, record: TokenRecord): TokenInfo {
 }
 
 export function createTokenService(options: TokenServiceOptions): BoundService {
-  const { replica, header, interceptor, clock } = options;
+  const { replica, header, interceptor, clock, backup } = options;
   const hasManagedCertificates = options.tokenAuthority !== undefined;
   const scope = () => ({
     nowMs: clock.wallMs(),
@@ -94,6 +96,7 @@ export function createTokenService(options: TokenServiceOptions): BoundService {
         token: formatJoinToken(token),
         info: tokens().find(({ id }) => id === token.id),
         joinUrls: voters.flatMap(({ peerUrls }) => peerUrls),
+        backup: backup && { ...backup, intervalMs: BigInt(backup.intervalMs), maxBackups: BigInt(backup.maxBackups) },
       };
     }),
     tokenList: interceptor.unary(path("TokenList"), async (_request, _context, caller) => {

@@ -95,7 +95,7 @@ function createChecks({ replica, isStarting }: HttpRoutesOptions): {
     linearizable_read: async () =>
       replica.health.stall ??
       problemOf(async () => {
-        if (isStarting()) throw new Error("the member is starting and has not caught up with a quorum yet");
+        if (isStarting()) throw new Error("the member is starting; its log shows what it waits for");
         await replica.readBarrier();
         read();
       }),

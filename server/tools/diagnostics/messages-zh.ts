@@ -121,7 +121,7 @@ export const messagesZh = {
   "member.unresponsive":
     "{member} 接受连接但没有响应：其进程已暂停或过载，或者它是在没有法定人数时启动的 etcd 成员。请恢复或重启它，并启动已停止的成员。",
   "member.starting":
-    "{member} 正在运行，但尚未向客户端提供服务：它正在追赶进度，或在恢复快照后等待。其日志会显示进展。",
+    "{member} 正在运行，但尚未向客户端提供服务：它正在追赶进度，或在恢复快照或强制启动后等待。其日志会显示进展。",
   "member.closed": "{member} 有响应，但不提供其状态：{reason}",
   "member.error": "{member} 报告了错误：{reason}。其日志会给出处理方法。",
   "login.missing": "集群已启用认证，需要登录。",
@@ -209,7 +209,7 @@ export const messagesZh = {
   "backup.partial":
     "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
   "backup.foreign":
-    "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并移走或删除旧集群的文件；quorate snapshot list 可列出它们。",
+    "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并归档恢复快照或强制启动之前的文件；quorate snapshot list 可列出它们。",
   "backup.noCas":
     "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert create-recovery-key；如果正在轮换 CA，请在重启各成员之后再运行。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",

@@ -129,7 +129,7 @@ export const texts = {
   "member.unresponsive":
     "{member} accepts connections, but does not respond: its process is paused or overloaded, or it is an etcd member that started without a quorum. Resume or restart it, and start any members that are down.",
   "member.starting":
-    "{member} is running, but does not serve clients yet: it is catching up, or waiting after a restore. Its log shows the progress.",
+    "{member} is running, but does not serve clients yet: it is catching up, or waiting after a restore or a forced start. Its log shows the progress.",
   "member.closed": "{member} is reachable, but its status request failed: {reason}",
   "member.error": "{member} reports an error: {reason}. Its log gives the remedy.",
   "login.missing": "Auth is enabled, and no credentials were given.",
@@ -233,7 +233,7 @@ export const texts = {
   "backup.partial":
     "{member} has no --backup-location, although other members do. Backups stop while it is the leader, so restart it with that flag.",
   "backup.foreign":
-    "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and move or delete the files of former clusters; quorate snapshot list shows them.",
+    "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and archive the files from before a restore or a forced start; quorate snapshot list shows them.",
   "backup.noCas":
     "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert create-recovery-key on a member; if you are replacing the CAs, do so after the restarts.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",

@@ -213,3 +213,14 @@ test("copies that were made before the first backup prune neither the original's
   for (let period = 0; period < 2; period++) await copy.nextPeriod();
   assert.deepEqual(filesIn(location), [...original, ...copy.saved().slice(1)].sort());
 });
+
+test("the join command of a new token gives the other members the same backup settings", async (t) => {
+  const location = tempDir(t);
+  await using member = await startLocalMember(tempDir(t), undefined, [
+    `--backup-location=${location}`,
+    "--max-backups=5",
+  ]);
+  const { stdout } = await runInProcess(["token", "create", `--endpoints=${member.clientUrls}`]);
+  const { command } = JSON.parse(stdout.toString());
+  assert(command.endsWith(` --backup-location ${location} --max-backups 5`), command);
+});
