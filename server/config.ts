@@ -65,7 +65,7 @@ export interface BootstrapConfig {
   readonly forceNewCluster: boolean;
   /**
    * The longest TTL of a session that holds locks. After `forceNewCluster` or `initialSnapshot`, the member waits for that
-   * long, plus 10% and a second, before it serves; 0 skips the wait. Default: 60,000.
+   * long, plus 10% and a second, before it serves; 0 skips the wait. Default: 60,000, or the longest TTL of a lock in the data.
    */
   readonly maxSessionTtlMs?: number;
   /** Compares this member's data with its peers' before serving. Default false. */

@@ -5,6 +5,7 @@ import { decodeRole, decodeUser, textOfName } from "../core/state/auth/user-role
 import { recoverySetting, SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { initialFeatureVersion } from "../core/state/feature-version.ts";
 import { LeaseStore } from "../core/state/lease/lease-store.ts";
+import { isLockKey } from "../core/state/lease/lock-leases.ts";
 import { initialAuthPosition, writeAuthPosition, writeFeatureVersion, writePosition } from "../core/state/meta.ts";
 import { HistoryImporter } from "../core/state/mvcc/history-importer.ts";
 import { decodeKeyValue, type KeyValue } from "../core/state/mvcc/key-value.ts";
@@ -124,15 +125,6 @@ export async function importSnapshot(
   const alarmCount = [...file.rows("alarm")].length;
   const leaseCounts = { revokedLeaseCount: sessions.length, keptLeaseCount: leases.size };
   return { revision, ...auth, alarmCount, ...leaseCounts, maxLockTtlMs };
-}
-
-/**
- * The keys of locks, elections and semaphores, etcd's and ours, have a segment with their lease ID in hexadecimal. Short,
- * explicitly chosen IDs also occur in unrelated keys, which must not be deleted.
- */
-function isLockKey(key: string, lease: bigint): boolean {
-  const id = lease.toString(16);
-  return id.length >= 12 && key.includes(id);
 }
 
 async function yieldTurn({ clock, signal }: ImportOptions): Promise<void> {

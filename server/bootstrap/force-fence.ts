@@ -9,12 +9,13 @@
 import { join } from "node:path";
 import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
 import type { Replica } from "../core/replica/replica.ts";
+import { holdsLock } from "../core/state/lease/lock-leases.ts";
 import type { Disk } from "../lib/disk.ts";
 import { proposeWithRetries } from "./publish.ts";
 import { defaultSessionTtlMs, type RestoreFenceOptions, waitForOldSessions, waitMsFor } from "./restore-fence.ts";
 
 export interface ForceFenceOptions extends RestoreFenceOptions {
-  /** The longest session TTL in the old cluster. Default: a minute. */
+  /** The longest session TTL in the old cluster. Default: a minute, or the longest TTL of a lock. */
   readonly maxSessionTtlMs: number | undefined;
 }
 
@@ -39,7 +40,7 @@ export async function passForceFence(replica: Replica, options: ForceFenceOption
 }
 
 async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<void> {
-  const { logger, maxSessionTtlMs = defaultSessionTtlMs } = options;
+  const { logger, maxSessionTtlMs = longestSessionTtlMs(replica) } = options;
   const closing = new AbortController();
   options.onOpened(() => closing.abort());
   await waitForOldSessions(waitMsFor(maxSessionTtlMs), options, closing.signal);
@@ -47,12 +48,20 @@ async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<v
   const previous = mvcc.currentRevision;
   const revision = previous + chooseBump(previous, options);
   // A shorter wait means that the cluster has been down for a while, and its sessions must end all the same.
-  const sessionTtlSeconds = Math.ceil(Math.max(maxSessionTtlMs, defaultSessionTtlMs) / 1000);
+  const sessionTtlSeconds = Math.ceil(Math.max(options.maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
   await proposeWithRetries(replica, { kind: "revision-bump", revision, sessionTtlSeconds }, options);
   logger.log("warn", "revoked the sessions of the old cluster, bumped the revision and compacted the history", {
     "previous-revision": previous,
     revision: mvcc.currentRevision,
   });
+}
+
+function longestSessionTtlMs({ machine: { leases } }: Replica): number {
+  let longestMs = defaultSessionTtlMs;
+  for (const { id, ttlSeconds } of leases.list()) {
+    if (ttlSeconds * 1000 > longestMs && holdsLock(leases, id)) longestMs = ttlSeconds * 1000;
+  }
+  return longestMs;
 }
 
 function chooseBump(revision: number, { clock, logger }: ForceFenceOptions): number {

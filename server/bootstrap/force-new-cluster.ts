@@ -91,8 +91,8 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
     );
   }
   const others = othersIn(options);
-  const isFlagLeftOn = !options.isFromFile && directories.isForced && others.length === 0;
-  if (!isFlagLeftOn) await createForceFence(options.disk, options.dir);
+  // Also if the previous start was forced: this directory may be a copy from that run.
+  await createForceFence(options.disk, options.dir);
   const commands: MembershipCommand[] = [
     // Has no effect if this member is already a voter.
     { kind: "member-promote", id: identity.memberId },
@@ -115,8 +115,7 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
     audit: "cluster.force-new",
     outcome: "success",
     removed: others.map((id) => id.toString(16)),
-    advice:
-      "Remove --force-new-cluster before adding members: restarting with the flag while they are down removes them again.",
+    advice: "Remove --force-new-cluster: a restart with it repeats this recovery, unless another member is running.",
   });
   return true;
 }

@@ -75,7 +75,7 @@ export interface HistoryBeginCommand {
 export interface RevisionBumpCommand {
   /** The new current and compact revision. */
   revision: bigint;
-  /** Leases with at most this TTL are revoked. */
+  /** Leases with at most this TTL are revoked, and so are those of locks. */
   sessionTtlSeconds: bigint;
 }
 

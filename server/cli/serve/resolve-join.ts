@@ -106,7 +106,7 @@ function resolveInitialSnapshot(table: SettingsTable, problems: Problem[]): Join
   return { initialSnapshot };
 }
 
-/** Omits the default, which a restore raises to the longest TTL of a lock in its snapshot. */
+/** Omits the default, which rises to the longest TTL of a lock in the data. */
 export function resolveMaxSessionTtl(table: SettingsTable, problems: Problem[]): Pick<MemberConfig, "maxSessionTtlMs"> {
   const name = "max-session-ttl";
   if (table.setting(name) === undefined) return {};

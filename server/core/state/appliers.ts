@@ -17,6 +17,7 @@ import { leaseOwnerFeatureVersion } from "./feature-version.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
 import { checkLeaseLimit, maxLeasesPerDeletion, removeIfAbandoned, removeLeasesOf } from "./lease/lease-owners.ts";
 import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
+import { holdsLock } from "./lease/lock-leases.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
@@ -122,7 +123,9 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   // It is applied in one step, because the member has neither clients nor peers yet.
   "revision-bump"(machine, { revision, sessionTtlSeconds }) {
     const { leases, mvcc } = machine;
-    const sessions = [...leases.list()].filter(({ ttlSeconds }) => ttlSeconds <= sessionTtlSeconds);
+    const sessions = [...leases.list()].filter(
+      ({ id, ttlSeconds }) => ttlSeconds <= sessionTtlSeconds || holdsLock(leases, id),
+    );
     const revokedLeaseIds = sessions.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
     const { result } = machine.write((txn) => {
       for (const id of revokedLeaseIds) {

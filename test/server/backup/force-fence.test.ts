@@ -1,10 +1,9 @@
 // `--force-new-cluster` on data that lacks acknowledged writes, here an old copy of a single member's directory.
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../recipes/everything.ts";
-import { connect } from "../../../sdk/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { startMemberOn } from "../../../server/server.ts";
@@ -34,6 +33,12 @@ async function revisionAfter(...args: Parameters<typeof start>): Promise<number>
   return member.replica.machine.mvcc.currentRevision;
 }
 
+/** Writes the key of a lock whose session has a TTL of 300 s. */
+async function addLongLock(client: Client): Promise<bigint> {
+  const { id } = await client.lease.grant({ ttl: "300s" });
+  return (await client.kv.put(`lock/${id.toString(16)}`, "", { leaseId: id })).revision;
+}
+
 test("a lock from a lost write gets no second holder, and its token is not reused", async (t) => {
   const dataDir = tempDir(t);
   await revisionAfter(dataDir);
@@ -60,6 +65,7 @@ test("sessions and history end, also during an alarm, and other leases are kept"
       const { id } = await client.lease.grant({ ttl });
       await client.kv.put(ttl, "value", { leaseId: id });
     }
+    await addLongLock(client);
     await old.replica.proposeInternal({ kind: "alarm", alarm: { memberId: 0n, type: "corrupt" }, isRaised: true });
   }
   await using forced = await start(dataDir, [force, noWait]);
@@ -71,22 +77,27 @@ test("sessions and history end, also during an alarm, and other leases are kept"
   await waitFor("the history is removed", () => mvcc.position.sweptRevision === mvcc.currentRevision);
 });
 
-test("a start without the flag completes an interrupted one, and a flag that is left on bumps only once", async (t) => {
+test("a start without the flag completes an interrupted one, and every forced start bumps again", async (t) => {
   const dataDir = tempDir(t);
-  const original = await revisionAfter(dataDir);
+  await using old = await start(dataDir);
+  await using client = await connect({ endpoints: old.clientUrls });
+  const original = await addLongLock(client);
+  await old.close();
   const [logger, stop] = [createMemoryLogger(), new AbortController()];
   const interrupted = start(dataDir, [force], { logger, signal: stop.signal });
   await waitFor("the member waits", () => logger.lines.some(({ message }) => message.includes("sessions of the old")));
   stop.abort();
   await assert.rejects(interrupted, { name: "AbortError" });
+  assert(
+    logger.lines.some(({ fields }) => fields["remaining"] === "331s"),
+    "the lock did not extend the wait",
+  );
   const completed = await revisionAfter(dataDir, [noWait]);
   assert(completed > original);
 
   const forced = await revisionAfter(dataDir, [force, noWait]);
   assert(forced > completed);
-  assert.equal(await revisionAfter(dataDir, [force]), forced);
-  writeFileSync(join(dataDir, "member/force-new-cluster"), "");
-  assert((await revisionAfter(dataDir, [noWait])) > forced);
+  assert((await revisionAfter(dataDir, [force, noWait])) > forced);
 });
 
 test("the revision rises even if it is ahead of the clock", async (t) => {
