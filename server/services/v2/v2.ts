@@ -130,18 +130,34 @@ class KeysHandler {
     if (this.#waits >= maxWaits) throw new V2Error(300, "too many concurrent wait requests");
     const store = this.#store;
     // Check permissions with a read first, because the HTTP status is sent before the watch starts.
-    const reads = watchedKeys({ path, isRecursive }).map((keys) =>
-      operation.range({ ...keys, keysOnly: true, limit: 1n }),
-    );
-    const { header } = await store.txn({ success: reads }, caller);
+    const { header, ranges } = await this.#readableRanges(path, isRecursive, caller);
     const fromRevision = waitIndex === 0n ? header.revision + 1n : waitIndex;
     await this.#assertNotCompacted(path, fromRevision, header.revision, caller);
-    const events = eventsOf(store, { path, isRecursive, fromRevision }, caller, this.#options.clock);
+    const events = eventsOf(store, { path, ranges, fromRevision }, caller, this.#options.clock);
     return {
       status: 200,
       headers: this.#headersAt(header.revision, header.raftTerm),
       body: this.#bodyOf(events, isStream),
     };
+  }
+
+  /**
+   * Returns the key ranges to watch for a node. Events are ordered only within one watcher, so one range spans the keys
+   * of the file and the directory, unless the caller may not read the siblings between them, such as `PATH.old`.
+   */
+  async #readableRanges(path: NodePath, isRecursive: boolean, caller: LocalCaller) {
+    const read = async (ranges: Wait["ranges"]) => {
+      const reads = ranges.map((keys) => operation.range({ ...keys, keysOnly: true, limit: 1n }));
+      const { header } = await this.#store.txn({ success: reads }, caller);
+      return { header, ranges };
+    };
+    const rangeEnd = isRecursive ? contentOf(path).rangeEnd : Buffer.concat([directoryKey(path), Buffer.of(0)]);
+    try {
+      return await read([{ key: fileKey(path), rangeEnd }]);
+    } catch (error) {
+      if (!(error instanceof ServerError && error.code === Status.PERMISSION_DENIED)) throw error;
+      return read([{ key: fileKey(path) }, isRecursive ? contentOf(path) : { key: directoryKey(path) }]);
+    }
   }
 
   /** @throws V2Error 401 if revision `from` has been compacted. */
@@ -291,7 +307,7 @@ const json = (body: object, status = 200): HttpResponse => ({
 
 interface Wait {
   readonly path: NodePath;
-  readonly isRecursive: boolean;
+  readonly ranges: readonly { readonly key: Uint8Array; readonly rangeEnd?: Uint8Array }[];
   readonly fromRevision: bigint;
 }
 
@@ -304,24 +320,17 @@ interface Changed {
   readonly isDirectory: boolean;
 }
 
-/** Returns the key ranges to watch for a node. A recursive watch includes its contents. */
-const watchedKeys = ({ path, isRecursive }: Pick<Wait, "path" | "isRecursive">) => [
-  { key: fileKey(path) },
-  isRecursive ? contentOf(path) : { key: directoryKey(path) },
-];
-
 /**
  * Yields the events from `fromRevision` on. The store does not record the v2 action, so every put is reported as `set`,
  * and a deletion as `expire` if the node's lease no longer exists.
  */
 async function* eventsOf(
   store: LocalStore,
-  { fromRevision, ...wait }: Wait,
+  { path, ranges, fromRevision }: Wait,
   caller: LocalCaller,
   clock: Clock,
 ): AsyncGenerator<NodeEvent, void, undefined> {
-  const { path } = wait;
-  const creations = watchedKeys(wait).map((keys) => ({ ...keys, startRevision: fromRevision, prevKv: true }));
+  const creations = ranges.map((keys) => ({ ...keys, startRevision: fromRevision, prevKv: true }));
   for await (const { events, canceled, cancelReason, compactRevision } of store.watch(creations, caller)) {
     if (canceled && compactRevision > 0n) throw new V2Error(401, `the requested history has been cleared`);
     // The caller's permission was revoked while it was waiting.
@@ -330,13 +339,14 @@ async function* eventsOf(
       if (kv === undefined) return [];
       const isDeletion = type === Event_EventType.DELETE;
       const change = { isDeletion, kv, previous: prevKv, ...pathOfKey(kv.key) };
-      return isHiddenBelow(path, change.path) ? [] : [change];
+      const isSibling = change.path !== path && change.path[path.length] !== "/";
+      return isSibling || isHiddenBelow(path, change.path) ? [] : [change];
     });
     // A cache for the whole stream would grow without limit, and would miss that a lease has expired.
     const times = new NodeTimes(store, caller, clock);
     const sideEffects = sideEffectsOf(changes);
-    for (const change of changes) {
-      if (!sideEffects.has(change)) yield await toEvent(change, times);
+    for (const change of mergeReplacements(changes.filter((one) => !sideEffects.has(one)))) {
+      yield await toEvent(change, times);
     }
   }
 }
@@ -365,8 +375,22 @@ function sideEffectsOf(changes: readonly Changed[]): ReadonlySet<Changed> {
   return sideEffects;
 }
 
+/** Reports a directory that replaces a file as one change, because a long poll gets only one for each index. */
+function mergeReplacements(changes: readonly Changed[]): readonly Changed[] {
+  const merged: Changed[] = [];
+  for (const change of changes) {
+    const last = merged.at(-1);
+    const isSameWrite = last?.path === change.path && last.kv.modRevision === change.kv.modRevision;
+    if (isSameWrite && last.isDeletion && !change.isDeletion) {
+      merged[merged.length - 1] = { ...change, previous: last.previous };
+    } else merged.push(change);
+  }
+  return merged;
+}
+
 async function toEvent({ kv, previous, path, isDirectory, isDeletion }: Changed, times: NodeTimes): Promise<NodeEvent> {
-  const show = (shown: KeyValue): Node => (isDirectory ? directoryNode(path, shown) : fileNode(shown));
+  const show = (shown: KeyValue): Node =>
+    pathOfKey(shown.key).isDirectory ? directoryNode(path, shown) : fileNode(shown);
   const prevNode = previous === undefined ? {} : { prevNode: show(previous) };
   if (!isDeletion) {
     const time = await times.fieldsOf(kv.lease, 0n);

@@ -90,6 +90,23 @@ test("/v2/keys", async (t) => {
     await assert.rejects(read, { name: "AbortError" });
   });
 
+  await t.test("long polls return each change of a path that is a directory and a file in turn", async () => {
+    const changes = [await call("PUT", "/both", { dir: "true" })];
+    await call("PUT", "/both.sibling", { value: "1" });
+    changes.push(
+      await call("DELETE", "/both?dir=true"),
+      await call("PUT", "/both", { value: "1" }),
+      await call("PUT", "/both", { dir: "true" }),
+    );
+    for (const isRecursive of [false, true]) {
+      let index = 1;
+      for (const change of changes) {
+        assert.deepEqual(await call("GET", `/both?wait=true&recursive=${isRecursive}&waitIndex=${index}`), change);
+        index = change.node.modifiedIndex + 1;
+      }
+    }
+  });
+
   await t.test("nodes expire after their TTL, and a directory expires with its contents", async () => {
     const { node } = await call("PUT", "/short", { value: "1", ttl: "1" });
     assert.equal((await call("PUT", "/brief", { dir: "true", ttl: "1" })).action, "set");
@@ -252,6 +269,11 @@ test("/v2/keys: HTTP Basic authentication", async (t) => {
   await call("role/grant", { name: "app", perm });
   const deep = { permType: "READWRITE", key: bytes("/v2/keys/team/app/"), range_end: bytes("/v2/keys/team/app0") };
   await call("role/grant", { name: "app", perm: deep });
+  await call("role/grant", { name: "app", perm: { key: bytes("/v2/keys/exact") } });
+  await call("role/grant", {
+    name: "app",
+    perm: { key: bytes("/v2/keys/exact/"), range_end: bytes("/v2/keys/exact0") },
+  });
   await call("user/grant", { user: "app", role: "app" });
   await call("enable", {});
   assert.equal(await put("/app/x", "app:a:b"), 201);
@@ -277,6 +299,11 @@ test("/v2/keys: HTTP Basic authentication", async (t) => {
   assert.equal(await put("/app/x", "app:wrong"), 401);
   assert.equal(await put("/app/x", "nobody:x"), 401);
   assert.equal(await put("/app/x"), 401);
+
+  // A watch needs no permission on the keys between those of the file and the directory.
+  const poll = await fetch(`${endpoint}/v2/keys/exact?wait=true&recursive=true`, as("app:a:b"));
+  assert.equal(await put("/exact/x", "root:r"), 201);
+  assert.equal(((await poll.json()) as EventJson).node.key, "/exact/x");
 
   // A revocation ends a long poll with an error in the body.
   const waiting = await fetch(`${endpoint}/v2/keys/app/x?wait=true`, as("app:a:b"));
