@@ -17,8 +17,8 @@ export async function isLeaseDenied(
 }
 
 /** Writes nothing: the server authorizes both branches of a transaction, but without conditions never runs `else`. */
-async function isAllowed(client: Client, put: Op<unknown>, deadline: WaitDeadline): Promise<boolean> {
-  const probe = client.txn().else(put);
+export async function isAllowed(client: Client, write: Op<unknown>, deadline: WaitDeadline): Promise<boolean> {
+  const probe = client.txn().else(write);
   try {
     await retryRead(deadline, (signal) => probe.commit({ signal }));
     return true;

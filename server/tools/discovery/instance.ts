@@ -52,6 +52,9 @@ export interface TaggedAddresses {
   readonly [tag: string]: { readonly Address: string; readonly Port: number };
 }
 
+/** Returns the instance ID of a Consul registration. */
+export const instanceIdOf = (consulId: string, scope: string): string => `${encodeURIComponent(consulId)}@${scope}`;
+
 /** Returns the stored form of a Consul identity. */
 export const annotationsOf = ({
   id,
@@ -70,9 +73,11 @@ export const annotationsOf = ({
 });
 
 /** Any client may have written the annotations, and one field of the wrong type makes Go clients reject a response. */
-function consulIdentityOf(annotations: MergedInstance["annotations"]): ConsulIdentity | undefined {
+function consulIdentityOf(instanceId: string, annotations: MergedInstance["annotations"]): ConsulIdentity | undefined {
   const { consulId: id, consulScope: scope, consulVersion: version } = annotations;
   if (id === undefined || scope === undefined) return undefined;
+  // Otherwise an older instance could be edited to claim an ID. A lone surrogate cannot be encoded.
+  if (/\p{Surrogate}/u.test(id) || instanceId !== instanceIdOf(id, scope)) return undefined;
   const tagged = Object.entries(parseFields(annotations["consulTaggedAddresses"] ?? "{}")).flatMap(([tag, value]) => {
     const { Address, Port } = fieldsOf(value);
     return typeof Address === "string" ? [[tag, { Address, Port: isPort(Port) ? Port : 0 }] as const] : [];
@@ -112,7 +117,7 @@ export function toInstance(source: MergedInstance | ServiceInstance): Instance |
     reason,
     checks,
     isCheckerMissing,
-    consul: consulIdentityOf(annotations),
+    consul: consulIdentityOf(id, annotations),
   };
 }
 

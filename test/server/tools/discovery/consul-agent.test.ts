@@ -262,7 +262,7 @@ testEachStore(
     await using world = await startConsul(store, { idScope: "global" });
     await world.put("/v1/agent/service/register", { Name: "web", Address: "10.0.0.1", Port: 80 });
     await new Registry(world.client).persistent.add({
-      ...{ service: "other", id: "x", address: "10.0.0.2:80" },
+      ...{ service: "other", id: "web@consul", address: "10.0.0.2:80" },
       checks: Array.from({ length: 16 }, (_, index) => ({ id: `check${index}`, ttl: "1h" })),
       annotations: { consulId: "web", consulScope: "consul" },
     });

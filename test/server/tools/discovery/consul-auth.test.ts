@@ -1,6 +1,7 @@
 // Consul callers act as their own cluster user, never as the discovery server's.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Registry } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { cleanEnvironment } from "../../../e2e/cli/run-program.ts";
 import { testEachStore } from "../../../support/each-store.ts";
@@ -141,4 +142,28 @@ testEachStore("many users behind one address can register at the same time", asy
     [..."abcdefgh"].map((Name) => send(world.discovery.url, `${Name}:${Name}`, "/v1/agent/service/register", { Name })),
   );
   for (const { status, text } of replies) assert.equal(status, 200, text);
+});
+
+testEachStore("one user cannot use up the registrations of another, or replace its instance", async (store) => {
+  await using admin = await connect({ endpoints: store.endpoint, credentials: root });
+  await using world = await startConsul(store, { maxRegistrations: 2 }, {}, [], root);
+  await addUsers(admin);
+  const register = async (user: string, Name: string) =>
+    (await send(world.discovery.url, `${user}:${user}`, "/v1/agent/service/register", { Name, Port: 80 })).status;
+  const statuses = await Promise.all(["a", "b", "c"].map((name) => register("other", `other/${name}`)));
+  assert.deepEqual(statuses.sort(), [200, 200, 429]);
+  assert.equal(await register("root", "new"), 429);
+
+  const { persistent } = new Registry(admin);
+  await persistent.add({ service: "other", id: "older", address: "10.0.0.7:1" });
+  assert.equal(await register("web", "web"), 200);
+  // These writes need only the permissions of the other user.
+  const annotations = { consulId: "web", consulScope: "127.0.0.1" };
+  const forged = { service: "other", annotations, checks: [{ id: "ttl", ttl: "1m" } as const] };
+  for (const id of ["older", "web@127.0.0.1"]) await persistent.add({ ...forged, id, address: "10.0.0.7:1" });
+  await world.waitForChecks("other", "critical critical");
+  const { get } = world.discovery;
+  assert.equal((await get("/v1/agent/services")).json.web.Service, "web");
+  assert.equal((await get("/v1/agent/service/web")).json.Service, "web");
+  assert.equal((await get("/v1/agent/health/service/id/web")).status, 200);
 });

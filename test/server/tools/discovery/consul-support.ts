@@ -1,7 +1,7 @@
 // An in-process discovery server with Consul registration and KV reads, and the npm Consul client for it.
 import { request } from "node:http";
 import Consul from "consul";
-import { type Client, connect } from "../../../../sdk/index.ts";
+import { type Client, type ClientOptions, connect } from "../../../../sdk/index.ts";
 import type { RegistrationOptions } from "../../../../server/tools/discovery/http/consul/agent.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";
 import type { Store } from "../../../support/each-store.ts";
@@ -33,9 +33,10 @@ export async function startConsul(
   options: Partial<RegistrationOptions> = {},
   settings: DiscoverySettings = {},
   kvPrefixes: readonly string[] = ["config/"],
+  credentials?: ClientOptions["credentials"],
 ): Promise<ConsulWorld> {
   const shared = { endpoints: endpoint, ...lenientLiveness };
-  const client = await connect(shared);
+  const client = await connect({ ...shared, credentials });
   const discovery = await startDiscovery(client, {
     consul: {
       connect: (identity) => connect({ ...shared, ...identity, lazy: true }),

@@ -12,7 +12,7 @@ import { agentServiceRecord, checkRecords } from "./records.ts";
 
 export interface AgentReadsOptions {
   readonly view: RegistryView;
-  /** Returns a function that lists the caller's current registrations. */
+  /** Returns a function that lists the caller's current registrations, oldest first. */
   registrationsOf(request: HttpRequest): Promise<() => readonly Instance[]>;
   waitFor(request: HttpRequest, waitMs: number, condition: () => boolean): Promise<void>;
 }
@@ -36,6 +36,13 @@ const emptyDefinition = {
 const worstOf = (statuses: readonly CheckStatus[]): CheckStatus =>
   (["critical", "warning"] as const).find((status) => statuses.includes(status)) ?? "passing";
 
+/** Keeps the oldest entry of each ID, so that another user cannot replace a registration by claiming its ID. */
+function firstOfEachId<T>(entries: readonly T[], idOf: (one: T) => string): readonly T[] {
+  const byId = new Map<string, T>();
+  for (const entry of entries) if (!byId.has(idOf(entry))) byId.set(idOf(entry), entry);
+  return [...byId.values()];
+}
+
 export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOptions): readonly Route[] {
   const toService = (instance: Instance) => agentServiceRecord(instance, view);
   const toChecks = (instance: Instance) => checkRecords(instance, undefined);
@@ -48,7 +55,8 @@ export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOp
     path,
     async handle(request: HttpRequest): Promise<HttpResponse> {
       const passes = filterOf(request.query, toRecords(sampleInstance)[0]!);
-      const records = (await registrationsOf(request))().flatMap(toRecords).filter(passes);
+      const matches = (await registrationsOf(request))().flatMap(toRecords).filter(passes);
+      const records = firstOfEachId(matches, idOf);
       return json(formatJson(Object.fromEntries(records.map((one) => [idOf(one), one])), request.query));
     },
   });
@@ -56,8 +64,10 @@ export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOp
   const health = (by: "id" | "name"): Route => ({
     path: `/v1/agent/health/service/${by}/`,
     async handle(request, wanted) {
-      const entries = (await registrationsOf(request))()
-        .filter(({ consul, service }) => (by === "id" ? consul!.id : service) === wanted)
+      const matches = (await registrationsOf(request))().filter(
+        ({ consul, service }) => (by === "id" ? consul!.id : service) === wanted,
+      );
+      const entries = firstOfEachId(matches, ({ consul }) => consul!.id)
         .map((instance) => ({
           Service: toService(instance),
           Checks: toChecks(instance).map((check) => ({ ...check, Definition: emptyDefinition })),

@@ -3,13 +3,15 @@
 
 import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, Registry } from "../../../../../recipes/index.ts";
+import { isAllowed } from "../../../../../recipes/internal/denied-lease.ts";
+import { waitForCluster } from "../../../../../recipes/internal/waiting.ts";
 import { needsRunOn, warningWeightAnnotation } from "../../../../../recipes/registry/records/check-options.ts";
-import { InvalidArgumentError, QuorateError } from "../../../../../sdk/index.ts";
+import { type Client, InvalidArgumentError, op, QuorateError } from "../../../../../sdk/index.ts";
 import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
 import { isDenied } from "../../../../../sdk/internal.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import type { Logger } from "../../../../lib/logger.ts";
-import { annotationsOf, type Instance } from "../../instance.ts";
+import { annotationsOf, type Instance, instanceIdOf } from "../../instance.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
@@ -36,7 +38,7 @@ export interface RegistrationOptions {
    * `global` is for callers behind a proxy or NAT.
    */
   readonly idScope: IdScope;
-  /** Maximum number of instances registered through the Consul API. */
+  /** Maximum number of instances registered through the Consul API, under any prefix that the caller may write. */
   readonly maxRegistrations: number;
   /** The default of `DeregisterCriticalServiceAfter`. 0 means never. */
   readonly deregisterAfterMs: number;
@@ -69,7 +71,7 @@ export class ConsulAgent {
   readonly #index: RegistrationIndex;
   readonly #indexChanged = Symbol();
   /** New registrations that are in flight, which count toward the limit. */
-  #pendingRegistrations = 0;
+  readonly #pendingRegistrations = new Set<ServiceDefinition>();
   readonly routes: readonly Route[];
 
   constructor(options: ConsulAgentOptions) {
@@ -108,7 +110,7 @@ export class ConsulAgent {
   }
 
   async #register(request: AgentRequest): Promise<void> {
-    const { view, maxRegistrations, deregisterAfterMs } = this.#options;
+    const { view, deregisterAfterMs } = this.#options;
     const { origin } = request;
     const given = parseServiceDefinition(await request.readJson(), deregisterAfterMs);
     const { id, name } = given;
@@ -121,17 +123,16 @@ export class ConsulAgent {
     const checks = given.checks.length === 0 ? await origin.hostChecks(id, host) : given.checks;
     const definition = { ...given, host, checks: checks.map((check) => origin.place(check, host)) };
     const isOwn = ({ consul }: Instance): boolean => consul!.scope === origin.scope;
-    await this.#asCaller(request, async (instances) => {
+    await this.#asCaller(request, async (instances, client) => {
       // Hosts share the former scope, so an instance there with another address may be another host's.
       const previous = this.#index
         .byId(origin, id)
         .filter((one) => isOwn(one) || one.host === host || dialsOwnMachine(one.host));
-      const added = previous.some(({ service }) => service === name) ? 0 : 1;
-      if (added > 0 && this.#index.size + this.#pendingRegistrations >= maxRegistrations) {
-        throw new HttpError(429, `too many registrations (limit ${maxRegistrations}); see --consul-max-registrations`);
-      }
-      this.#pendingRegistrations += added;
+      const isNew = !previous.some(({ service }) => service === name);
+      const fullPrefix = isNew ? this.#longestFullPrefix(name) : undefined;
+      if (isNew) this.#pendingRegistrations.add(definition);
       try {
+        if (fullPrefix !== undefined) await this.#rejectIfWritable(client, fullPrefix);
         const version = await this.#store(instances, definition, request);
         await this.#waitFor(request, ownWriteWaitMs, () =>
           this.#index
@@ -139,15 +140,45 @@ export class ConsulAgent {
             .some((one) => isOwn(one) && one.service === name && one.consul!.version === version),
         );
       } finally {
-        this.#pendingRegistrations -= added;
+        this.#pendingRegistrations.delete(definition);
       }
       // Remove earlier registrations of this ID under another name or scope. A denial means it is another user's.
       for (const old of previous.filter((one) => one.service !== name || !isOwn(one))) {
-        await instances.remove(refOf(old), { timeout: writeTimeoutMs }).catch((error: unknown) => {
+        try {
+          await instances.remove(refOf(old), { timeout: writeTimeoutMs });
+          await this.#waitFor(request, ownWriteWaitMs, () => !this.#index.byId(origin, id).includes(old));
+        } catch (error) {
           if (!isDenied(error)) throw error;
-        });
+        }
       }
     });
+  }
+
+  /** Returns the longest prefix of `SERVICE/` whose registrations have reached the limit, if there is one. */
+  #longestFullPrefix(service: string): string | undefined {
+    const { maxRegistrations } = this.#options;
+    if (this.#index.size + this.#pendingRegistrations.size < maxRegistrations) return undefined;
+    const stored = this.#index.all().map((one) => `${one.service}/`);
+    const pending = [...this.#pendingRegistrations].map(({ name }) => `${name}/`);
+    let paths = [...stored, ...pending];
+    let prefix = "";
+    for (const character of `${service}/`) {
+      paths = paths.filter((path) => path.startsWith(character, prefix.length));
+      if (paths.length < maxRegistrations) break;
+      prefix += character;
+    }
+    return prefix;
+  }
+
+  /** A caller that may not write the whole prefix has a narrower permission, under which the limit is not reached. */
+  async #rejectIfWritable(client: Client, fullPrefix: string): Promise<void> {
+    const write = op.delete({ prefix: client.servicePrefix + fullPrefix });
+    const isWritable = await waitForCluster(client, "a permission check", { timeout: writeTimeoutMs }, (deadline) =>
+      isAllowed(client, write, deadline),
+    );
+    if (!isWritable) return;
+    const { maxRegistrations } = this.#options;
+    throw new HttpError(429, `too many registrations (limit ${maxRegistrations}); see --consul-max-registrations`);
   }
 
   /** Returns the version of the stored definition. */
@@ -155,7 +186,7 @@ export class ConsulAgent {
     const { id, name, host, port, tags, meta, weights, taggedAddresses, enableTagOverride } = definition;
     const { scope, place } = request.origin;
     const address = joinAddress(host, port);
-    const ref = { service: name, id: `${encodeURIComponent(id)}@${scope}` };
+    const ref = { service: name, id: instanceIdOf(id, scope) };
     const wait = { timeout: writeTimeoutMs };
     const stored = await instances.get(ref, wait);
     if (stored !== undefined && stored.address !== address) {
@@ -267,8 +298,8 @@ export class ConsulAgent {
     });
   }
 
-  #asCaller<T>(request: HttpRequest, work: (instances: PersistentInstances) => Promise<T>): Promise<T> {
-    return this.#options.callers.run(request, (client) => work(new Registry(client).persistent));
+  #asCaller<T>(request: HttpRequest, work: (instances: PersistentInstances, client: Client) => Promise<T>): Promise<T> {
+    return this.#options.callers.run(request, (client) => work(new Registry(client).persistent, client));
   }
 
   async #waitFor({ signal }: HttpRequest, waitMs: number, condition: () => boolean): Promise<void> {

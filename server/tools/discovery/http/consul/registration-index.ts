@@ -24,11 +24,16 @@ export class RegistrationIndex {
     return this.#size;
   }
 
-  /** Returns all registrations of a caller. */
+  all(): readonly Instance[] {
+    return [...this.#byService.values()].flat();
+  }
+
+  /** Returns all registrations of a caller, oldest first. */
   of({ scope, formerScope }: Origin): readonly Instance[] {
     const current = this.#find(scope);
     const ids = new Set(current.map(({ consul }) => consul!.id));
-    return [...current, ...this.#find(formerScope).filter(({ consul }) => !ids.has(consul!.id))];
+    const former = this.#find(formerScope).filter(({ consul }) => !ids.has(consul!.id));
+    return [...current, ...former].sort((a, b) => Number(a.createRevision - b.createRevision));
   }
 
   byId(origin: Origin, id: string): readonly Instance[] {
