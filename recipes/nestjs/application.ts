@@ -12,15 +12,16 @@ interface Application {
   close(signal?: string): Promise<void>;
 }
 
-/** An application whose startup hooks have begun. */
-interface Started {
-  readonly application: Pick<Application, "close">;
-  /** Resolves when those hooks have finished, or one has failed. */
+/** The progress of an application's startup hooks. */
+interface Startup {
+  /** Set when the hooks begin. */
+  application?: Pick<Application, "close">;
+  /** Resolves when the hooks have finished, or one has failed. */
   readonly hooksEnded: Promise<void>;
   endHooks(): void;
 }
 
-const applications = new WeakMap<ModulesContainer, Started>();
+const startups = new WeakMap<ModulesContainer, Startup>();
 let isRecording = false;
 
 /** Records each application that starts from now on. Idempotent. */
@@ -30,28 +31,32 @@ export function recordApplications(): void {
   const prototype = NestApplicationContext.prototype as unknown as Application;
   const { callInitHook, callBootstrapHook } = prototype;
   prototype.callInitHook = function (this: Application) {
-    let endHooks!: () => void;
-    const hooksEnded = new Promise<void>((resolve) => (endHooks = resolve));
-    applications.set(this.container.getModules(), { application: this, hooksEnded, endHooks });
+    const startup = startupOf(this.container.getModules());
+    startup.application = this;
     const called = callInitHook.call(this);
-    called.catch(endHooks);
+    called.catch(startup.endHooks);
     return called;
   };
   prototype.callBootstrapHook = function (this: Application) {
-    return callBootstrapHook.call(this).finally(applications.get(this.container.getModules())?.endHooks);
+    return callBootstrapHook.call(this).finally(startupOf(this.container.getModules()).endHooks);
   };
 }
 
-/** Returns the application once its startup hooks have ended, or `undefined` at once if they have not begun. */
-export async function startedApplication(modules: ModulesContainer): Promise<Started["application"] | undefined> {
-  const started = applications.get(modules);
-  await started?.hooksEnded;
-  return started?.application;
+/** Returns the startup of the application that has these modules, even if it has not been created yet. */
+export function startupOf(modules: ModulesContainer): Startup {
+  let startup = startups.get(modules);
+  if (startup === undefined) {
+    let endHooks!: () => void;
+    const hooksEnded = new Promise<void>((resolve) => (endHooks = resolve));
+    startup = { hooksEnded, endHooks };
+    startups.set(modules, startup);
+  }
+  return startup;
 }
 
 /** Checks that the application whose bootstrap hooks are running has been recorded. */
 export function checkRecorded(modules: ModulesContainer): void {
-  if (applications.has(modules)) return;
+  if (startupOf(modules).application !== undefined) return;
   throw new QuorateError(
     "UNIMPLEMENTED",
     "failed to find the NestJS application: this version of NestJS is not supported, or @nestjs/core is installed twice",

@@ -24,7 +24,7 @@ import {
   type ServiceOptions,
   startSchedule,
 } from "../everything.ts";
-import { checkRecorded, recordApplications, startedApplication } from "./application.ts";
+import { checkRecorded, recordApplications, startupOf } from "./application.ts";
 import { type CronJob, cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
 import { finishHandlersAtShutdown, netServerOf, type Transport } from "./transport.ts";
 
@@ -178,26 +178,19 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
 
   /** Closes the application on a signal, so that its hooks run without `enableShutdownHooks`. */
   async #closeApplication(signal: NodeJS.Signals): Promise<void> {
-    const app = (await startedApplication(this.#modules)) ?? (await this.#lateApplication());
+    const startup = startupOf(this.#modules);
+    // The factories of providers may already have opened what the shutdown hooks close.
+    await this.#service.waitUntilCutoff(startup.hooksEnded);
     // `enableShutdownHooks` or the application's own handler is closing it, and ends the process after the last hook.
     // Before NestJS 12, a second `close` would run the hooks again.
     if (this.#isClosing) return new Promise(() => undefined);
-    await app?.close(signal);
-  }
-
-  /**
-   * Only a hybrid application can have handled requests before its startup hooks, and may therefore need its shutdown
-   * hooks. Its startup continues while the handlers finish.
-   */
-  async #lateApplication(): ReturnType<typeof startedApplication> {
-    if (this.#transport === undefined || !this.#host.httpAdapter) return undefined;
-    await this.#service.waitForServers();
-    const app = await startedApplication(this.#modules);
-    if (app !== undefined || this.#isClosing) return app;
-    throw new QuorateError(
-      "FAILED_PRECONDITION",
-      "its shutdown hooks cannot run, because it is not initialized; call app.init() before startAllMicroservices()",
-    );
+    if (startup.application === undefined) {
+      throw new QuorateError(
+        "FAILED_PRECONDITION",
+        "its shutdown hooks cannot run, because it is not initialized; call app.init() or app.listen()",
+      );
+    }
+    await startup.application.close(signal);
   }
 
   /** Returns the jobs by name. */

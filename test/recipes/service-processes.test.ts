@@ -345,6 +345,26 @@ eachTarget((world) => {
     });
   }
 
+  test("a signal while NestJS creates its providers waits for the startup, and runs the shutdown hooks", async (t) => {
+    await using app = start(
+      t,
+      `const { NestFactory } = await import(require.resolve("@nestjs/core"));
+      const { QuorateModule } = await import(${urlOf("dist/recipes/nestjs/index.js")});
+      const { QuorateService } = await import(${urlOf("dist/recipes/index.js")});
+      async function useFactory({ signal }) {
+        process.emit("SIGTERM", "SIGTERM");
+        await once(signal, "abort");
+        await sleep(200);
+        return { onApplicationShutdown: () => console.log("pool closed") };
+      }
+      const providers = [{ provide: "pool", inject: [QuorateService], useFactory }];
+      const imports = [QuorateModule.forRoot({ connection, gracePeriod: "10m" })];
+      const app = await NestFactory.create({ module: class Root {}, imports, providers }, { logger: false });
+      await app.listen(0, "127.0.0.1");`,
+    );
+    assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
+  });
+
   test("a handler that outlasts app.close() of a NestJS microservice leaves time for the hooks, and the exit code is 1", async (t) => {
     await using app = start(
       t,
@@ -369,9 +389,9 @@ eachTarget((world) => {
     assert.match(app.stderr, /failed to shut down in time/);
   });
 
-  for (const [outcome, startup, expected] of [
-    ["runs the hooks if its startup continues", "await app.init();", [[0, null], "hook\n"]],
-    ["exits with 1 if its hooks cannot run", "", [[1, null], ""]],
+  for (const [outcome, startup, gracePeriod, expected] of [
+    ["runs the hooks if its startup continues", "await app.init();", "10m", [[0, null], "hook\n"]],
+    ["exits with 1 if its hooks cannot run", "", "500ms", [[1, null], ""]],
   ] as const) {
     test(`a hybrid NestJS application with a signal before its startup hooks ${outcome}`, async (t) => {
       await using app = start(
@@ -386,7 +406,7 @@ eachTarget((world) => {
         }
         MessagePattern("held")(Handlers.prototype, "held", Object.getOwnPropertyDescriptor(Handlers.prototype, "held"));
         Controller()(Handlers);
-        const imports = [QuorateModule.forRoot({ connection, gracePeriod: "10m" })];
+        const imports = [QuorateModule.forRoot({ connection, gracePeriod: "${gracePeriod}" })];
         const app = await NestFactory.create({ module: class Root {}, imports, controllers: [Handlers] }, { logger: false });
         const microservice = app.connectMicroservice({ options: { host: "127.0.0.1", port: 0 } });
         await app.startAllMicroservices();
