@@ -30,7 +30,7 @@ import { callbackTimeoutMs, GuardedWork, type Registered } from "./internal/guar
 import { callOptionNames, checkChoice, checkOptions, sessionOptionNames } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
-import { ttlToMs } from "./internal/ttl.ts";
+import { defaultElectionTimeoutMs, ttlToMs } from "./internal/ttl.ts";
 import type { WithCodec } from "./keys/codec.ts";
 import { type KeyOrRange, type KeyRange, keyBytes, keyText } from "./keys/keys.ts";
 import { Kv } from "./keys/kv.ts";
@@ -635,7 +635,7 @@ function readSettings(options: ClientOptions) {
     endpoints: endpointsOf(options),
     connectTimeoutMs,
     deadlineMs: ms(options.requestTimeout, 10_000, "requestTimeout"),
-    electionTimeoutMs: ms(options.electionTimeout, 1000, "electionTimeout"),
+    electionTimeoutMs: ms(options.electionTimeout, defaultElectionTimeoutMs, "electionTimeout"),
     maxAttempts,
     retryShare: options.retry?.budget ?? 0.1,
     backoff: { initialMs: ms(options.retry?.backoff, 50, "retry.backoff"), maxMs: 1000 },

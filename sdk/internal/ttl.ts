@@ -16,3 +16,9 @@ export function ttlToMs(ttl: DurationString, name = "ttl"): number {
   const advice = isNumeric ? `use "${given}s" for seconds or "${given}ms" for milliseconds` : 'use, for example, "60s"';
   throw new InvalidArgumentError(`invalid ${name}: expected a duration with a unit, got ${String(given)}; ${advice}`);
 }
+
+/** The default of the client option `electionTimeout`. */
+export const defaultElectionTimeoutMs = 1000;
+
+/** Returns the minimum TTL of a session. A shorter one could expire during a normal election. */
+export const minSessionTtlMs = (electionTimeoutMs: number = defaultElectionTimeoutMs): number => 4 * electionTimeoutMs;

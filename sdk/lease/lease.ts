@@ -10,7 +10,7 @@ import { backoffMs } from "../internal/backoff.ts";
 import { keepAliveDuring, maxTimerMs, sleep, waitAtMost } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
-import { ttlToMs } from "../internal/ttl.ts";
+import { minSessionTtlMs, ttlToMs } from "../internal/ttl.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { WireNamespace } from "../keys/wire-namespace.ts";
@@ -71,7 +71,7 @@ export class Leases {
     this.#invoker = invoker;
     this.#keepAlive = new KeepAlive(invoker, logger);
     this.#namespace = options.namespace;
-    this.#ttlMinMs = 4 * options.electionTimeoutMs;
+    this.#ttlMinMs = minSessionTtlMs(options.electionTimeoutMs);
     this.#deadlineMs = options.deadlineMs;
     this.#isClosing = options.isClosing;
     this.#keeper = {

@@ -7,6 +7,7 @@ import { checkedService, describeAbsence } from "../../../recipes/registry/recor
 import { toDrainDelayMs } from "../../../recipes/service/shutdown.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
+import { minSessionTtlMs } from "../../../sdk/internal/ttl.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
@@ -184,8 +185,8 @@ async function registerProgram(context: CommandContext, options: RegisterOptions
 const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
   new Registry(client, { session: { ttl: `${flags.durationMs("ttl")}ms` } });
 
-/** The SDK's minimum of four election timeouts. The SDK would report it only after the program has started. */
-const minTtlMs = 4000;
+/** The SDK would report a shorter TTL only after the program has started. */
+const minTtlMs = minSessionTtlMs();
 
 /** Validates all registration flags before anything is started. */
 function readRegistration(context: CommandContext): RegisterOptions {
