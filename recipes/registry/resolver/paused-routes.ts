@@ -43,7 +43,8 @@ export class PausedRoutes {
   /** @param pausedUntilMs The end of the pause that the instance was in when the call began, if any. */
   onSuccess(pausedUntilMs: number): void {
     this.#routesInARow = 0;
-    this.#patternsInARow.clear();
+    // `clear` allocates a new table even for an empty set, and this runs for every call.
+    if (this.#patternsInARow.size > 0) this.#patternsInARow.clear();
     this.#selectiveUntilMs = Math.max(this.#selectiveUntilMs, pausedUntilMs);
   }
 
