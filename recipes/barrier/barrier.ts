@@ -4,8 +4,18 @@ import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
+import { waitTimeoutError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { awaitWatch, retry, retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
+import {
+  awaitWatch,
+  cleanupTimeoutMs,
+  hasZeroTimeout,
+  retry,
+  retryRead,
+  type WaitDeadline,
+  waitForCluster,
+  waitForOthers,
+} from "../internal/waiting.ts";
 import { checkedName, lenientText } from "../ownership/contenders.ts";
 import { OrphanKeyCleaner } from "../ownership/orphan-key-cleaner.ts";
 import { waitDelete } from "../ownership/wait-delete.ts";
@@ -125,6 +135,11 @@ export class Barrier {
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    */
   async wait(options: CallOptions = {}): Promise<void> {
+    const subject = `barrier ${this.name} to be released`;
+    if (hasZeroTimeout(options)) {
+      if (await this.isHeld({ ...options, timeout: cleanupTimeoutMs })) throw waitTimeoutError(subject, 0);
+      return;
+    }
     const untilOpen = async (deadline: WaitDeadline): Promise<void> => {
       const first = await this.#readPosition(deadline);
       for (let now = first; now.createRevision !== undefined; now = await this.#readPosition(deadline)) {
@@ -132,7 +147,7 @@ export class Barrier {
         if (await this.#untilOpened(now.revision, deadline)) return;
       }
     };
-    await waitForOthers(this.#client, `barrier ${this.name} to be released`, options, untilOpen);
+    await waitForOthers(this.#client, subject, options, untilOpen);
   }
 
   /** Returns `false` if the watch was inconclusive and the key must be read again. */

@@ -22,6 +22,7 @@ import {
   cleanupTimeoutMs,
   retry,
   retryRead,
+  startTimeout,
   type WaitDeadline,
   waitForOthers,
 } from "../internal/waiting.ts";
@@ -255,8 +256,9 @@ export class BarrierHandle extends Ownership {
    *   cases.
    */
   async leave(options: CallOptions = {}): Promise<void> {
+    const remaining = startTimeout(this.client.clock, options);
     await super.release();
-    await waitForOthers(this.client, `all participants to leave barrier ${this.name}`, options, (deadline) =>
+    await waitForOthers(this.client, `all participants to leave barrier ${this.name}`, remaining(), (deadline) =>
       this.#untilAllLeft(deadline),
     );
   }
@@ -264,10 +266,11 @@ export class BarrierHandle extends Ownership {
   /** Leaves the barrier without waiting for the others. Otherwise like {@link HeldLock.release}. */
   override async release(options: CallOptions = {}): Promise<void> {
     const wasHeld = this.lost === undefined;
+    const remaining = startTimeout(this.client.clock, options);
     await super.release(options);
     if (!wasHeld || this.state !== "released") return;
     // No other participant may be left to delete the ready key.
-    const limits = { signal: options.signal, timeout: options.timeout ?? cleanupTimeoutMs };
+    const limits = { signal: options.signal, timeout: remaining().timeout ?? cleanupTimeoutMs };
     await waitForOthers(this.client, `the cleanup of barrier ${this.name}`, limits, async (deadline) => {
       if ((await this.#readParticipants(deadline)).ahead.size === 0) await this.#deleteReadyKey(deadline);
     }).catch((error: unknown) => {

@@ -15,7 +15,14 @@ import { onAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
-import { backoff, isRetryable, readFromCluster } from "../internal/waiting.ts";
+import {
+  backoff,
+  cleanupTimeoutMs,
+  hasZeroTimeout,
+  isRetryable,
+  readFromCluster,
+  startTimeout,
+} from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../lock/mutex.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
@@ -73,8 +80,10 @@ export async function runOnce(
   checkOptions(options, ["session", "label", "runTimeout", "signal", "timeout"], "runOnce");
   const { session, label, runTimeout, ...waitOptions } = options;
   const timeoutMs = toRunTimeoutMs(runTimeout);
-  if (await isDone(client, name, waitOptions)) return false;
-  const lock = await new Mutex(client, name, { session, label }).acquire(waitOptions);
+  const remaining = startTimeout(client.clock, waitOptions);
+  const readOptions = hasZeroTimeout(waitOptions) ? { ...waitOptions, timeout: cleanupTimeoutMs } : waitOptions;
+  if (await isDone(client, name, readOptions)) return false;
+  const lock = await new Mutex(client, name, { session, label }).acquire(remaining());
   return runOwning(lock, async () => {
     if (await isDone(client, name, { signal: lock.endSignal })) return false;
     let isFinished = false;

@@ -1,10 +1,7 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { toMs } from "../../sdk/internal.ts";
-import { waitTimeoutError } from "../errors.ts";
 import { slowRunMs } from "../internal/run-monitor.ts";
-import { cleanupTimeoutMs } from "../internal/waiting.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
@@ -58,12 +55,6 @@ export abstract class Lockable {
    */
   async acquire(options: CallOptions = {}): Promise<HeldLock> {
     const claim = this.claim();
-    if (hasZeroTimeout(options)) {
-      // The timeout would elapse before a session is open, or between the two requests of a semaphore.
-      const held = await this.tryAcquire({ ...options, timeout: cleanupTimeoutMs });
-      if (held === undefined) throw waitTimeoutError(`${claim.kind} ${claim.name}`, 0);
-      return held;
-    }
     const warning =
       options.timeout === undefined
         ? claim.sessions.client.clock.setTimer(slowRunMs, () => warnWaiting(claim))
@@ -101,10 +92,6 @@ export abstract class Lockable {
     return runOwning(await this.acquire(options), body);
   }
 }
-
-/** @internal */
-export const hasZeroTimeout = ({ timeout }: CallOptions): boolean =>
-  timeout !== undefined && toMs(timeout, "timeout") === 0;
 
 function warnWaiting({ kind, name }: Claim): void {
   const text =

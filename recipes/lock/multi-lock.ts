@@ -11,9 +11,9 @@ import {
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { isUnconfirmed, type OwnershipLostError, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { anySignal, defaultTimeoutMs, WaitDeadline } from "../internal/waiting.ts";
+import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
-import { type HeldLock, hasZeroTimeout, type Lockable } from "./lockable.ts";
+import type { HeldLock, Lockable } from "./lockable.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
 const maxLocks = 128;

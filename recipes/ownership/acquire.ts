@@ -5,9 +5,17 @@ import type { CallOptions } from "../../sdk/index.ts";
 import { keepAliveDuring, keepProcessAlive } from "../../sdk/internal/clock.ts";
 import { isDenied } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
-import type { OwnershipKind } from "../errors.ts";
+import { type OwnershipKind, waitTimeoutError } from "../errors.ts";
 import { isLeaseDenied } from "../internal/denied-lease.ts";
-import { anySignal, connectionError, noResponseError, WaitDeadline, withDefaultTimeout } from "../internal/waiting.ts";
+import {
+  anySignal,
+  cleanupTimeoutMs,
+  connectionError,
+  hasZeroTimeout,
+  noResponseError,
+  WaitDeadline,
+  withDefaultTimeout,
+} from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { explainSelfWait } from "./local-holders.ts";
@@ -45,6 +53,13 @@ export interface Acquired {
 
 /** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
 export async function acquire(claim: Claim, options: CallOptions): Promise<Acquired> {
+  // A claim with `complete` waits for other processes even at the head of the queue.
+  if (hasZeroTimeout(options) && claim.complete === undefined) {
+    // The timeout would elapse before a session is open, or between the two requests of a semaphore.
+    const acquired = await tryAcquire(claim, { ...options, timeout: cleanupTimeoutMs });
+    if (acquired === undefined) throw waitTimeoutError(`${claim.kind} ${claim.name}`, 0);
+    return acquired;
+  }
   const startMs = claim.sessions.client.clock.nowMs();
   let explain: (() => Error | undefined) | undefined;
   let entry: QueueEntry | undefined;

@@ -24,6 +24,7 @@ import { type CallOptions, type Client, connect, type QuorateError } from "../..
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
+import { sleep } from "../support/wait.ts";
 import { eachTarget, isSettled } from "./support.ts";
 
 type Calls = { readonly [name: string]: (client: Client, options: CallOptions) => Promise<unknown> };
@@ -160,3 +161,48 @@ simulate(
     assert.equal(await unlimited, 1011n);
   },
 );
+
+const waitsOnlyIfBlocked: Calls = {
+  runOnce: waitsForCluster["once"]!,
+  "Election.campaign": async (client, options) => (await new Election(client, "n").campaign("v", options)).release(),
+  "Barrier.wait": (client, options) => new Barrier(client, "barrier").wait(options),
+};
+
+for (const [name, call] of Object.entries(waitsOnlyIfBlocked)) {
+  simulate(`${name} with timeout 0 fails only if it would have to wait for another process`, async (world) => {
+    const [client, other] = [await world.connect(), await world.connect()];
+    const lock = await new Mutex(other, "n").acquire();
+    const barrier = new Barrier(other, "barrier");
+    await barrier.hold();
+    await assert.rejects(call(client, { timeout: 0 }), /timed out after 0 ms/);
+    await lock.release();
+    await barrier.release();
+    await call(client, { timeout: 0 });
+    await call(client, { timeout: 0 });
+  });
+}
+
+simulate("the phases of runOnce share one timeout", async (world) => {
+  const { client, faults } = await world.start();
+  await using _lock = await new Mutex(await world.connect(), "n").acquire();
+  const held = faults.holdResponse("KV/Range");
+  const error = rejection(runOnce(client, "n", () => undefined, { timeout: "3s" }));
+  await sleep(2000);
+  await held.release();
+  await sleep(2000);
+  assert(await isSettled(error));
+  assert.equal(((await error) as QuorateError).code, "TIMEOUT");
+});
+
+simulate("the phases of leaving a double barrier share one timeout", async (world) => {
+  const { client, faults } = await world.start();
+  const enter = (one: Client) => new DoubleBarrier(one, "n", { count: 2 }).enter();
+  const [handle] = await Promise.all([enter(client), enter(await world.connect())]);
+  const held = faults.holdResponse("KV/Txn");
+  const error = rejection(handle.leave({ timeout: "3s" }));
+  await sleep(2000);
+  await held.release();
+  await sleep(2000);
+  assert(await isSettled(error));
+  assert.equal(((await error) as QuorateError).code, "TIMEOUT");
+});
