@@ -79,18 +79,25 @@ export function connectTo(
     options.tls !== undefined ||
     !flags.boolean("insecure-transport") ||
     flags.context?.endpoints.some((url) => url.startsWith("https:")) === true;
-  return connect({ ...options, ...reloadingTls(flags, options), endpoints: withScheme(endpoints, isTls) });
+  return connect({ ...options, tls: reloadingTls(flags, "", options.tls), endpoints: withScheme(endpoints, isTls) });
 }
 
 /** The files are read for every connection, so that a long-running command outlives its certificate, and can renew it. */
-function reloadingTls(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): Pick<ClientOptions, "tls"> {
-  const [certFile, keyFile, caFile] = [flags.string("cert"), flags.string("key"), flags.string("cacert")];
-  if (typeof tls !== "object" || tls.cert === undefined || certFile === "") return {};
-  const { ca: _ca, cert: _cert, key: _key, ...rest } = tls;
-  // Reload only regular files: a pipe, such as `<(...)`, can be read once.
-  if (![certFile, keyFile, caFile || certFile].every((path) => statSync(path, { throwIfNoEntry: false })?.isFile()))
-    return {};
-  return { tls: { ...rest, certFile, keyFile, ...(caFile === "" ? {} : { caFile }) } };
+export function reloadingTls(flags: FlagValues, side: Side, tls: ClientOptions["tls"]): ClientOptions["tls"] {
+  if (typeof tls !== "object") return tls;
+  const { ca, cert, key, ...rest } = tls;
+  const [caFile, certFile, keyFile] = ["cacert", "cert", "key"].map((name) => {
+    const path = flags.string(side + name);
+    // Reload only regular files: a pipe, such as `<(...)`, can be read once.
+    return statSync(path, { throwIfNoEntry: false })?.isFile() ? path : undefined;
+  });
+  const reloadsCertificate = cert !== undefined && certFile !== undefined && keyFile !== undefined;
+  if (caFile === undefined && !reloadsCertificate) return tls;
+  return {
+    ...rest,
+    ...(caFile === undefined ? { ca } : { caFile }),
+    ...(reloadsCertificate ? { certFile, keyFile } : { cert, key }),
+  };
 }
 
 /** Connects to a context. Only the timeouts come from the global flags. Prompts for a password that is not stored. */
@@ -109,7 +116,7 @@ export async function connectToContext(name: string, flags: FlagValues, io: Io, 
 
 /** Connects to the cluster described by the `--dest-*` flags. Timeouts come from the global flags. */
 export async function connectToDestination(endpoint: string, flags: FlagValues, io: Io): Promise<Client> {
-  const tls = readTls(flags, "dest-");
+  const tls = reloadingTls(flags, "dest-", readTls(flags, "dest-"));
   const credentials = await readCredentials(flags, io, "dest-");
   const isTls = tls !== undefined || !flags.boolean("dest-insecure-transport");
   return connect({

@@ -12,7 +12,7 @@ import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
-import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
+import { connectTo, findEndpoints, readClientOptions, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
@@ -66,7 +66,7 @@ async function run(context: CommandContext): Promise<void> {
           lazy: true,
           storeReplacedPolicy: "follow",
         }),
-      clusterTls: options.tls,
+      clusterTls: reloadingTls(flags, "", options.tls),
       host,
       port,
       tls,

@@ -1,8 +1,9 @@
 // `grpc-proxy start`: runs the gRPC proxy (server/tools/proxy).
 
 import { X509Certificate } from "node:crypto";
-import { mkdirSync, readFileSync } from "node:fs";
-import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
+import { mkdirSync } from "node:fs";
+import { type Client, type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
+import { readTls as loadTls, type TlsSource } from "../../../sdk/internal.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { certificatesOf } from "../../member/certificates.ts";
@@ -12,7 +13,7 @@ import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
-import { findEndpoints, readTls, withScheme } from "../client/connect.ts";
+import { findEndpoints, readTls, reloadingTls, withScheme } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
@@ -99,15 +100,18 @@ async function run(context: CommandContext): Promise<void> {
       `invalid resolver-ttl ${ttlSeconds}: --resolver-prefix requires a positive TTL, such as --resolver-ttl=60`,
     );
   const allowedSites = readAllowedSites(flags, "listen-addr", "metrics-addr", "advertise-client-url");
-  const memberTls = readTls(flags, "");
+  const tlsSource = reloadingTls(flags, "", readTls(flags, ""));
   const endpoints = await findEndpoints(flags);
   const { GrpcProxy } = await import("../../tools/proxy/grpc-proxy.ts");
   await runService(
     context,
     async (logger) => {
-      rejectNamedCertificate(flags, logger);
+      const memberTls = tlsSource && (() => loadMemberTls(tlsSource, flags, logger));
+      // The client connects lazily, but an unusable certificate must fail the start.
+      await memberTls?.();
       const client = await connect({
         ...clientOptionsOf(flags),
+        tls: memberTls,
         endpoints: withScheme(endpoints, memberTls !== undefined),
         // A pipeline sends calls in order, so one client's backlog would delay the proxy's other clients.
         pipeline: false,
@@ -168,27 +172,29 @@ function rejectUnsupportedFlags(flags: FlagValues): void {
   }
 }
 
-/** Members would authenticate every proxied client as the user named by the Common Name of the proxy's certificate. */
-function rejectNamedCertificate(flags: FlagValues, logger: Logger): void {
+/**
+ * Members would authenticate every proxied client as the user named by the Common Name of the proxy's certificate. The
+ * file can be replaced, so this is checked for every connection.
+ */
+async function loadMemberTls(source: TlsSource, flags: FlagValues, logger: Logger): Promise<TlsOptions> {
+  const tls = (await loadTls(source))!;
+  if (tls.cert === undefined) return tls;
+  const { commonName } = certificateNames(new X509Certificate(tls.cert));
+  if (commonName === "") return tls;
   const file = flags.string("cert");
-  if (file === "") return;
-  const { commonName } = certificateNames(new X509Certificate(readFileSync(file)));
-  if (commonName === "") return;
-  logger.child("cli/grpc-proxy").log("fatal", "cert has non empty Common Name", { "common-name": commonName, file });
+  logger.child("cli/grpc-proxy").log("error", "cert has non empty Common Name", { "common-name": commonName, file });
   throw new CommandError(
     `cert has non empty Common Name (${commonName}): use a certificate without one, or omit --cert`,
   );
 }
 
 function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
-  const tls = readTls(flags, "");
   const probeAfter = flags.durationMs("dial-keepalive-time") || probeAfterMsDefault;
   return {
     liveness: { probeAfter, deadAfter: probeAfter + flags.durationMs("dial-keepalive-timeout") },
     maxReceiveBytes: Number(flags.integer("max-recv-bytes")),
     // The proxy may start before the cluster.
     lazy: true,
-    ...(tls === undefined ? {} : { tls }),
   };
 }
 

@@ -31,8 +31,8 @@ export interface GrpcProxyOptions {
   /** A client without credentials. Each forwarded call carries the caller's own token. */
   readonly client: Client;
   readonly endpoints: readonly string[];
-  /** TLS options for the members' HTTP endpoints. */
-  readonly memberTls: HttpTlsOptions | undefined;
+  /** Loads the current TLS options for the members' HTTP endpoints. */
+  readonly memberTls: (() => Promise<HttpTlsOptions>) | undefined;
   readonly listenUrl: string;
   /** Required for an `https` listen URL. */
   readonly tls: TlsContext | undefined;
@@ -204,7 +204,7 @@ interface PagesOptions {
   readonly client: Client;
   readonly metrics: PrometheusMetrics;
   readonly endpoints: readonly string[];
-  readonly tls: HttpTlsOptions | undefined;
+  readonly tls: (() => Promise<HttpTlsOptions>) | undefined;
   readonly hasNamespace: boolean;
 }
 
@@ -230,7 +230,7 @@ function createRoutes({ client, metrics, endpoints, tls, hasNamespace }: PagesOp
   const memberMetrics = async (): Promise<HttpResponse> => {
     for (const endpoint of endpoints) {
       try {
-        const text = await httpGetText(endpoint, "/metrics", tls);
+        const text = await httpGetText(endpoint, "/metrics", await tls?.());
         const body = hasNamespace ? withoutPrefixSeries(text) : text;
         return { status: 200, headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8" }, body };
       } catch {

@@ -1,5 +1,6 @@
 // Tests the startup, serving and shutdown of the `gateway start` and `grpc-proxy start` processes.
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
 import { cleanEnvironment, runInProcess } from "../../../e2e/cli/run-program.ts";
@@ -8,6 +9,8 @@ import { startLocalMember } from "../../../support/local-member.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { launchNode } from "../../../support/process.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { TestPki } from "../../transport/support/certificates.ts";
 
 async function serves(
   t: TestContext,
@@ -43,6 +46,34 @@ async function serves(
 
 test("gateway start", (t) => serves(t, "gateway", "ready to proxy client requests"));
 test("grpc-proxy start", (t) => serves(t, "grpc-proxy", "started gRPC proxy", ["--namespace", "x/"]));
+
+test("grpc-proxy reloads its TLS files, and rejects a replacement that names a user", async (t) => {
+  using pki = new TestPki();
+  const [ca, oldCa] = [pki.authority("new"), pki.authority("old")];
+  const [server, own] = [ca.issue({ hosts: ["127.0.0.1"] }), oldCa.issue({})];
+  await using member = await startLocalMember(tempDir(t), undefined, [
+    ...["--listen-client-urls=https://127.0.0.1:0", "--client-cert-auth", `--trusted-ca-file=${ca.certFile}`],
+    ...[`--cert-file=${server.certFile}`, `--key-file=${server.keyFile}`],
+  ]);
+  const address = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const args = [
+    ...["grpc-proxy", "start", `--endpoints=${member.clientUrls[0]}`, `--listen-addr=${address}`],
+    ...[`--cacert=${oldCa.certFile}`, `--cert=${own.certFile}`, `--key=${own.keyFile}`],
+  ];
+  await using child = launchNode([quorateProgram, ...args], { env: cleanEnvironment() });
+  await child.waitForOutput("started gRPC proxy");
+  const statusOf = async (path: string) => (await fetch(`http://${address}/${path}`, { method: "HEAD" })).status;
+  assert.equal(await statusOf("metrics"), 503);
+
+  writeFileSync(oldCa.certFile, ca.certPem);
+  ca.issue({ into: own });
+  assert.equal(await statusOf("metrics"), 200);
+  await waitFor("the proxy has connected", async () => (await statusOf("health")) === 200);
+
+  ca.issue({ commonName: "root", into: own });
+  assert.equal(await statusOf("metrics"), 503);
+  await child.waitForOutput("cert has non empty Common Name");
+});
 
 test("invalid flags are rejected with a remedy", async () => {
   const refused = async (...args: string[]): Promise<string> => {
