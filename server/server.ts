@@ -609,7 +609,9 @@ function createClientApi(
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
     routes: createHttpRoutes({ replica, metrics, isStarting, apiVersion: config.apiVersion }),
-    mounts: { debug: createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel }) },
+    mounts: (checkRoot) => ({
+      debug: createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel, checkRoot }),
+    }),
     isStarting,
   });
   const metricsHttp = guardMemberHttp(

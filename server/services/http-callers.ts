@@ -48,7 +48,7 @@ export class HttpCallers {
       const chunk = await chunks.next();
       if (chunk.done === true || sizeBytes > maxAnonymousBodyBytes) return chunk;
       sizeBytes += chunk.value.length;
-      if (sizeBytes > maxAnonymousBodyBytes) await this.#authenticate(caller);
+      if (sizeBytes > maxAnonymousBodyBytes) await this.authorize(caller, "user");
       return chunk;
     };
     const { method, target, host, headers, protocol, connection, signal } = request;
@@ -56,9 +56,10 @@ export class HttpCallers {
     return { method, target, host, headers, protocol, connection, signal, body };
   }
 
-  async #authenticate(caller: LocalCaller): Promise<void> {
+  /** @throws ServerError if auth is enabled and the caller is not a user, or not root, as required. */
+  async authorize(caller: LocalCaller, required: "user" | "root"): Promise<void> {
     try {
-      (await this.#access.callerOf(caller)).check("user");
+      (await this.#access.callerOf(caller)).check(required);
     } catch (error) {
       const status = wireStatusOf(error);
       throw status === undefined ? error : new ServerError(...status);
