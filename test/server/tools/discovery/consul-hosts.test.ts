@@ -10,7 +10,11 @@ import { type ConsulWorld, startConsul } from "./consul-support.ts";
 const register = "/v1/agent/service/register";
 
 const startHost = (store: Store, address: string | undefined, idScope: "address" | "global" = "address") =>
-  startConsul(store, { idScope }, { localHost: { address: async () => address, isOnBridge: () => false } });
+  startConsul(
+    store,
+    { idScope, deregisterAfterMs: 3_600_000 },
+    { localHost: { address: async () => address, isOnBridge: () => false } },
+  );
 
 const waitForInstances = ({ health }: ConsulWorld, expected: string): Promise<void> =>
   waitFor(`the instances are "${expected}"`, async () => {
@@ -60,6 +64,8 @@ testEachStore("an instance without checks fails with the discovery server of its
   const registry = new Registry(host.client);
   await host.put(register, { Name: "web", Port: 80 });
   await waitForInstances(host, "203.0.113.1 passing");
+  const stored = await registry.persistent.get({ service: "web", id: "web@203.0.113.1" });
+  assert.equal(stored?.checks?.[0]?.deregisterAfter, 3_600_000, "it is removed if its host never returns");
   const { leaseId } = (await host.client.kv.get("services/web/web@203.0.113.1"))!;
   assert.notEqual(leaseId, 0n);
   await host.client.lease.revoke(leaseId);

@@ -120,7 +120,7 @@ export class ConsulAgent {
     const host = given.host || origin.address;
     if (host === undefined) throw new HttpError(400, "Missing Address: the caller's is unknown");
     // An instance without checks gets a host check, so that it fails with its host. Any other check does that too.
-    const checks = given.checks.length === 0 ? await origin.hostChecks(id, host) : given.checks;
+    const checks = given.checks.length === 0 ? await origin.hostChecks(id, host, deregisterAfterMs) : given.checks;
     const definition = { ...given, host, checks: checks.map((check) => origin.place(check, host)) };
     const isOwn = ({ consul }: Instance): boolean => consul!.scope === origin.scope;
     await this.#asCaller(request, async (instances, client) => {

@@ -10,6 +10,7 @@ import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";
+import { removalAfter } from "./service-definition.ts";
 
 export type IdScope = "address" | "global";
 
@@ -23,7 +24,7 @@ export interface Origin {
   /** Sets the host that must run a check. @throws {HttpError} 400 if no host is known to reach its target. */
   place(check: PersistentCheck, instanceHost: string): PersistentCheck;
   /** Returns a check that fails with this host, like Consul's `serfHealth`, if the instance is on it. */
-  hostChecks(id: string, instanceHost: string): Promise<readonly PersistentCheck[]>;
+  hostChecks(id: string, instanceHost: string, deregisterAfterMs: number): Promise<readonly PersistentCheck[]>;
 }
 
 export async function originOf(request: HttpRequest, localHost: LocalHost, idScope: IdScope): Promise<Origin> {
@@ -53,13 +54,16 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     const isBound = isSingleHost ? needsRunOn(check, instanceHost) : (isOwn ?? resolvesOnlyLocally(target));
     return isBound && host !== undefined ? { ...check, runOn: host } : check;
   };
-  const hostChecks: Origin["hostChecks"] = async (id, instanceHost) => {
+  const hostChecks: Origin["hostChecks"] = async (id, instanceHost, deregisterAfterMs) => {
     const isLocalInstance = instanceHost === host || dialsOwnMachine(instanceHost) || resolvesOnlyLocally(instanceHost);
     if (host === undefined || isSingleHost || isGlobal || !isLocalInstance) return [];
     // Use the detected address: a checker that cannot list its interfaces recognizes its host only by that.
     const runOn = await localHost.address();
     if (runOn === undefined) return [];
-    return [{ id: hostCheckId(id), name: "Host", ttl: `${hostProbeTtlMs}ms`, runOn, initialStatus: "passing" }];
+    const removal = removalAfter(deregisterAfterMs);
+    return [
+      { id: hostCheckId(id), name: "Host", ttl: `${hostProbeTtlMs}ms`, runOn, initialStatus: "passing", ...removal },
+    ];
   };
   if (isGlobal) return { scope: "consul", formerScope: "consul", address: undefined, place, hostChecks };
   const plain = { scope: caller, formerScope: caller, address: caller, place, hostChecks };

@@ -192,7 +192,7 @@ function parseCheck(fields: Fields, id: string, name: string, defaultDeregisterA
     id,
     initialStatus: parseStatus(fields.string("Status") || "critical"),
     ...(name === "" ? {} : { name }),
-    ...(deregisterAfterMs === 0 ? {} : { deregisterAfter: Math.max(minDeregisterAfterMs, deregisterAfterMs) }),
+    ...removalAfter(deregisterAfterMs),
   };
   const timeout = fields.durationMs("Timeout") ?? defaultProbeTimeoutMs;
   const failureThreshold = fields.uint16("FailuresBeforeCritical") ?? 1;
@@ -244,3 +244,7 @@ const isObject = (value: unknown): value is object =>
 /** Whether a value is unset, or an object or array with only unset members. */
 const isEmpty = (value: unknown): boolean =>
   !value || (typeof value === "object" && Object.values(value).every((member) => !member));
+
+/** Returns the option that removes an instance whose check stays critical for `ms`; 0 means never. */
+export const removalAfter = (ms: number): { readonly deregisterAfter?: number } =>
+  ms === 0 ? {} : { deregisterAfter: Math.max(minDeregisterAfterMs, ms) };
