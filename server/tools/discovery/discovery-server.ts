@@ -129,7 +129,7 @@ async function startDns(
   const reverse = new ReverseZone(view, { ttlSeconds, nameOf: (service) => services.nameOf(service) });
   const zones: Zone[] = [services, reverse];
   if (skydns !== undefined) {
-    const records = new SkyDnsZone(client, { ...skydns, ttlSeconds, clock, logger });
+    const records = new SkyDnsZone(client, { ...skydns, hasUpstream: servers.length > 0, ttlSeconds, clock, logger });
     parts.push(records);
     zones.push(records);
   }

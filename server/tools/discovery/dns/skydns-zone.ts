@@ -24,6 +24,8 @@ export interface SkyDnsOptions {
   readonly prefix: string;
   /** Domains for which this zone is authoritative. Outside them, only existing names are served. */
   readonly domains: readonly string[];
+  /** Whether other names are forwarded. Outside `domains`, that includes the parents of a record, such as `org`. */
+  readonly hasUpstream: boolean;
   /** TTL of leased records and of negative responses. */
   readonly ttlSeconds: number;
   readonly clock: Clock;
@@ -75,7 +77,7 @@ export class SkyDnsZone implements Zone {
     const zone = this.#authorities.find((authority) => below(labels, authority.labels) !== undefined);
     const name = labels.join(".");
     const keys = this.#names.get(name);
-    if (zone === undefined && keys === undefined) return undefined;
+    if (zone === undefined && !this.#servesOutsideDomains(name)) return undefined;
     if (!this.#isReady) return { kind: "failed", records: [], zone: undefined, version: () => 0 };
     const version = (): number => this.#changes;
     const isApex = zone?.labels.length === labels.length;
@@ -94,6 +96,12 @@ export class SkyDnsZone implements Zone {
     this.#isClosed = true;
     this.#timer?.cancel();
     await this.#collection?.close();
+  }
+
+  #servesOutsideDomains(name: string): boolean {
+    const keys = this.#names.get(name);
+    if (keys === undefined) return false;
+    return !this.#options.hasUpstream || [...keys].some((key) => this.#entries.get(key)!.name === name);
   }
 
   #watch(): void {

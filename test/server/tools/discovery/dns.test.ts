@@ -220,6 +220,27 @@ testEachStore("resolves other names and instance hostnames upstream", async (mem
   assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan", "10.9.9.9"]);
 });
 
+testEachStore("forwards the parents of a CoreDNS record outside the SkyDNS domains", async (member) => {
+  await using client = await connect(member.endpoint);
+  await client.kv.put("/skydns/org/example/www", JSON.stringify({ host: "10.9.9.9" }));
+  await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
+  await using above = await startDns(client, { skyDomains: [] });
+  await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["lan"] });
+  for (const { port } of [above, dns]) {
+    await waitFor("the records are known", async () => dataOf(await ask(port, "host.lan", "A")).length === 1);
+  }
+  for (const [name, type, isOwn] of [
+    ["www.example.org", "A", true],
+    ["www.example.org", "AAAA", true],
+    ["example.org", "A", false],
+    ["example.org", "MX", false],
+    ["org", "NS", false],
+  ] as const) {
+    const response = await ask(dns.port, name, type);
+    assert.deepEqual([response.rcode, response.flag_aa], ["NOERROR", isOwn], `${name} ${type}`);
+  }
+});
+
 testEachStore("a forwarded UDP response respects the limits of the server and the client", async (member) => {
   await using client = await connect(member.endpoint);
   // This upstream server ignores the client's limit. The first label is the number of addresses.
