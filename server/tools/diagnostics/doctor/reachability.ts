@@ -99,6 +99,10 @@ function checkTls({ report, certificates }: CheckContext, { url, failure }: Addr
 const isClosed = ({ endpoint, failure }: MemberReport): boolean =>
   endpoint !== undefined && failure?.code === "PERMISSION_DENIED";
 
+/** A running member without a status is only a warning as long as another member serves this client. */
+const missingStatusLevel = ({ members }: ClusterReport): Finding["level"] =>
+  members.some((member) => member.status !== undefined || isClosed(member)) ? "warning" : "problem";
+
 function checkMember(context: CheckContext, member: MemberReport): readonly Finding[] {
   const { report } = context;
   const { id, peerUrls, endpoint, failure, addresses, metrics } = member;
@@ -117,9 +121,10 @@ function checkMember(context: CheckContext, member: MemberReport): readonly Find
   });
   // A learner or a member without a leader cannot process a login. Other checks report both from their metrics.
   if (failure === undefined || isClosed(member) || metrics?.isLeaderless) return findings;
-  if (failure.code === "STARTING") return [...findings, finding("warning", "member.starting", { member: name })];
+  const level = missingStatusLevel(report);
+  if (failure.code === "STARTING") return [...findings, finding(level, "member.starting", { member: name })];
   if (member.isLearner && metrics !== undefined) return findings;
-  return [...findings, finding("warning", "member.closed", { member: name, reason: failure.reason })];
+  return [...findings, finding(level, "member.closed", { member: name, reason: failure.reason })];
 }
 
 function checkUnreachable(context: CheckContext, member: MemberReport): readonly Finding[] {
@@ -129,7 +134,7 @@ function checkUnreachable(context: CheckContext, member: MemberReport): readonly
   const values = { member: nameOf(member), endpoint: url, reason: failure.reason };
   if (movesOf(report).has(id)) return [];
   if (isTlsFailure(failure)) return checkTls(context, { url, failure });
-  if (isRunning(report, member)) return [finding("warning", "member.hidden", values)];
+  if (isRunning(report, member)) return [finding(missingStatusLevel(report), "member.hidden", values)];
   if (failure.code === "ERR_NO_ANSWER") return [finding("problem", "member.unresponsive", { member: values.member })];
   if (isLearner && report.leaderId !== undefined)
     return [finding("warning", "learner.dead", values, clusterCommand(report, `member remove ${id}`))];

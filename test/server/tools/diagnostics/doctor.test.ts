@@ -86,6 +86,18 @@ test("a healthy cluster has only good findings", () => {
   assert(findings.length > 8);
 });
 
+test("a failed status request is a problem if no member responds to it", () => {
+  const hasProblem = (...changes: Change[]): boolean => {
+    const members = changes.map((change, index) => member(index + 1, change));
+    return evaluateChecks(checkContext({ members })).some(({ level }) => level === "problem");
+  };
+  for (const code of ["TIMEOUT", "STARTING", "PERMISSION_DENIED"]) {
+    const failed = { status: null, failure: { code, reason: "" } };
+    assert.equal(hasProblem({}, {}, failed), false, code);
+    assert.equal(hasProblem(failed, failed, failed), code !== "PERMISSION_DENIED", code);
+  }
+});
+
 const looseStore = { dbSizeBytes: gigabyte, dbSizeInUseBytes: gigabyte / 4 };
 const slowDisk = { diskSync: { count: 1000, buckets: [{ seconds: 0.256, count: 1000 }] } };
 
