@@ -275,11 +275,11 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });
   forwarded.push(...servicePrefixFlags(table));
-  for (const [own, theirs] of [
-    ["cors", "cors"],
-    ["host-whitelist", "allowed-hosts"],
+  for (const [name, values] of [
+    ["cors", table.list("cors")],
+    ["allowed-hosts", allowedHostsOf(table)],
   ] as const) {
-    if (http !== "" && table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
+    if (http !== "" && values.length > 0) forwarded.push(`--${name}=${values.join()}`);
   }
   const registry: Sidecar = {
     name: "registry",
@@ -288,6 +288,12 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   };
   return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasRegistry(table) ? [registry] : [])];
 }
+
+/** Users reach a sidecar under the member's names. It rejects other names, to prevent DNS rebinding. */
+const allowedHostsOf = (table: SettingsTable): readonly string[] => [
+  ...hostsOfUrls(table.list("advertise-client-urls")).filter((host) => isIP(host) === 0),
+  ...table.list("host-whitelist"),
+];
 
 function consoleOf(table: SettingsTable): Sidecar {
   const [listenAddress, isPlaintext] = [table.string("console-addr"), table.boolean("console-plaintext")];
@@ -298,9 +304,7 @@ function consoleOf(table: SettingsTable): Sidecar {
   const [cert, key] = ["cert-file", "key-file"].map((name) =>
     table.string(sharesCertificate ? name : `console-${name}`),
   );
-  // Users reach the console under the member's names. It rejects other names, to prevent DNS rebinding.
-  const advertised = hostsOfUrls(table.list("advertise-client-urls")).filter((host) => isIP(host) === 0);
-  const hosts = [...advertised, ...table.list("host-whitelist").filter((host) => host !== "*")];
+  const hosts = allowedHostsOf(table).filter((host) => host !== "*");
   return {
     name: "console",
     flags: [

@@ -9,6 +9,7 @@ import { secureHeaders } from "hono/secure-headers";
 import type { Client } from "../../../sdk/index.ts";
 import type { TlsSource } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { sidecarHostsFlag } from "../../lib/foreign-requests.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { bindHostOf } from "../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/system/system-https.ts";
@@ -138,10 +139,7 @@ function createApp(hostNames: readonly string[], assets: Assets, api: ConsoleApi
   app.use(securityHeaders, async (c, next) => {
     const host = disallowedHost(c.env.incoming, hostNames);
     if (host === undefined) return next();
-    return c.text(
-      `Host ${JSON.stringify(host)} is not allowed. To allow it, start the console with --allowed-hosts=NAME.\n`,
-      421,
-    );
+    return c.text(`Host ${JSON.stringify(host)} is not allowed. To allow it, add it to ${sidecarHostsFlag}.\n`, 421);
   });
   for (const path of ["/", basePath]) app.all(path, (c) => c.redirect(`${basePath}/`));
   app.route(`${basePath}/api`, api.app);

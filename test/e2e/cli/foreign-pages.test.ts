@@ -57,11 +57,15 @@ async function startAll(t: TestContext, flags: { readonly [program in "member" |
   for (const url of [...urls, `http://${console}/ui/`]) {
     await waitFor(`${url} responds`, async () => (await statusOf(url).catch(() => 0)) === 200, 60_000, 100);
   }
-  return { urls, client: client!, peer, console, gateway, proxy };
+  return { urls, client: client!, peer, registry, console, gateway, proxy };
 }
 
 test("with default flags, listeners reject foreign web pages and serve other clients", async (t) => {
-  const { urls, client, peer, console, gateway, proxy } = await startAll(t, { member: [], proxy: [], gateway: [] });
+  const { urls, client, peer, registry, console, gateway, proxy } = await startAll(t, {
+    member: [],
+    proxy: [],
+    gateway: [],
+  });
   await using testServer = await startTestServer();
   const cases: readonly [Headers, number][] = [
     [{ origin }, 403],
@@ -88,6 +92,11 @@ test("with default flags, listeners reject foreign web pages and serve other cli
   // --host-whitelist would lock out probes, so the advice is the flag that has allowed own.example.
   const [rejection] = await once(request(`http://${client}/health`, { headers: { host } }).end(), "response");
   assert.match(await text(rejection), /add it to --advertise-client-urls/);
+  for (const url of [`http://${registry}/v1/catalog/services`, `http://${console}/ui/`]) {
+    assert.equal(await statusOf(url, { host: "own.example" }), 200, url);
+    const [response] = await once(request(url, { headers: { host } }).end(), "response");
+    assert.match(await text(response), /--advertise-client-urls/);
+  }
   assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }), 421, "the gateway's own check");
   assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }, "M-SEARCH"), 421);
   assert.equal(await statusOf(`http://${console}/ui/`, { host }), 421);

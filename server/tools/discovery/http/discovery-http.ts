@@ -11,6 +11,7 @@ import {
   checkRequest,
   corsHeaders,
   noOtherSites,
+  sidecarHostsFlag,
 } from "../../../lib/foreign-requests.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { createRandom } from "../../../lib/random.ts";
@@ -185,7 +186,7 @@ export class DiscoveryHttp {
 
   /** @throws HttpError to reject a request from a foreign web page, or to answer the preflight of an allowed one. */
   #admit(request: IncomingMessage, response: ServerResponse): void {
-    const rejection = checkRequest(checkedRequestOf(request), this.#allowedSites);
+    const rejection = checkRequest(checkedRequestOf(request), this.#allowedSites, sidecarHostsFlag);
     if (rejection !== undefined) throw new HttpError(rejection.status, rejection.message);
     const { origin } = request.headers;
     response.setHeaders(new Map(Object.entries(corsHeaders(this.#allowedSites.origins, origin))));
