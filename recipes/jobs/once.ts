@@ -26,6 +26,7 @@ import {
 import type { HeldLock } from "../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../lock/mutex.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
+import { rejectElseWrites } from "../ownership/guarded-commit.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 
 /**
@@ -63,6 +64,7 @@ export async function runOnce(
      * Commits `txn` atomically with the completion marker. A task whose effects are all in `txn` therefore takes effect
      * exactly once. May be called at most once; if it is not called, the marker is written when the task returns.
      *
+     * @throws {InvalidArgumentError} `txn` writes in its `else` branch.
      * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed; nothing was written.
      */
     readonly done: (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>) => Promise<void>;
@@ -93,6 +95,7 @@ export async function runOnce(
           "FAILED_PRECONDITION",
           `failed to finish ${name}: already finished; nothing was written`,
         );
+      rejectElseWrites(txn);
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };

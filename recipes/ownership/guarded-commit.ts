@@ -4,6 +4,7 @@ import {
   type CallOptions,
   type Client,
   type Compare,
+  InvalidArgumentError,
   type KeyInfo,
   type Op,
   op,
@@ -56,6 +57,17 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
   if (result.succeeded) return result as unknown as TxnResult<Then, Else>;
   throwIfAnyLost(owners, result.responses.slice(0, owners.length) as readonly (readonly KeyInfo[])[]);
   return { ...result, responses: result.responses.slice(owners.length) } as unknown as TxnResult<Then, Else>;
+}
+
+/**
+ * For `done(txn)`, which writes nothing unless it succeeds. It also repeats `txn` after a lost response, and cannot detect
+ * whether an `else` branch has already run.
+ */
+export function rejectElseWrites(txn: Txn<Ops, Ops>): void {
+  if (txn.parts.failure.every(({ isReadOnly }) => isReadOnly)) return;
+  throw new InvalidArgumentError(
+    "invalid txn: done() does not accept writes in else(); to finish with either branch, pass client.txn().then(txn.asOp())",
+  );
 }
 
 /** `stored` has the key of each owner, as read by the transaction that failed. */

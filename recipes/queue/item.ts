@@ -17,6 +17,7 @@ import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { anySignal, backoff, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
+import { rejectElseWrites } from "../ownership/guarded-commit.ts";
 import type { Session } from "../session/session.ts";
 import type { QueueContext, Warn } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
@@ -117,6 +118,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * Acknowledges the item atomically with `txn`, so work whose effects are all in `txn` takes effect exactly once.
    * With the default `--max-txn-ops`, `txn` can have 124 operations, because the queue adds up to four.
    *
+   * @throws {InvalidArgumentError} `txn` writes in its `else` branch.
    * @throws {OwnershipLostError} The claim was lost; nothing was written.
    * @throws {QuorateError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
    *   claimed), or `FAILED_PRECONDITION` if the item is already settled.
@@ -128,6 +130,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   ): Promise<void> {
     const { client, idLeases } = this.#context;
     const [txn, options] = first !== undefined && "commit" in first ? [first, second] : [client.txn(), first ?? second];
+    rejectElseWrites(txn);
     const { layout, record } = this.#claim;
     await this.#settle("done", options, async (deadline) => {
       const forgetting = txn.then(...layout.forget(record));

@@ -13,7 +13,7 @@ import {
   startSchedule,
   startSingleton,
 } from "../../recipes/index.ts";
-import { type Client, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
+import { type Client, compare, op, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
@@ -228,6 +228,15 @@ eachTarget((world) => {
       },
     );
     assert.throws(() => startSchedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), QuorateError);
+  });
+
+  test("once: done() rejects writes in else()", async () => {
+    const client = await world.connect();
+    const key = `${world.prefix()}data`;
+    const txn = client.txn().if(compare(key).exists()).else(op.put(key, "else"));
+    const running = runOnce(client, `${world.prefix()}migration`, ({ done }) => done(txn));
+    await assert.rejects(running, /does not accept writes in else/);
+    assert.equal(await client.kv.get(key), undefined);
   });
 
   test("once: a second done() is rejected", async () => {

@@ -234,6 +234,20 @@ eachTarget((world) => {
     await assert.rejects(item.done(), /already settled/);
   });
 
+  test("done() rejects writes in else(), unless they are nested", async () => {
+    await using faulty = await connectWithFaults(world);
+    const { client } = faulty;
+    const key = `${world.prefix()}x`;
+    const queue = new Queue(client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
+    await queue.add("a");
+    const item = await queue.take();
+    const txn = client.txn().if(compare(key).exists()).else(op.put(key, "else"));
+    await assert.rejects(item.done(txn), /does not accept writes in else/);
+    assert.equal(await client.kv.get(key), undefined);
+    await item.done(client.txn().then(txn.asOp()));
+    assert.equal((await client.kv.get(key))?.value, "else");
+  });
+
   test("adding and taking with lost answers neither loses nor doubles an item", async () => {
     await using faulty = await connectWithFaults(world);
     const queue = new Queue(faulty.client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
