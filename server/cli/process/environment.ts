@@ -1,10 +1,8 @@
 // The environment of child processes. They inherit none of our keys or credentials unless --pass-env names them.
-import { resolve } from "node:path";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { Environment } from "../client/flag-values.ts";
-import { variablesOf } from "../client/global-flags.ts";
 import { connectionVariables, currentContextOf } from "../client/select-context.ts";
 import { withoutCredentials } from "./credentials.ts";
 
@@ -15,15 +13,6 @@ export const passEnvFlag = flag.list(
 
 export const stopTimeoutFlag = flag.duration("stop-timeout", "Time between a termination signal and SIGKILL", "30s");
 
-/** The flags besides --endpoints and --cacert that say how to reach a cluster, and hold no credential. */
-const clusterFlags = [
-  "discovery-srv",
-  "discovery-srv-name",
-  "insecure-discovery",
-  "insecure-transport",
-  "insecure-skip-tls-verify",
-];
-
 /** Rejects the flags for child processes on a command line that starts none, because it lacks `requirement`. */
 export function rejectProgramFlags({ flags }: CommandContext, requirement: string): void {
   const unused = [passEnvFlag, stopTimeoutFlag].find(({ name }) => flags.isTyped(name));
@@ -32,8 +21,8 @@ export function rejectProgramFlags({ flags }: CommandContext, requirement: strin
 
 /**
  * Returns the environment for the child processes of a command that has {@link passEnvFlag}. They get the command's
- * cluster, namespace and service prefix. A context holds credentials, so they get only its endpoints unless --pass-env
- * names it.
+ * namespace and service prefix, and the endpoints of its context. The context itself holds credentials, so --pass-env
+ * must name it.
  *
  * @throws CommandError if the context would put them in another namespace.
  */
@@ -48,19 +37,9 @@ export function programEnvironment({ io, flags, namespace }: CommandContext): En
   delete environment["QUORATECTL_NAMESPACE"];
   if (namespace !== "") environment["QUORATECTL_NAMESPACE"] = namespace;
   if (flags.isSet("service-prefix")) environment["QUORATECTL_SERVICE_PREFIX"] = flags.string("service-prefix");
-  const pass = (name: string, value: string): void => {
-    for (const variable of variablesOf(name)) {
-      // etcdctl rejects a flag whose variable is set, so its variables are corrected but never added.
-      if (variable.startsWith("QUORATECTL_") || environment[variable]) environment[variable] = value;
-    }
-  };
-  for (const name of clusterFlags) if (flags.isTyped(name)) pass(name, flags.string(name));
-  if (flags.isTyped("cacert")) pass("cacert", flags.string("cacert") && resolve(flags.string("cacert")));
-  // The endpoints also keep a `quorate` command in the program from using the current context.
-  const hasContext = (context ?? currentContextOf(io.environment)) !== "";
-  const lacksPkiDir = flags.isSet("pki-dir") && flags.string("pki-dir") !== environment["QUORATECTL_PKI_DIR"];
-  if (flags.string("discovery-srv") === "" && (flags.isTyped("endpoints") || hasContext || lacksPkiDir)) {
-    pass("endpoints", flags.list("endpoints").join());
+  // The variable also keeps a `quorate` command in the program from using the current context.
+  if (!flags.isSet("discovery-srv") && (context ?? currentContextOf(io.environment)) !== "") {
+    environment["QUORATECTL_ENDPOINTS"] = flags.list("endpoints").join();
   }
   if (context === undefined || !passed.includes("QUORATECTL_CONTEXT")) return environment;
   if (namespace === "" && context.namespace !== undefined) {
