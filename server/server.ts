@@ -609,9 +609,7 @@ function createClientApi(
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
     routes: createHttpRoutes({ replica, metrics, isStarting, apiVersion: config.apiVersion }),
-    mounts: (checkRoot) => ({
-      debug: createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel, checkRoot }),
-    }),
+    mounts: { debug: createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel }) },
     isStarting,
   });
   const metricsHttp = guardMemberHttp(

@@ -20,7 +20,6 @@ import { guardHttp, requireListedHost } from "../services/http/http-access.ts";
 import { createRouter, type Mounts } from "../services/http/router.ts";
 import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
-import { createRootCheck, type RootCheck } from "../services/root-check.ts";
 import { StepPacer } from "../services/step-pacer.ts";
 import { createDisabledV2 } from "../services/v2/disabled.ts";
 import { createV2 } from "../services/v2/v2.ts";
@@ -44,8 +43,8 @@ export interface ClientHttpHandlerOptions {
   readonly appliedIndex: () => number;
   /** Serves the version, health and metrics endpoints. */
   readonly routes: HttpHandler;
-  /** Creates additional handlers, each mounted at `/<name>/`. */
-  readonly mounts: (checkRoot: RootCheck) => Mounts;
+  /** Additional handlers, each mounted at `/<name>/`. */
+  readonly mounts: Mounts;
   /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
   readonly isStarting: () => boolean;
 }
@@ -85,9 +84,7 @@ export function createClientHttpHandler(options: ClientHttpHandlerOptions): Http
     };
   }
   if (!config.enableV2) mounts["v2"] = createDisabledV2(options.logger);
-  const checkRoot = createRootCheck(callers, basicAuth);
-  const additional = options.mounts(async (request) => (isStarting() ? unavailable : checkRoot(request)));
-  const router = createRouter({ ...additional, ...mounts }, routes);
+  const router = createRouter({ ...options.mounts, ...mounts }, routes);
   return requireListedHost(config.httpAccess.hostWhitelist, guardMemberHttp(config, router));
 }
 

@@ -48,7 +48,7 @@ export class HttpCallers {
       const chunk = await chunks.next();
       if (chunk.done === true || sizeBytes > maxAnonymousBodyBytes) return chunk;
       sizeBytes += chunk.value.length;
-      if (sizeBytes > maxAnonymousBodyBytes) await this.authorize(caller, "user");
+      if (sizeBytes > maxAnonymousBodyBytes) await this.#authenticate(caller);
       return chunk;
     };
     const { method, target, host, headers, protocol, connection, signal } = request;
@@ -56,10 +56,9 @@ export class HttpCallers {
     return { method, target, host, headers, protocol, connection, signal, body };
   }
 
-  /** @throws ServerError if auth is enabled and the caller is not a user, or not root, as required. */
-  async authorize(caller: LocalCaller, required: "user" | "root"): Promise<void> {
+  async #authenticate(caller: LocalCaller): Promise<void> {
     try {
-      (await this.#access.callerOf(caller)).check(required);
+      (await this.#access.callerOf(caller)).check("user");
     } catch (error) {
       const status = wireStatusOf(error);
       throw status === undefined ? error : new ServerError(...status);

@@ -11,7 +11,6 @@ import {
   plainText,
   readBody,
 } from "../../transport/http/http-handler.ts";
-import type { RootCheck } from "../root-check.ts";
 import type { Profiles } from "./profiles.ts";
 
 export interface DebugHandlerOptions {
@@ -19,17 +18,16 @@ export interface DebugHandlerOptions {
   readonly variables: () => { readonly [name: string]: unknown };
   readonly profiles: Profiles | undefined;
   readonly logLevel: MutableLogLevel;
-  readonly checkRoot: RootCheck;
 }
 
 const maxBodyBytes = 1024;
 const maxProfileSeconds = 300;
 
-export function createDebugHandler({ variables, profiles, logLevel, checkRoot }: DebugHandlerOptions): HttpHandler {
+export function createDebugHandler({ variables, profiles, logLevel }: DebugHandlerOptions): HttpHandler {
   return async (request) => {
     const body = await readBody(request, maxBodyBytes);
     const { pathname, searchParams } = new URL(request.target, "http://member");
-    if (pathname === "/debug/log-level") return handleLogLevel(request, body, logLevel, checkRoot);
+    if (pathname === "/debug/log-level") return handleLogLevel(request, body, logLevel);
     const isProfile = profiles !== undefined && /^\/debug\/pprof(\/|$)/.test(pathname);
     if (pathname !== "/debug/vars" && !isProfile) return pageNotFound;
     if (request.method !== "GET") return plainText(405, "Method Not Allowed\n", { allow: "GET" });
@@ -54,21 +52,13 @@ export function createDebugHandler({ variables, profiles, logLevel, checkRoot }:
 }
 
 /** GET returns the log level and PUT sets it. The body is `{"level":"debug"}`, as in zap's AtomicLevel handler. */
-async function handleLogLevel(
-  request: HttpRequest,
-  body: Buffer,
-  dial: MutableLogLevel,
-  checkRoot: RootCheck,
-): Promise<HttpResponse> {
+function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
   if (request.method === "GET") return json({ level: dial.level });
   if (request.method !== "PUT") return plainText(405, "Method Not Allowed\n", { allow: "GET, PUT" });
   // Also reject requests with an Origin header, since any web page in a local browser can reach localhost.
   if (!isLocalPeer(request.connection.peer) || request.headers.has("origin")) {
     return plainText(403, "the log level can only be changed from localhost\n");
   }
-  // A local peer may be a proxy, and a level above info drops the audit records in the server log.
-  const rejection = await checkRoot(request);
-  if (rejection !== undefined) return rejection;
   const level = levelIn(body.toString("utf8"));
   if (level !== undefined && dial.set(level)) return json({ level: dial.level });
   return plainText(

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { connect } from "../../../sdk/index.ts";
 import { redactedArguments } from "../../../server/services/debug/debug-handler.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -82,27 +81,6 @@ test("HTTP endpoints respond like etcd's, on the client and metrics ports", asyn
     const answer = await fetch(`${url}/debug/pprof/${path}`);
     const profile = gunzipSync(Buffer.from(await answer.arrayBuffer())).toString("latin1");
     assert.match(profile, path === "heap" ? /inuse_space/ : /nanoseconds/);
-  }
-});
-
-test("with auth enabled, only root can set the log level", async (t) => {
-  await using member = await startLocalMember(tempDir(t), undefined, ["--bcrypt-cost=4"]);
-  await using client = await connect(member.clientUrls[0]!);
-  for (const user of ["root", "ann"]) await client.auth.users.add(user, "secret");
-  await client.auth.users.grantRole("root", "root");
-  await client.auth.enable();
-  const url = `${member.clientUrls[0]}/debug/log-level`;
-  const basic = (login: string) => ({ authorization: `Basic ${btoa(login)}` });
-  for (const [headers, status, level] of [
-    [{}, 401, "info"],
-    [{ authorization: "unknown-token" }, 401, "info"],
-    [basic("root:wrong"), 401, "info"],
-    [basic("ann:secret"), 403, "info"],
-    [basic("root:secret"), 200, "error"],
-  ] as const) {
-    const response = await fetch(url, { method: "PUT", headers, body: '{"level":"error"}' });
-    assert.equal(response.status, status, await response.text());
-    assert.deepEqual(await (await fetch(url)).json(), { level });
   }
 });
 

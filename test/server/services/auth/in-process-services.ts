@@ -152,7 +152,7 @@ export class InProcessServices {
       clusterId: 1n,
       appliedIndex: () => replica.machine.appliedIndex,
       routes: () => ({ status: 404 }),
-      mounts: () => ({}),
+      mounts: {},
     });
     return new InProcessServices(new LocalCalls(services, { clock }), httpHandler, auth.passwords);
   }
