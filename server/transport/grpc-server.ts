@@ -212,7 +212,7 @@ export class GrpcServer {
     this.#bySocket.set(socket, h2);
     this.#startSweeping();
     if (this.#isDraining) h2.drain();
-    if (received !== undefined) h2.receive(received);
+    if (received !== undefined) h2.receiveFirst(received);
   }
 
   /**

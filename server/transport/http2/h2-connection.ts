@@ -72,7 +72,7 @@ export class H2Connection implements Flushable, InputTarget {
       onFinished: (reason, isGraceful) => this.#onFinished(reason, isGraceful),
     });
     const { socket } = options;
-    socket.on("data", (chunk) => this.receive(chunk));
+    socket.on("data", (chunk) => this.#onData(chunk));
     socket.on("drain", () => this.#onSocketDrain());
     socket.on("end", () => this.#onDisconnected(true));
     socket.on("error", (error: NodeJS.ErrnoException) => {
@@ -91,8 +91,16 @@ export class H2Connection implements Flushable, InputTarget {
     this.#bytesThisTurn += count * requestBytes;
   }
 
-  /** Processes bytes from the socket, now or in their turn. */
-  receive(chunk: Buffer): void {
+  /**
+   * Processes the bytes that protocol detection has read. Up to one turn's input does not wait, because it may identify the
+   * user, and until then a new connection can evict this one.
+   */
+  receiveFirst(chunk: Buffer): void {
+    if (chunk.length <= stepBytes) this.#process(chunk);
+    else this.#onData(chunk);
+  }
+
+  #onData(chunk: Buffer): void {
     if (this.#inputQueue.defer(this, chunk, this.#deferred !== undefined)) {
       (this.#deferred ??= []).push(chunk);
       this.#deferredBytes += chunk.length;
