@@ -400,6 +400,7 @@ async function openCore(
   const core: MemberCore<PeerTransport> = await openMemberCore({
     config,
     forceNewCluster: config.forceNewCluster,
+    maxSessionTtlMs: config.maxSessionTtlMs,
     identity,
     disk: env.disk,
     dir: dirs.dir,

@@ -581,6 +581,7 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   "quoratepb.RevisionBumpCommand": [
     {"name":"revision","jsonName":"revision","number":1,"type":"int64"},
     {"name":"session_ttl_seconds","jsonName":"sessionTtlSeconds","number":2,"type":"int64"},
+    {"name":"lock_lease_ids","jsonName":"lockLeaseIds","number":3,"type":"int64","isRepeated":true},
   ],
   "quoratepb.FeatureVersionCommand": [
     {"name":"version","jsonName":"version","number":1,"type":"uint32"},

@@ -5,12 +5,16 @@
 // old holders have given up, revokes the sessions and bumps the revision. Raft runs meanwhile, so that old members that
 // reach this one are stopped at the beginning of the wait.
 //
-// A file records that this is due. A start that is interrupted begins again, also without the flag.
+// A file records that this is due, and with which TTL. A start that is interrupted begins again, also without the flag.
 import { join } from "node:path";
 import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
 import type { Replica } from "../core/replica/replica.ts";
-import { holdsLock } from "../core/state/lease/lock-leases.ts";
+import type { Lease } from "../core/state/lease/lease-store.ts";
+import { findLockLeases } from "../core/state/lease/lock-leases.ts";
+import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import { proposeWithRetries } from "./publish.ts";
 import { defaultSessionTtlMs, type RestoreFenceOptions, waitForOldSessions, waitMsFor } from "./restore-fence.ts";
 
@@ -19,14 +23,14 @@ export interface ForceFenceOptions extends RestoreFenceOptions {
   readonly maxSessionTtlMs: number | undefined;
 }
 
-const fenceFileName = "force-unfinished";
+const fenceFileName = "force.json";
 /** Exceeds the writes of a week at 1,500 per second. */
 const fallbackBump = 1_000_000_000;
 
-/** Call it before the WAL records the new cluster. */
-export async function createForceFence(disk: Disk, dir: string): Promise<void> {
-  if (!disk.list(dir).includes(fenceFileName)) await disk.open(join(dir, fenceFileName), "create").close();
-  await disk.syncDir(dir);
+/** Call it before the WAL records the new cluster. Without `maxSessionTtlMs`, it keeps that of an interrupted start. */
+export async function createForceFence(disk: Disk, dir: string, maxSessionTtlMs: number | undefined): Promise<void> {
+  if (maxSessionTtlMs === undefined && disk.list(dir).includes(fenceFileName)) return;
+  await writeCheckedJson(disk, dir, join(dir, fenceFileName), { maxSessionTtlMs });
 }
 
 /** Call it once the member has applied its WAL, and before it serves. Rejects if the member is closed first. */
@@ -40,28 +44,50 @@ export async function passForceFence(replica: Replica, options: ForceFenceOption
 }
 
 async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<void> {
-  const { logger, maxSessionTtlMs = longestSessionTtlMs(replica) } = options;
+  const { disk, dir, clock, logger } = options;
   const closing = new AbortController();
   options.onOpened(() => closing.abort());
-  await waitForOldSessions(waitMsFor(maxSessionTtlMs), options, closing.signal);
+  await createForceFence(disk, dir, options.maxSessionTtlMs);
+  const { maxSessionTtlMs }: { maxSessionTtlMs?: number } = readCheckedJson(disk, join(dir, fenceFileName));
+  // A shorter wait means that the cluster has been down for a while, and its sessions must end all the same.
+  const sessionTtlSeconds = Math.ceil(Math.max(maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
+  const longLocks = await findLongLocks(replica, sessionTtlSeconds, clock, closing.signal);
+  const [longest] = longLocks;
+  if (longest !== undefined && maxSessionTtlMs === undefined) {
+    logger.log("warn", "the TTL of a lock extends the wait", {
+      lease: longest.id.toString(16),
+      advice: "If its holder has stopped, restart with a shorter --max-session-ttl.",
+    });
+  }
+  const ttlMs = maxSessionTtlMs ?? (longest?.ttlSeconds ?? sessionTtlSeconds) * 1000;
+  await waitForOldSessions(waitMsFor(ttlMs), options, closing.signal);
   const { mvcc } = replica.machine;
   const previous = mvcc.currentRevision;
   const revision = previous + chooseBump(previous, options);
-  // A shorter wait means that the cluster has been down for a while, and its sessions must end all the same.
-  const sessionTtlSeconds = Math.ceil(Math.max(options.maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
-  await proposeWithRetries(replica, { kind: "revision-bump", revision, sessionTtlSeconds }, options);
+  const lockLeaseIds = longLocks.map(({ id }) => id);
+  await proposeWithRetries(replica, { kind: "revision-bump", revision, sessionTtlSeconds, lockLeaseIds }, options);
   logger.log("warn", "revoked the sessions of the old cluster, bumped the revision and compacted the history", {
     "previous-revision": previous,
     revision: mvcc.currentRevision,
   });
 }
 
-function longestSessionTtlMs({ machine: { leases } }: Replica): number {
-  let longestMs = defaultSessionTtlMs;
-  for (const { id, ttlSeconds } of leases.list()) {
-    if (ttlSeconds * 1000 > longestMs && holdsLock(leases, id)) longestMs = ttlSeconds * 1000;
+/** Returns the leases above `sessionTtlSeconds` that have held a lock, longest first. */
+async function findLongLocks(
+  { machine: { leases, mvcc } }: Replica,
+  sessionTtlSeconds: number,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<readonly Lease[]> {
+  const long = [...leases.list()].filter(({ ttlSeconds }) => ttlSeconds > sessionTtlSeconds);
+  if (long.length === 0) return [];
+  const steps = findLockLeases(mvcc.backend, leases);
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return long.filter(({ id }) => step.value.has(id)).sort((a, b) => b.ttlSeconds - a.ttlSeconds);
+    await nextTurn(clock);
+    signal.throwIfAborted();
   }
-  return longestMs;
 }
 
 function chooseBump(revision: number, { clock, logger }: ForceFenceOptions): number {

@@ -31,6 +31,7 @@ export interface ForceOptions {
   readonly confState: ConfState;
   readonly directories: KnownDirectories;
   readonly historyId: bigint;
+  readonly maxSessionTtlMs: number | undefined;
   /** Whether only the file asks for it, and not the flag. */
   readonly isFromFile: boolean;
   readonly fetchMembers: RegistrationOptions["fetchMembers"];
@@ -92,7 +93,7 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   }
   const others = othersIn(options);
   // Also if the previous start was forced: this directory may be a copy from that run.
-  await createForceFence(options.disk, options.dir);
+  await createForceFence(options.disk, options.dir, options.maxSessionTtlMs);
   const commands: MembershipCommand[] = [
     // Has no effect if this member is already a voter.
     { kind: "member-promote", id: identity.memberId },

@@ -67,6 +67,7 @@ export interface MemberCoreOptions<T extends Transport = Transport> {
   readonly randomId: () => bigint;
   /** See bootstrap/force-new-cluster.ts. */
   readonly forceNewCluster: boolean;
+  readonly maxSessionTtlMs?: number | undefined;
   readonly onEvents: ReplicaOptions["onEvents"];
   readonly onRoleState: ReplicaOptions["onRoleState"];
   readonly onRemoved: () => void;
@@ -251,6 +252,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
       confState,
       directories,
       historyId: options.randomId(),
+      maxSessionTtlMs: options.maxSessionTtlMs,
       isFromFile: !options.forceNewCluster,
       fetchMembers,
       logger,

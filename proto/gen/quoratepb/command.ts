@@ -75,8 +75,10 @@ export interface HistoryBeginCommand {
 export interface RevisionBumpCommand {
   /** The new current and compact revision. */
   revision: bigint;
-  /** Leases with at most this TTL are revoked, and so are those of locks. */
+  /** Leases with at most this TTL are revoked. */
   sessionTtlSeconds: bigint;
+  /** Leases with a longer TTL that are revoked too. */
+  lockLeaseIds: bigint[];
 }
 
 /** Raises the cluster feature version. Every build must be able to decode it, whatever the version. */
@@ -679,7 +681,7 @@ export const HistoryBeginCommand: MessageFns<HistoryBeginCommand> = {
 };
 
 function createBaseRevisionBumpCommand(): RevisionBumpCommand {
-  return { revision: 0n, sessionTtlSeconds: 0n };
+  return { revision: 0n, sessionTtlSeconds: 0n, lockLeaseIds: [] };
 }
 
 export const RevisionBumpCommand: MessageFns<RevisionBumpCommand> = {
@@ -695,6 +697,16 @@ export const RevisionBumpCommand: MessageFns<RevisionBumpCommand> = {
         throw new globalThis.Error("value provided for field message.sessionTtlSeconds of type int64 too large");
       }
       writer.uint32(16).int64(message.sessionTtlSeconds);
+    }
+    if (message.lockLeaseIds.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.lockLeaseIds) {
+        if (BigInt.asIntN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field lockLeaseIds of type int64 is too large");
+        }
+        writer.int64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -728,6 +740,24 @@ export const RevisionBumpCommand: MessageFns<RevisionBumpCommand> = {
             message.sessionTtlSeconds = reader.int64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag === 24) {
+              message.lockLeaseIds.push(reader.int64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.lockLeaseIds.push(reader.int64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -749,6 +779,7 @@ export const RevisionBumpCommand: MessageFns<RevisionBumpCommand> = {
     message.sessionTtlSeconds = (object.sessionTtlSeconds !== undefined && object.sessionTtlSeconds !== null)
       ? BigInt(object.sessionTtlSeconds)
       : 0n;
+    message.lockLeaseIds = object.lockLeaseIds?.map((e) => BigInt(e)) || [];
     return message;
   },
 };

@@ -17,7 +17,6 @@ import { leaseOwnerFeatureVersion } from "./feature-version.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
 import { checkLeaseLimit, maxLeasesPerDeletion, removeIfAbandoned, removeLeasesOf } from "./lease/lease-owners.ts";
 import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
-import { holdsLock } from "./lease/lock-leases.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
@@ -121,10 +120,11 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return done({ kind: "history-begin" });
   },
   // It is applied in one step, because the member has neither clients nor peers yet.
-  "revision-bump"(machine, { revision, sessionTtlSeconds }) {
+  "revision-bump"(machine, { revision, sessionTtlSeconds, lockLeaseIds }) {
     const { leases, mvcc } = machine;
+    const lockLeases = new Set(lockLeaseIds);
     const sessions = [...leases.list()].filter(
-      ({ id, ttlSeconds }) => ttlSeconds <= sessionTtlSeconds || holdsLock(leases, id),
+      ({ id, ttlSeconds }) => ttlSeconds <= sessionTtlSeconds || lockLeases.has(id),
     );
     const revokedLeaseIds = sessions.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
     const { result } = machine.write((txn) => {

@@ -173,6 +173,7 @@ function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>
       return RevisionBumpCommand.encode({
         revision: BigInt(command.revision),
         sessionTtlSeconds: BigInt(command.sessionTtlSeconds),
+        lockLeaseIds: [...command.lockLeaseIds],
       }).finish();
     case "member-add":
       return encodeMemberChange({ ...command.member, peerUrls: command.member.peerUrls }, command.learnersMax);
@@ -317,8 +318,13 @@ function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
     case kindNumbers["history-begin"]:
       return { kind: "history-begin", ...HistoryBeginCommand.decode(body) };
     case kindNumbers["revision-bump"]: {
-      const { revision, sessionTtlSeconds } = RevisionBumpCommand.decode(body);
-      return { kind: "revision-bump", revision: Number(revision), sessionTtlSeconds: Number(sessionTtlSeconds) };
+      const { revision, sessionTtlSeconds, lockLeaseIds } = RevisionBumpCommand.decode(body);
+      return {
+        kind: "revision-bump",
+        revision: Number(revision),
+        sessionTtlSeconds: Number(sessionTtlSeconds),
+        lockLeaseIds,
+      };
     }
     case kindNumbers["member-add"]:
     case kindNumbers["member-update"]:

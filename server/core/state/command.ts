@@ -161,8 +161,13 @@ export type Command =
   | { readonly kind: "member-publish"; readonly member: MemberAttributes }
   /** Sets the history ID. An existing ID is replaced only if `isForced` is set. */
   | { readonly kind: "history-begin"; readonly historyId: bigint; readonly isForced: boolean }
-  /** Revokes the leases of locks and those with a TTL of at most `sessionTtlSeconds`, advances to `revision`, and compacts all history. */
-  | { readonly kind: "revision-bump"; readonly revision: number; readonly sessionTtlSeconds: number }
+  /** Revokes `lockLeaseIds` and the leases with a TTL of at most `sessionTtlSeconds`, advances to `revision`, and compacts all history. */
+  | {
+      readonly kind: "revision-bump";
+      readonly revision: number;
+      readonly sessionTtlSeconds: number;
+      readonly lockLeaseIds: readonly bigint[];
+    }
   /** Raises the cluster feature version; has no effect if it is already at least `version`. */
   | { readonly kind: "feature-version"; readonly version: number }
   | MembershipCommand

@@ -24,7 +24,7 @@ export const forceMutants: readonly Mutant[] = [
     name: "restore/forced-serves-at-once",
     description: "A forced cluster grants locks before the sessions of the old cluster have expired.",
     file: "server/bootstrap/force-fence.ts",
-    line: "waitMsFor(maxSessionTtlMs)",
+    line: "waitMsFor(ttlMs)",
     broken: "0",
   },
   {

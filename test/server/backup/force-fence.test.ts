@@ -33,10 +33,22 @@ async function revisionAfter(...args: Parameters<typeof start>): Promise<number>
   return member.replica.machine.mvcc.currentRevision;
 }
 
-/** Writes the key of a lock whose session has a TTL of 300 s. */
+/** Acquires and releases a lock whose session has a TTL of 300 s. */
 async function addLongLock(client: Client): Promise<bigint> {
   const { id } = await client.lease.grant({ ttl: "300s" });
-  return (await client.kv.put(`lock/${id.toString(16)}`, "", { leaseId: id })).revision;
+  const key = `lock/${id.toString(16)}`;
+  await client.kv.put(key, "", { leaseId: id });
+  return (await client.kv.delete(key)).revision;
+}
+
+/** Stops a member as soon as it waits, and returns the wait that it has logged. */
+async function interruptedWait(dataDir: string, flags: readonly string[]): Promise<unknown> {
+  const [logger, stop] = [createMemoryLogger(), new AbortController()];
+  const starting = start(dataDir, flags, { logger, signal: stop.signal });
+  const findLine = () => logger.lines.find(({ message }) => message.startsWith("waiting for the sessions"));
+  await waitFor("the member waits", () => findLine() !== undefined).finally(() => stop.abort());
+  await assert.rejects(starting, { name: "AbortError" });
+  return findLine()!.fields["remaining"];
 }
 
 test("a lock from a lost write gets no second holder, and its token is not reused", async (t) => {
@@ -83,15 +95,9 @@ test("a start without the flag completes an interrupted one, and every forced st
   await using client = await connect({ endpoints: old.clientUrls });
   const original = await addLongLock(client);
   await old.close();
-  const [logger, stop] = [createMemoryLogger(), new AbortController()];
-  const interrupted = start(dataDir, [force], { logger, signal: stop.signal });
-  await waitFor("the member waits", () => logger.lines.some(({ message }) => message.includes("sessions of the old")));
-  stop.abort();
-  await assert.rejects(interrupted, { name: "AbortError" });
-  assert(
-    logger.lines.some(({ fields }) => fields["remaining"] === "331s"),
-    "the lock did not extend the wait",
-  );
+  assert.equal(await interruptedWait(dataDir, [force]), "331s");
+  assert.equal(await interruptedWait(dataDir, [force, "--max-session-ttl=10m"]), "661s");
+  assert.equal(await interruptedWait(dataDir, []), "661s");
   const completed = await revisionAfter(dataDir, [noWait]);
   assert(completed > original);
 
