@@ -5,6 +5,8 @@ export { decodeText, parseConfigDocument, parseSetting } from "./config/config-v
 export { findQuotedPath } from "./config/releases/release-edits.ts";
 export { encryptionKeysVariable, splitKeys } from "./config/releases/release-secrets.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
+export { isAllowed } from "./internal/denied-lease.ts";
+export { waitForCluster } from "./internal/waiting.ts";
 export { decodeLimit, decodeSharedLimit, sharedLimitKey } from "./lock/permit-limit.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";

@@ -3,8 +3,7 @@
 
 import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, Registry } from "../../../../../recipes/index.ts";
-import { isAllowed } from "../../../../../recipes/internal/denied-lease.ts";
-import { waitForCluster } from "../../../../../recipes/internal/waiting.ts";
+import { isAllowed, waitForCluster } from "../../../../../recipes/internal.ts";
 import { needsRunOn, warningWeightAnnotation } from "../../../../../recipes/registry/records/check-options.ts";
 import { type Client, InvalidArgumentError, op, QuorateError } from "../../../../../sdk/index.ts";
 import { dialsOwnMachine } from "../../../../../sdk/internal/loopback.ts";
