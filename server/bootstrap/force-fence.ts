@@ -44,21 +44,23 @@ export async function passForceFence(replica: Replica, options: ForceFenceOption
 }
 
 async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<void> {
-  const { disk, dir, clock, logger } = options;
+  const { disk, dir, maxSessionTtlMs, clock, logger } = options;
   const closing = new AbortController();
   options.onOpened(() => closing.abort());
-  await createForceFence(disk, dir, options.maxSessionTtlMs);
-  const { maxSessionTtlMs }: { maxSessionTtlMs?: number } = readCheckedJson(disk, join(dir, fenceFileName));
+  await createForceFence(disk, dir, maxSessionTtlMs);
+  const stored: { maxSessionTtlMs?: number } = readCheckedJson(disk, join(dir, fenceFileName));
   // A shorter wait means that the cluster has been down for a while, and its sessions must end all the same.
-  const sessionTtlSeconds = Math.ceil(Math.max(maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
+  const sessionTtlSeconds = Math.ceil(Math.max(stored.maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
   const longLocks = await findLongLocks(replica, sessionTtlSeconds, clock, closing.signal);
   const [longest] = longLocks;
-  if (longest !== undefined && maxSessionTtlMs === undefined) {
-    logger.log("warn", "the TTL of a lock extends the wait", {
+  if (longest !== undefined) {
+    logger.log("warn", "a lock has a TTL above --max-session-ttl", {
       lease: longest.id.toString(16),
-      advice: "If its holder has stopped, restart with a shorter --max-session-ttl.",
+      ttl: `${longest.ttlSeconds}s`,
+      advice: "Without the flag, the member waits for this TTL. Set a shorter one only if the holder has stopped.",
     });
   }
+  // The TTL of an interrupted start can lengthen the wait, but not shorten it.
   const ttlMs = maxSessionTtlMs ?? (longest?.ttlSeconds ?? sessionTtlSeconds) * 1000;
   await waitForOldSessions(waitMsFor(ttlMs), options, closing.signal);
   const { mvcc } = replica.machine;

@@ -270,7 +270,7 @@ export const memberScenarios: readonly Scenario[] = [
       const force = (await cluster.diagnose(codes, cluster.flags("root")))("quorum.force");
       await cluster.run(force);
       const survivor = cluster.member(quoted(force, /start (\S+) once with/));
-      await cluster.restart(survivor, quoted(force, /once with (--[\w-]+)/));
+      await cluster.restart(survivor, quoted(force, /once with (--[\w-]+)/), "--max-session-ttl=0");
       await cluster.diagnose(["quorum.single"], cluster.loginFlags([survivor]));
       await regrow(cluster, survivor, lost);
     },

@@ -25,7 +25,9 @@ test("the upgrade guide lists this release with its feature and storage schema v
 
 test("a feature version never gains entry kinds", () => {
   const kindsByVersion = Array.from({ length: supportedFeatureVersions.max }, () => 0);
-  for (const version of Object.values(requiredFeatureVersions)) kindsByVersion[version - 1]!++;
+  // This kind is never replicated, and every release can decode it.
+  const { "revision-bump": _, ...replicated } = requiredFeatureVersions;
+  for (const version of Object.values(replicated)) kindsByVersion[version - 1]!++;
   // Append a count with each new feature version. Never change one: builds of that version cannot decode the new kind.
   assert.deepEqual(kindsByVersion, [28, 0, 3, 0]);
 });

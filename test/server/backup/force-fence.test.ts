@@ -95,6 +95,7 @@ test("a start without the flag completes an interrupted one, and every forced st
   await using client = await connect({ endpoints: old.clientUrls });
   const original = await addLongLock(client);
   await old.close();
+  assert.equal(await interruptedWait(dataDir, [force, "--max-session-ttl=50s"]), "56s");
   assert.equal(await interruptedWait(dataDir, [force]), "331s");
   assert.equal(await interruptedWait(dataDir, [force, "--max-session-ttl=10m"]), "661s");
   assert.equal(await interruptedWait(dataDir, []), "661s");
