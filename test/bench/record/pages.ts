@@ -37,7 +37,7 @@ export function updatePage(page: string, results: Results): string {
 }
 
 const parts: { readonly [name: string]: (results: Results) => string } = {
-  setup: ({ machine, servers }) => `${Object.values(servers).join(", ")}. ${machine}.`,
+  setup: ({ machine, servers }) => `${Object.values(servers).join(", ").replaceAll(" Version:", "")}. ${machine}.`,
   readme: readmeFigures,
   overview: (results) =>
     comparisonTable(results, rowsNamed("put", "get", "put-lone-3-warm", "list-paged", "delete-prefix", "failover")),
@@ -120,7 +120,7 @@ function readmeFigures(results: Results): string {
       .map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]),
   );
   const cpuRatioOf = (row: string): string =>
-    (medianOf(results, row, "quorate", "cpuMs") / medianOf(results, row, "etcd", "cpuMs")).toFixed(1);
+    (medianOf(results, row, "quorate", "cpuMs") / medianOf(results, row, "etcd", "cpuMs")).toFixed(2);
   const crashSeconds = (medianOf(results, "crash", "quorate", "lockMs") / 1000).toFixed(2);
   return `${table}
 

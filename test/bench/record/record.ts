@@ -45,7 +45,7 @@ async function measure(etcdDir: string): Promise<Results> {
   if (firstMissing("redis-server") !== undefined) throw new UsageError("redis-server is not installed");
   const servers = {
     quorate: `${quorateTarget().version} (${outputOf("git", "describe", "--always", "--dirty")})`,
-    etcd: etcdTarget(etcdDir).version.replace(" Version:", ""),
+    etcd: etcdTarget(etcdDir).version,
     redis: outputOf("redis-server", "--version").replace(/ server v=(\S+).*/, " $1"),
   };
   const results: Results = { machine: describeMachine(tmpdir()), servers, samples: {} };
