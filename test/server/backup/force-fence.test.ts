@@ -41,14 +41,16 @@ async function addLongLock(client: Client): Promise<bigint> {
   return (await client.kv.delete(key)).revision;
 }
 
+const waitLinesOf = ({ lines }: ReturnType<typeof createMemoryLogger>) =>
+  lines.filter(({ message }) => message.startsWith("waiting for the sessions"));
+
 /** Stops a member as soon as it waits, and returns the wait that it has logged. */
 async function interruptedWait(dataDir: string, flags: readonly string[]): Promise<unknown> {
   const [logger, stop] = [createMemoryLogger(), new AbortController()];
   const starting = start(dataDir, flags, { logger, signal: stop.signal });
-  const findLine = () => logger.lines.find(({ message }) => message.startsWith("waiting for the sessions"));
-  await waitFor("the member waits", () => findLine() !== undefined).finally(() => stop.abort());
+  await waitFor("the member waits", () => waitLinesOf(logger).length > 0).finally(() => stop.abort());
   await assert.rejects(starting, { name: "AbortError" });
-  return findLine()!.fields["remaining"];
+  return waitLinesOf(logger)[0]!.fields["remaining"];
 }
 
 test("a lock from a lost write gets no second holder, and its token is not reused", async (t) => {
@@ -58,13 +60,23 @@ test("a lock from a lost write gets no second holder, and its token is not reuse
   await using old = await start(dataDir);
   await using holder = await connect({ endpoints: old.clientUrls });
   for (let i = 0; i < 10; i++) await holder.kv.put("lost", "value");
-  const lost = await new Mutex(holder, "lock", { session: await openSession(holder, { ttl: "5s" }) }).acquire();
+  const lost = await new Mutex(holder, "lock", { session: await openSession(holder, { ttl: "10m" }) }).acquire();
   await old.close();
 
-  await using forced = await start(copy, [force, "--max-session-ttl=5s"]);
+  const [clock, logger] = [new SkippingClock(), createMemoryLogger()];
+  const expiryMs = clock.nowMs() + lost.session.ttlMs;
+  let hasStarted = false;
+  const starting = start(copy, [force, "--max-session-ttl=10m"], { clock, logger }).finally(() => (hasStarted = true));
+  // Time jumps only while the member waits, so a wait that is too short ends before the session does.
+  for (let skips = 0; ; skips++) {
+    await waitFor("the member waits or serves", () => hasStarted || waitLinesOf(logger).length > skips);
+    if (hasStarted) break;
+    clock.skip(100_000);
+  }
+  await using forced = await starting;
+  assert(clock.nowMs() > expiryMs, "the member serves while the lost lock is held");
   await using client = await connect({ endpoints: forced.clientUrls });
   await using lock = await new Mutex(client, "lock").acquire();
-  assert(lost.signal.aborted, "the lock has two holders");
   assert(lock.token > lost.token, "the fencing token was reused");
 });
 
