@@ -49,7 +49,7 @@ async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<v
   options.onOpened(() => closing.abort());
   await createForceFence(disk, dir, maxSessionTtlMs);
   const stored: { maxSessionTtlMs?: number } = readCheckedJson(disk, join(dir, fenceFileName));
-  // A shorter wait means that the cluster has been down for a while, and its sessions must end all the same.
+  // Operators shorten the wait after a long outage. Sessions with the default TTL must still be revoked.
   const sessionTtlSeconds = Math.ceil(Math.max(stored.maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
   const longLocks = await findLongLocks(replica, sessionTtlSeconds, clock, closing.signal);
   const [longest] = longLocks;

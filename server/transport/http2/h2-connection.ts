@@ -134,7 +134,7 @@ export class H2Connection implements Flushable, InputTarget {
 
   /**
    * What the client sent before it closed the connection comes first, such as the cancellation of a lease binding. More than
-   * one turn's input is discarded, or a flood would get out of its turn by closing. The connection then counts as dropped,
+   * one turn's input is discarded, or a flood would bypass the queue by disconnecting. The connection then counts as dropped,
    * so its bound leases wait for their TTL.
    */
   #onDisconnected(isByClient: boolean): void {

@@ -118,7 +118,7 @@ test("input that arrives with the connection preface takes turns too", () => {
   assert(readMs < 20, `one iteration took ${readMs} ms`);
 });
 
-test("a flood does not get out of its turn by closing its connections", () => {
+test("a flood does not bypass the input queue by closing its connections", () => {
   const { clock, staging } = floodInput();
   const startMs = clock.elapsedMs;
   for (const socket of staging) socket.clientEnds();

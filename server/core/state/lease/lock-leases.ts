@@ -4,12 +4,12 @@ import type { ByteString } from "../../../lib/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeKeyValue } from "../mvcc/key-value.ts";
 import { decodeEventRow } from "../mvcc/record.ts";
-import { eventKeyOf } from "../mvcc/revision.ts";
+import { eventKeyOf, revisionEnd } from "../mvcc/revision.ts";
 import type { Steps } from "../work-budget.ts";
 import type { LeaseStore } from "./lease-store.ts";
 
 const batchEvents = 500;
-const eventsEnd = eventKeyOf(2 ** 48 - 1, 0);
+const eventsEnd = eventKeyOf(revisionEnd, 0);
 
 /**
  * The keys of locks, elections and semaphores, etcd's and ours, have a segment with their lease ID in hexadecimal. Short,

@@ -35,12 +35,10 @@ import {
   keyValueInEventRow,
   locateKeyValue,
 } from "./record.ts";
-import { eventKeyOf, initialRevision, type Revision, revisionOfEventKey } from "./revision.ts";
+import { eventKeyOf, initialRevision, type Revision, revisionEnd, revisionOfEventKey } from "./revision.ts";
 import { RevisionLog } from "./revision-log.ts";
 import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 
-// Upper bound for revisions, which take 48 bits in table keys.
-const revisionEnd = 2 ** 48 - 1;
 /** About how many tombstones {@link MvccStore.tryStoredIn} skips before it gives up. */
 const maxSkippedRows = 512;
 /** A step of {@link MvccStore.sweep} copies the events that it covers, with their values, and stops at this size. */

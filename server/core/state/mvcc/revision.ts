@@ -10,6 +10,9 @@ export interface Revision {
 /** The main revision of an empty store. */
 export const initialRevision = 1;
 
+/** Upper bound for revisions, which take 48 bits in table keys. */
+export const revisionEnd = 2 ** 48 - 1;
+
 /** Returns the key of an event in the `events` table. These keys sort in revision order. */
 export function eventKeyOf(main: number, sub: number): ByteString {
   const high = Math.floor(main / 0x1_0000_0000);
