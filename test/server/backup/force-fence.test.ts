@@ -1,5 +1,6 @@
 // `--force-new-cluster` on data that lacks acknowledged writes, here an old copy of a single member's directory.
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../recipes/everything.ts";
@@ -111,6 +112,8 @@ test("a start without the flag completes an interrupted one, and every forced st
   assert.equal(await interruptedWait(dataDir, [force]), "331s");
   assert.equal(await interruptedWait(dataDir, [force, "--max-session-ttl=10m"]), "661s");
   assert.equal(await interruptedWait(dataDir, []), "661s");
+  writeFileSync(join(dataDir, "member", "force.json"), "{}");
+  await assert.rejects(revisionAfter(dataDir), /force\.json: checksum mismatch.*--max-session-ttl/);
   const completed = await revisionAfter(dataDir, [noWait]);
   assert(completed > original);
 
