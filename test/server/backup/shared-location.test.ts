@@ -39,7 +39,10 @@ async function start(dataDir: string, location: string, period = 0, more: readon
   const env = { ...systemEnv, clock, hasOwnProcess: false };
   const member = await startMemberOn(env, resolved.config.member, { logger, onFailed });
   const untilIdle = () => waitFor("the scheduler is idle", () => clock.timersOf(maxCheckIntervalMs) > 0);
-  await untilIdle();
+  await untilIdle().catch(async (error: unknown) => {
+    await member.close();
+    throw error;
+  });
   const logged = (text: string) => logger.lines.filter(({ message }) => message.includes(text));
   return {
     clusterId: member.clusterId,
