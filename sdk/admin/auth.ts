@@ -132,7 +132,8 @@ export class Users {
   /**
    * Sets a user's password (`UserChangePassword`).
    *
-   * @throws {QuorateError} `NOT_FOUND` if the user does not exist.
+   * @throws {QuorateError} `NOT_FOUND` if the user does not exist; `FAILED_PRECONDITION` if it was created without a
+   * password. etcd reports success in that case, but the password does not work.
    */
   async changePassword(
     name: string,

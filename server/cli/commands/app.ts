@@ -214,7 +214,9 @@ async function revokeEarlierPassword(context: CommandContext, client: Client, us
     context.warn(`Any password of ${user} stays valid. After the overlap, run this command again without --after.`);
     return;
   }
-  const changed = await client.auth.users.changePassword(user, generatePassword()).catch(ignoreCodes("NOT_FOUND"));
+  const changed = await client.auth.users
+    .changePassword(user, generatePassword())
+    .catch(ignoreCodes("NOT_FOUND", "FAILED_PRECONDITION"));
   if (changed !== undefined) context.warn(`Revoked the password of ${user} too.`);
 }
 

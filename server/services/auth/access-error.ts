@@ -6,6 +6,7 @@ import { CodedError } from "../../lib/coded-error.ts";
  * - `authentication-failed`: the user does not exist or the password is wrong. The two cases are deliberately not
  *   distinguished.
  * - `no-password`: the user was created without a password.
+ * - `password-disabled`: a password was set for such a user.
  * - `password-too-long`: bcrypt would truncate the password.
  * - `name-too-long`: a user or role name exceeds the limit.
  * - `role-empty`, `permission-missing`: a required request field is missing.
@@ -14,6 +15,7 @@ export type AccessErrorCode =
   | "invalid-token"
   | "authentication-failed"
   | "no-password"
+  | "password-disabled"
   | "password-too-long"
   | "name-too-long"
   | "role-empty"

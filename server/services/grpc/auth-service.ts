@@ -93,6 +93,7 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
       return change({ kind: "user-delete", name: nameOfText(name) }, caller);
     }),
     userChangePassword: interceptor.unary(path("UserChangePassword"), async ({ name, password }, context, caller) => {
+      if (password !== "") await checkPasswordAllowed(options, name, caller);
       // As in etcd, an empty password disables password login.
       const passwordHash = password === "" ? "" : await passwords.hash(name, password, context);
       return change({ kind: "user-change-password", name: nameOfText(name), passwordHash }, caller);
@@ -187,4 +188,11 @@ function checkedName(text: string): ByteString {
   const name = nameOfText(text);
   if (name.length > maxNameBytes) throw new AccessError("name-too-long");
   return name;
+}
+
+/** A user that was created without a password can never log in with one. etcd nevertheless reports that it was set. */
+async function checkPasswordAllowed({ replica }: AuthServiceOptions, name: string, caller: Caller): Promise<void> {
+  await replica.readBarrier();
+  caller.check("root");
+  if (replica.machine.auth.user(nameOfText(name))?.hasNoPassword) throw new AccessError("password-disabled");
 }

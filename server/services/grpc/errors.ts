@@ -80,6 +80,10 @@ const accessStatuses: { readonly [C in AccessErrorCode]: WireStatus } = {
   "invalid-token": [Status.UNAUTHENTICATED, "etcdserver: invalid auth token"],
   "authentication-failed": [Status.INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password"],
   "no-password": [Status.UNKNOWN, "auth: authentication failed, password was given for no password user"],
+  "password-disabled": [
+    Status.FAILED_PRECONDITION,
+    "failed to change the password: the user was created without one; use its client certificate, or add a user with a password",
+  ],
   "password-too-long": [Status.UNKNOWN, "bcrypt: password length exceeds 72 bytes"],
   "name-too-long": [Status.INVALID_ARGUMENT, "etcdserver: user or role name exceeds 1000 bytes"],
   "role-empty": [Status.INVALID_ARGUMENT, "etcdserver: role name is empty"],

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { request } from "node:https";
 import { test } from "node:test";
+import { connect } from "../../../../sdk/index.ts";
 import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
@@ -71,6 +72,13 @@ test("the certificate's common name identifies gRPC clients without a token, but
   // A token takes precedence over the certificate.
   assert.match(await run(root, "--user", "bob:secret", "get", "app/a"), /permission denied/);
   assert.match(await run(root, "--user", "alice:", "get", "app/a"), /authentication failed/);
+
+  const setPasswordAs = async ({ certPem: cert, keyPem: key }: CertificateFiles) => {
+    await using client = await connect({ endpoints: endpoint, tls: { ca: authority.certPem, cert, key } });
+    await client.auth.users.changePassword("alice", "secret");
+  };
+  await assert.rejects(setPasswordAs(root), { code: "FAILED_PRECONDITION", message: /was created without one/ });
+  await assert.rejects(setPasswordAs(alice), { code: "PERMISSION_DENIED" });
 
   const identity = { ca: authority.certPem, own: root };
   const body = JSON.stringify({ key: Buffer.from("app/a").toString("base64") });
