@@ -187,6 +187,6 @@ export async function buildProgram() {
   for (const [name, script] of Object.entries(scripts)) writeFileSync(join(target, name), script);
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   writeFileSync(join(target, "NOTICE"), `${licenseNotice(files)}\n${envoyNotice}`);
-  // npm sets the executable bit only when it links the binary, and the build has replaced the file.
+  // The image links to this file.
   chmodSync(join(target, "quorate.js"), 0o755);
 }

@@ -1,11 +1,11 @@
 // scripts/prepare.mjs, in a checkout whose build steps are stubs.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { cpSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
-import { launchNode } from "../../support/process.ts";
+import { launchNode, mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 const files = {
@@ -51,4 +51,12 @@ test("a build waits for a running one and uses its result, but not forever, and 
   for (const build of [first, second]) assert.deepEqual(await build.closed, [0, null], build.output);
   assert.match(second.stderr, /^quorate: waiting for another build.*\n$/);
   assert.doesNotMatch(readdirSync(cwd).join(), /build-lock/);
+});
+
+test("the package's bin works before and after the first build", async (t) => {
+  const cwd = tempDir(t);
+  const { bin } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8"));
+  cpSync(join(repositoryRoot, bin.quorate), join(cwd, bin.quorate));
+  await assert.rejects(mustRun(process.execPath, [bin.quorate, "--version"], { cwd }), /it is not built yet/);
+  await mustRun(process.execPath, [bin.quorate, "--version"], { cwd: repositoryRoot });
 });

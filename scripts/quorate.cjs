@@ -1,0 +1,15 @@
+#!/usr/bin/env node
+// The package's `bin`. It is committed because npx links a checkout only once: if the target is missing then, `npx quorate`
+// keeps failing after the build.
+const { existsSync } = require("node:fs");
+const { join } = require("node:path");
+
+const program = join(__dirname, "..", "dist", "bin", "quorate.js");
+if (existsSync(program)) {
+  require(program);
+} else {
+  process.stderr.write(
+    "failed to run quorate: it is not built yet; run `npm run build`, or wait for `npm start` to finish building\n",
+  );
+  process.exitCode = 1;
+}
