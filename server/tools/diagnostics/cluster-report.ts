@@ -154,7 +154,9 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
       .map(({ url, failure, metrics, version, clock }) => ({
         url,
         failure,
-        isLeaderless: metrics?.isLeaderless === true,
+        // A restored member has no leader while it waits. Without peers, it cannot lack a quorum.
+        isLeaderless:
+          metrics?.isLeaderless === true && !(failure?.code === "STARTING" && metrics.peers?.known.length === 0),
         metrics,
         version,
         clock,

@@ -20,8 +20,11 @@ import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { systemDisk as disk } from "../../../server/lib/system/system-disk.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
+import { freePorts } from "../../support/free-ports.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { startLocalMember } from "../../support/local-member.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -321,4 +324,28 @@ test("a member that takes seconds to accept a connection is running", async (t) 
   await nextTurn();
   clock.advance(60_000);
   assert.deepEqual(await check, [url]);
+});
+
+test("doctor reports a restored member that waits as starting, also if it has a new peer URL", async (t) => {
+  const dir = tempDir(t);
+  const [snapshot, dataDir] = [join(dir, "snapshot.db"), `--data-dir=${join(dir, "data")}`];
+  writeFileSync(snapshot, emptySnapshot());
+  await quorate("snapshot", "restore", snapshot, dataDir, "--max-session-ttl=1h");
+  const [clientUrl, peerUrl] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
+  await using member = launchNode([
+    quorateProgram,
+    dataDir,
+    `--listen-client-urls=${clientUrl}`,
+    `--advertise-client-urls=${clientUrl}`,
+    `--listen-peer-urls=${peerUrl}`,
+    "--initial-advertise-peer-urls=http://192.0.2.1:2380",
+  ]);
+  await member.waitForOutput("waiting for the sessions");
+  // A probe that times out on a busy machine has another finding.
+  await waitFor("doctor reports that the member is starting", async () => {
+    const flags = [`--endpoints=${clientUrl}`, "--dial-timeout=2s", "--command-timeout=2s"];
+    const report = (await runInProcess(["doctor", ...flags])).stdout.toString();
+    assert.doesNotMatch(report, /quorum\.moved/);
+    return report.includes("member.starting");
+  });
 });

@@ -27,7 +27,9 @@ export function hasMovedMajority(report: ClusterReport): boolean {
     ...moves.keys(),
     ...all.flatMap(({ memberId, peers }) => [memberId ?? [], peers?.active ?? []].flat()),
   ]);
-  return moves.size > 0 && 2 * running.size > 1 + Math.max(...all.map(({ peers }) => peers?.known.length ?? 0));
+  const size = 1 + Math.max(...all.map(({ peers }) => peers?.known.length ?? 0));
+  // A single member needs no peer URL to elect itself.
+  return moves.size > 0 && size > 1 && 2 * running.size > size;
 }
 
 export function checkMoves({ report, peerPorts }: CheckContext): readonly Finding[] {
