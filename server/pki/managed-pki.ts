@@ -244,7 +244,9 @@ export class ManagedPki {
     await this.#renewal;
     try {
       const isDeleted = await retireDir(dir.path, () => isCaHeldElsewhere({ dir, urls, clock: this.#options.clock }));
-      if (isDeleted) this.#logger.log("info", "deleted the CA keys and certificates of this removed member", fields);
+      const message = "deleted the CA keys and certificates of this removed member";
+      // The operator is told to look for this line, and a terminal shows only warnings.
+      if (isDeleted) this.#logger.log("warn", message, { ...fields, outcome: "success" });
       else keep("the other members have not confirmed that they have their own copies");
     } catch (error) {
       keep((error as Error).message);

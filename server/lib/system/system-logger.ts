@@ -44,7 +44,9 @@ const formats: { readonly [F in LogFormat]: ToLine } = {
     return `${new Date().toISOString()}\t${level}\t${caller}\t${message}${rest}`;
   },
   friendly: (level, _caller, message, fields) => {
-    const rest = Object.entries(fields).map(([name, value]) => ` ${name}=${friendlyValue(value)}`);
+    const rest = Object.entries(fields)
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) => ` ${name}=${friendlyValue(value)}`);
     return `${level === "info" ? "" : `${level}: `}${message}${rest.join("")}`;
   },
 };

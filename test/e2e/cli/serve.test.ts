@@ -435,7 +435,7 @@ test("human-readable logs omit timestamps, and structured logs include error cau
   const make = (format: "json" | "console" | "friendly") =>
     createSystemLogger({ level: "info", format, write: (line) => lines.push(line) }).child("a/b");
   const error = new Error("outer", { cause: new Error("inner") });
-  make("friendly").log("warn", "careful", { what: "x", error });
+  make("friendly").log("warn", "careful", { what: "x", user: undefined, error });
   assert.equal(lines.pop(), "warn: careful what=x error=outer\n");
   make("json").log("error", "failed", { id: 2n ** 64n, error, level: "no", msg: "no" });
   const parsed = JSON.parse(lines.pop()!) as Line;
