@@ -7,6 +7,7 @@ import { CodedError } from "../../lib/coded-error.ts";
  *   distinguished.
  * - `no-password`: the user was created without a password.
  * - `password-disabled`: a password was set for such a user.
+ * - `password-hashed`: the request has a `hashedPassword`, which etcd uses between its members.
  * - `password-too-long`: bcrypt would truncate the password.
  * - `name-too-long`: a user or role name exceeds the limit.
  * - `role-empty`, `permission-missing`: a required request field is missing.
@@ -16,6 +17,7 @@ export type AccessErrorCode =
   | "authentication-failed"
   | "no-password"
   | "password-disabled"
+  | "password-hashed"
   | "password-too-long"
   | "name-too-long"
   | "role-empty"

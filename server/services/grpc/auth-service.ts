@@ -3,6 +3,8 @@
 import {
   AuthDefinition,
   type AuthRoleGrantPermissionRequest,
+  type AuthUserAddRequest,
+  type AuthUserChangePasswordRequest,
   type ResponseHeader,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { AuthCommand } from "../../core/state/auth/auth-command.ts";
@@ -41,7 +43,7 @@ const maxLoginPasswordLength = 4096;
 const path = (method: string): string => `/${AuthDefinition.fullName}/${method}`;
 
 export function createAuthService(options: AuthServiceOptions): BoundService {
-  const { replica, header, interceptor, passwords } = options;
+  const { replica, header, interceptor } = options;
   const { auth } = replica.machine;
   const change = (command: AuthCommand, caller: Caller) => proposeChange(options, command, caller);
   /** Creates a handler that proposes a single auth command. */
@@ -68,14 +70,9 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
       ({ name, password }) => checkLoginSize(name, password, auth.isEnabled),
     ),
 
-    userAdd: interceptor.unary(path("UserAdd"), async ({ name, password, options: userOptions }, context, caller) => {
-      const user = checkedName(name);
-      if (user === "") throw new StateError("user-empty");
-      const hasNoPassword = userOptions?.noPassword ?? false;
-      const passwordHash = hasNoPassword ? "" : await passwords.hash(name, password, context);
-      await beforeUserAdd(options, name, caller.principal);
-      return change({ kind: "user-add", name: user, passwordHash, hasNoPassword }, caller);
-    }),
+    userAdd: interceptor.unary(path("UserAdd"), (request, context, caller) =>
+      addUser(options, request, context, caller),
+    ),
     userGet: interceptor.unary(path("UserGet"), async ({ name }, _context, caller) => {
       await replica.readBarrier();
       caller.check({ kind: "user-get", name: nameOfText(name) });
@@ -92,12 +89,9 @@ export function createAuthService(options: AuthServiceOptions): BoundService {
       await beforeUserDelete(options, name, caller.principal);
       return change({ kind: "user-delete", name: nameOfText(name) }, caller);
     }),
-    userChangePassword: interceptor.unary(path("UserChangePassword"), async ({ name, password }, context, caller) => {
-      if (password !== "") await checkPasswordAllowed(options, name, caller);
-      // As in etcd, an empty password disables password login.
-      const passwordHash = password === "" ? "" : await passwords.hash(name, password, context);
-      return change({ kind: "user-change-password", name: nameOfText(name), passwordHash }, caller);
-    }),
+    userChangePassword: interceptor.unary(path("UserChangePassword"), (request, context, caller) =>
+      changePassword(options, request, context, caller),
+    ),
     userGrantRole: changing("UserGrantRole", ({ user, role }) => ({
       kind: "user-grant-role",
       name: nameOfText(user),
@@ -190,9 +184,31 @@ function checkedName(text: string): ByteString {
   return name;
 }
 
-/** A user that was created without a password can never log in with one. etcd nevertheless reports that it was set. */
-async function checkPasswordAllowed({ replica }: AuthServiceOptions, name: string, caller: Caller): Promise<void> {
+async function addUser(options: AuthServiceOptions, request: AuthUserAddRequest, context: CallContext, caller: Caller) {
+  const { name, password, hashedPassword } = request;
+  const user = checkedName(name);
+  if (user === "") throw new StateError("user-empty");
+  if (hashedPassword !== "") throw new AccessError("password-hashed");
+  const hasNoPassword = request.options?.noPassword ?? false;
+  const passwordHash = hasNoPassword ? "" : await options.passwords.hash(name, password, context);
+  await beforeUserAdd(options, name, caller.principal);
+  return proposeChange(options, { kind: "user-add", name: user, passwordHash, hasNoPassword }, caller);
+}
+
+async function changePassword(
+  options: AuthServiceOptions,
+  { name, password, hashedPassword }: AuthUserChangePasswordRequest,
+  context: CallContext,
+  caller: Caller,
+) {
+  const { replica, passwords } = options;
+  const user = nameOfText(name);
+  if (hashedPassword !== "") throw new AccessError("password-hashed");
   await replica.readBarrier();
   caller.check("root");
-  if (replica.machine.auth.user(nameOfText(name))?.hasNoPassword) throw new AccessError("password-disabled");
+  // etcd reports success, although such a user can never log in with the password.
+  if (password !== "" && replica.machine.auth.user(user)?.hasNoPassword) throw new AccessError("password-disabled");
+  // As in etcd, an empty password disables password login.
+  const passwordHash = password === "" ? "" : await passwords.hash(name, password, context);
+  return proposeChange(options, { kind: "user-change-password", name: user, passwordHash }, caller);
 }

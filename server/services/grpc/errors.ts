@@ -82,7 +82,11 @@ const accessStatuses: { readonly [C in AccessErrorCode]: WireStatus } = {
   "no-password": [Status.UNKNOWN, "auth: authentication failed, password was given for no password user"],
   "password-disabled": [
     Status.FAILED_PRECONDITION,
-    "failed to change the password: the user was created without one; use its client certificate, or add a user with a password",
+    "failed to change the password: the user was created without one, and can use only client certificates; replace the user, or its certificate",
+  ],
+  "password-hashed": [
+    Status.INVALID_ARGUMENT,
+    "failed to set the password: hashedPassword is not supported; set password instead",
   ],
   "password-too-long": [Status.UNKNOWN, "bcrypt: password length exceeds 72 bytes"],
   "name-too-long": [Status.INVALID_ARGUMENT, "etcdserver: user or role name exceeds 1000 bytes"],

@@ -137,6 +137,13 @@ test("a JWT authenticates its user until the auth revision changes", async (t) =
   }
 });
 
+test("a password hash in a request is rejected, not ignored", async (t) => {
+  const { call } = await open(t, tempDir(t), []);
+  const rejected = { error: "failed to set the password: hashedPassword is not supported; set password instead" };
+  for (const method of ["Auth/UserAdd", "Auth/UserChangePassword"] as const)
+    assert.deepEqual(await call(method, { name: "alice", password: "secret", hashedPassword: "hash" }), rejected);
+});
+
 test("password login fails without a token provider", async (t) => {
   const { call } = await open(t, tempDir(t), ["--auth-token="]);
   await call("Auth/UserAdd", { name: "root", password: "r" });
