@@ -88,7 +88,12 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
 async function enableAuth({ auth }: Client, password: string, signal: AbortSignal): Promise<void> {
   await auth.roles.add("root", { signal }).catch(ignoreCodes("ALREADY_EXISTS"));
   const added = await auth.users.add("root", password, { signal }).catch(ignoreCodes("ALREADY_EXISTS"));
-  if (added === undefined) await auth.users.changePassword("root", password, { signal });
+  const updated =
+    added ?? (await auth.users.changePassword("root", password, { signal }).catch(ignoreCodes("FAILED_PRECONDITION")));
+  if (updated === undefined) {
+    const remedy = "run `quorate auth enable` with its client certificate";
+    throw new ApiError("INVALID", `failed to enable auth: root was created without a password; ${remedy}`);
+  }
   await auth.users.grantRole("root", "root", { signal });
   await auth.enable({ signal });
 }

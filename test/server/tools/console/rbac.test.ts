@@ -5,6 +5,7 @@ import { startTestServer } from "../../../../server/testing/index.ts";
 import type { ChildrenPage, KeyPage } from "../../../../server/tools/console/shared/keys.ts";
 import type { RbacRequest, RbacState } from "../../../../server/tools/console/shared/rbac.ts";
 import type { SessionState } from "../../../../server/tools/console/shared/session.ts";
+import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { callApi, type RequestOptions, textOf } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
@@ -84,4 +85,13 @@ test("rejects a malformed RBAC request", async () => {
     { do: "grant", role: "a", access: "own" },
   ];
   for (const body of wrong) assert.equal((await callApi(server, "/rbac", { body })).status, 400, JSON.stringify(body));
+});
+
+test("auth is not enabled with a password that root cannot use", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await runInProcess(["user", "add", "root", "--no-password", `--endpoints=${member.endpoint}`]);
+  const { body } = await callApi(server, "/rbac", { body: { do: "enable-auth", password: "secret" } });
+  assert.match(JSON.stringify(body), /root was created without a password; run `quorate auth enable`/);
+  assert.equal(((await callApi(server, "/rbac")).body as RbacState).isAuthEnabled, false);
 });
