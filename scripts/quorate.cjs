@@ -1,10 +1,11 @@
 #!/usr/bin/env node
 // The package's `bin`. It is committed because npx links a checkout only once: if the target is missing then, `npx quorate`
 // keeps failing after the build.
-const { existsSync } = require("node:fs");
-const { join } = require("node:path");
+const { existsSync, realpathSync } = require("node:fs");
+const { dirname, join } = require("node:path");
 
-const program = join(__dirname, "..", "dist", "bin", "quorate.js");
+// With --preserve-symlinks-main, __filename is npm's link.
+const program = join(dirname(realpathSync(__filename)), "..", "dist", "bin", "quorate.js");
 if (existsSync(program)) {
   require(program);
 } else {

@@ -114,6 +114,13 @@ test("the program finds its chunks through a link that Node.js does not resolve"
   assert.equal((await run(process.execPath, ["--preserve-symlinks-main", link], { env: {} })).output.trim(), "first");
 });
 
+test("the package's bin finds the program through such a link", async (t) => {
+  const link = join(tempDir(t), "quorate");
+  fs.symlinkSync(join(repositoryRoot, "scripts", "quorate.cjs"), link);
+  const { status, output } = await run(process.execPath, ["--preserve-symlinks-main", link, "--version"]);
+  assert.equal(status, 0, output);
+});
+
 test("a link does not redirect the cache's writes and deletions", async (t) => {
   const { dir, start } = setUp(t);
   const target = tempDir(t);
