@@ -58,7 +58,12 @@ export async function revoke(
   await print(context, { user, kept: kept || null, due }, () =>
     lines([
       `Revoked ${subject} of ${user}, including renewals${exception}.`,
-      ...(due === null ? [] : [`The revocation takes effect at ${due}.`]),
+      ...(due === null
+        ? []
+        : [
+            `The revocation takes effect by ${due}.`,
+            "It does not postpone an earlier revocation; `quorate cert list` shows each certificate's deadline.",
+          ]),
     ]),
   );
 }

@@ -149,7 +149,8 @@ test("a revocation covers renewals and unrecorded certificates, and outlasts the
   await asRoot(founder, "cert", "revoke", serialOf(first), "--after=1h");
   const renewedInOverlap = await renew(founder, first);
   // A later revocation does not postpone it.
-  await asRoot(founder, "cert", "revoke", serialOf(first), "--after=100h");
+  const repeated = await asRoot(founder, "cert", "revoke", serialOf(first), "--after=100h", "--write-out=simple");
+  assert.match(repeated, /takes effect by .*\nIt does not postpone an earlier revocation/);
   await cluster.advance(3600_000);
   assert.deepEqual(await accepted(founder, first, renewedInOverlap, second, untimed), [false, false, true, true]);
   await assert.rejects(renew(founder, second, first.cert), { message: /it is revoked/ });
