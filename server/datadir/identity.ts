@@ -140,7 +140,8 @@ async function findInCluster(
     throw new StartError(
       `failed to join the cluster: no member responded at ${others.join(", ") || "(no other member in --initial-cluster)"}; ` +
         "check that --initial-cluster matches the peer URLs in `quorate member list` and that a quorum of those members " +
-        "is running. Use --initial-cluster-state new only to bootstrap a new cluster",
+        "is running. With managed certificates, use --join and --token instead. " +
+        "Use --initial-cluster-state new only to bootstrap a new cluster",
     );
   }
   const own = ownIn(cluster);
