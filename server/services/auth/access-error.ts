@@ -7,7 +7,7 @@ import { CodedError } from "../../lib/coded-error.ts";
  *   distinguished.
  * - `no-password`: the user was created without a password.
  * - `password-disabled`: a password was set for such a user.
- * - `password-hashed`: the request has a `hashedPassword`, which etcd uses between its members.
+ * - `password-hashed`: the request relies on `hashedPassword`, which is not supported.
  * - `password-too-long`: bcrypt would truncate the password.
  * - `name-too-long`: a user or role name exceeds the limit.
  * - `role-empty`, `permission-missing`: a required request field is missing.

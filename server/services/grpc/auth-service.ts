@@ -188,7 +188,8 @@ async function addUser(options: AuthServiceOptions, request: AuthUserAddRequest,
   const { name, password, hashedPassword } = request;
   const user = checkedName(name);
   if (user === "") throw new StateError("user-empty");
-  if (hashedPassword !== "") throw new AccessError("password-hashed");
+  // As in etcd, the password of a new user takes precedence over a hash.
+  if (password === "" && hashedPassword !== "") throw new AccessError("password-hashed");
   const hasNoPassword = request.options?.noPassword ?? false;
   const passwordHash = hasNoPassword ? "" : await options.passwords.hash(name, password, context);
   await beforeUserAdd(options, name, caller.principal);

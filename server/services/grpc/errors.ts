@@ -82,7 +82,7 @@ const accessStatuses: { readonly [C in AccessErrorCode]: WireStatus } = {
   "no-password": [Status.UNKNOWN, "auth: authentication failed, password was given for no password user"],
   "password-disabled": [
     Status.FAILED_PRECONDITION,
-    "failed to change the password: the user was created without one, and can use only client certificates; replace the user, or its certificate",
+    "failed to change the password: the user was created without one; to give it one, replace the user, and to end its access, revoke its certificates",
   ],
   "password-hashed": [
     Status.INVALID_ARGUMENT,

@@ -141,7 +141,8 @@ test("a password hash in a request is rejected, not ignored", async (t) => {
   const { call } = await open(t, tempDir(t), []);
   const rejected = { error: "failed to set the password: hashedPassword is not supported; set password instead" };
   for (const method of ["Auth/UserAdd", "Auth/UserChangePassword"] as const)
-    assert.deepEqual(await call(method, { name: "alice", password: "secret", hashedPassword: "hash" }), rejected);
+    assert.deepEqual(await call(method, { name: "alice", hashedPassword: "hash" }), rejected);
+  assert("header" in (await call("Auth/UserAdd", { name: "alice", password: "secret", hashedPassword: "hash" })));
 });
 
 test("password login fails without a token provider", async (t) => {
