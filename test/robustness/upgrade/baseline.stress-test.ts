@@ -8,7 +8,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { transpileCommit } from "./old-build.ts";
 import { RollingCluster } from "./rolling-cluster.ts";
 
-const baseline = { version: "1.0.0-rc.1", commit: "d12a5724", featureVersion: 4 };
+const baseline = { version: "1.0.0-rc.1", commit: "26ea1725", featureVersion: 4 };
 
 /** A lock that one SDK holds through the first member excludes the other SDK on the second. */
 async function checkExclusion({ specs }: RollingCluster, first: typeof current, second: typeof current): Promise<void> {
