@@ -39,12 +39,18 @@ export async function runScenario(world: World, random: Random): Promise<void> {
 async function killLeader(world: World, random: Random, leader: SimMember): Promise<void> {
   const { profile, scheduler } = world;
   leader.crash("kill");
+  // A restart that an earlier fault has scheduled could come before the followers' redials, which then give no hint.
+  leader.isHeldDown = true;
+  const restart = (): void => {
+    leader.isHeldDown = false;
+    leader.start();
+  };
   announceExit(world, random, leader);
   // Sometimes the process is back during the election, which must continue.
-  if (random.below(2) === 0) scheduler.after(profile.heartbeatIntervalMs, () => leader.start());
+  if (random.below(2) === 0) scheduler.after(profile.heartbeatIntervalMs, restart);
   await scheduler.sleep(profile.electionTimeoutMs * 0.7);
   if (leaderOf(world) === undefined) throw new Error(`killed leader ${leader.name} was not replaced early`);
-  leader.start();
+  restart();
   await scheduler.sleep(profile.electionTimeoutMs * 3);
 }
 

@@ -133,6 +133,8 @@ export class SimMember {
   breaksNext: "log" | "store" | undefined;
   /** The member was removed or its disk is unrecoverable, so it is never restarted. */
   isGone = false;
+  /** While set, `start` does nothing. */
+  isHeldDown = false;
   /** Whether its data directory is registered with the other members. */
   isRegistered = false;
   /** Whether its disk has been replaced with an empty one. */
@@ -206,7 +208,7 @@ export class SimMember {
 
   /** Starts the process from the current disk contents. */
   start(): void {
-    if (this.#life !== undefined || this.isGone) return;
+    if (this.#life !== undefined || this.isGone || this.isHeldDown) return;
     const { scheduler, random } = this.#options;
     this.#lives++;
     const process = new SimProcess({
