@@ -17,6 +17,8 @@ import { callUnary, deadAddress, inOrder, ledgerDefinition, registerAll, startGr
 import { eachTarget } from "./support.ts";
 
 const forever = { duration: 1e7, maxDuration: 1e7 };
+/** Once the ejection of a dead instance ends, a call probes it first, and its retry then skips instances that failed. */
+const onlyUnreachable = { ...forever, maxPercent: 0 };
 const startNamed = (name: string) => startGrpc((_, reply) => reply(null, name));
 const codeOf = async (call: Promise<unknown>): Promise<string> =>
   grpc.status[((await rejection(call)) as grpc.ServiceError).code];
@@ -112,7 +114,7 @@ eachTarget((world) => {
     using busy = await startGrpc((call, reply) => reply(unavailable(call.request)), { list });
     using healthy = await startNamed("healthy");
     const addresses = [...[1, 2, 3, 4].map(deadAddress), busy.address, healthy.address];
-    using context = await setUp(addresses, { strategy: inOrder, ejection: { maxPercent: 0 } });
+    using context = await setUp(addresses, { strategy: inOrder, ejection: onlyUnreachable });
     assert.equal(await codeOf(callUnary(context.client, "get", "-1")), "UNAVAILABLE", "a negative one forbids a retry");
     assert.deepEqual(await tally(3, () => callUnary(context.client, "get", "60000")), { healthy: 3 });
     using alone = await setUp([busy.address]);
@@ -135,7 +137,7 @@ eachTarget((world) => {
     await using proxy = await TcpProxy.start(first.port);
     using second = await startGrpc((_, reply) => reply(null, `retry ${++retries}`));
     const addresses = [`127.0.0.1:${proxy.port}`, second.address];
-    const options = { strategy: inOrder, attemptTimeout: "1m", ejection: { maxPercent: 0 } } as const;
+    const options = { strategy: inOrder, attemptTimeout: "1m", ejection: onlyUnreachable } as const;
     const outcomes = async (request: string, more: Partial<GrpcChannelOptions> = {}) => {
       using context = await setUp(addresses, { ...options, ...more });
       const outcome = (call: Promise<string>) => call.then(() => "OK").catch(() => codeOf(call));
@@ -192,7 +194,7 @@ eachTarget((world) => {
         call.end();
       },
     });
-    const options = { strategy: inOrder, ejection: { ...forever, maxPercent: 0 } };
+    const options = { strategy: inOrder, ejection: onlyUnreachable };
     using context = await setUp([deadAddress(), first.address, second.address], options);
     async function* requests(): AsyncIterable<string> {
       yield* ["a", "b", "c"];
