@@ -10,8 +10,16 @@ export const pkiMutants: readonly Mutant[] = [
     broken: "{ ca: offered.ca }",
   },
   {
-    name: "pki/stale-token-accepted",
-    description: "A member verifies a token without a linearizable read.",
+    name: "pki/revoked-token-used",
+    description: "The use of a token succeeds although a revocation was committed before it.",
+    file: "server/pki/token-store.ts",
+    line: "systemUser)) return use.number;",
+    broken: "systemUser) || true) return use.number;",
+  },
+  {
+    name: "pki/new-token-rejected",
+    description:
+      "A member verifies a token without a linearizable read, and so rejects one that it has not applied yet.",
     file: "server/pki/enrollment-server.ts",
     line: 'has no token");\n    await replica.readBarrier();',
     broken: 'has no token");',

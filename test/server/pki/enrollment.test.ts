@@ -11,9 +11,11 @@ import { test } from "node:test";
 import { createServer } from "node:tls";
 import { linkPkiDir } from "../../../server/cli/credentials/local-credentials.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { caDirOf, caFileOf, caKeyFileOf, caNames, leafFileOf } from "../../../server/pki/pki-paths.ts";
+import { recordTokenUse, revokeJoinToken } from "../../../server/pki/token-store.ts";
 import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
@@ -96,6 +98,17 @@ test("a cluster created with init", async (t) => {
       assert(!existsSync(node.pki.path));
     }
     assert.equal(memberCount(), 3);
+  });
+
+  await t.test("the use of a token fails if a concurrent revocation commits first", async () => {
+    const { id } = parseJoinToken(JSON.parse(await asRoot(founder, "token", "create")).token)!;
+    const { replica } = founder.member!;
+    // Both read the token before either write is applied.
+    const [, use] = await Promise.all([
+      revokeJoinToken(replica, id, systemUser),
+      recordTokenUse(replica, id, { address: "127.0.0.1", atMs: Date.now() }),
+    ]);
+    assert.equal(use, "revoked");
   });
 
   await t.test("an impostor never receives the token, even if it presents the cluster's CA certificate", async () => {
@@ -188,13 +201,18 @@ test("a cluster created with init", async (t) => {
   const snapshot = join(cluster.dir, "snapshot.db");
   await asRoot(second, "snapshot", "save", snapshot);
 
-  await t.test("a member without a quorum accepts no token, because it may have been revoked", async () => {
+  await t.test("a member without a quorum cannot tell whether a token is valid", async () => {
     const valid = JSON.parse(await asRoot(second, "token", "create")).token;
     const publicKey = spkiOf(generateKeys().publicKey).toString("base64");
     const message = { kind: "certificate", token: valid, publicKey, hosts: ["127.0.0.1"] };
     assert((await request(second, message)).certificate !== undefined);
     for (const node of [founder, third]) await cluster.stop(node);
     assert.equal((await request(second, message)).certificate, undefined);
+    const unknown = await request(second, {
+      ...message,
+      token: formatJoinToken({ ...parsed, ...generateJoinToken() }),
+    });
+    assert.equal(unknown.isRetryable, true, "the other members may have created the token");
   });
 
   await t.test(

@@ -18,7 +18,7 @@ export function dial({ peerUrl }: Target, options: ConnectionOptions & { localAd
 
 /** Sends an enrollment request, and again while the member is busy with the penalties of earlier rejections. */
 export async function request(node: Target, message: object | string, options: ConnectionOptions = {}) {
-  let response: { error?: string; certificate?: string; caFiles?: object } = {};
+  let response: { error?: string; isRetryable?: boolean; certificate?: string; caFiles?: object } = {};
   await waitFor(
     "the member has a free slot",
     async () => {
