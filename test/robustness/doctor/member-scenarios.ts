@@ -186,9 +186,11 @@ export const memberScenarios: readonly Scenario[] = [
       if (cluster.isEtcd) await untilMembersCountAsHealthy();
       await using client = await cluster.connect();
       await client.cluster.add([`http://127.0.0.1:${await freePorts(1)}`], { isLearner: true });
-      // A user without the root role is told to log in as root.
-      const flags = cluster.isEtcd ? cluster.loginFlags() : cluster.flags("app");
-      await cluster.run((await cluster.diagnose(["member.unstarted"], flags))("member.unstarted"));
+      // A user without the root role cannot search all keys for queues, and is told to log in as root.
+      const diagnosis = cluster.isEtcd
+        ? await cluster.diagnose(["member.unstarted"], cluster.loginFlags())
+        : await cluster.diagnose(["member.unstarted", "workloads.unread"], cluster.flags("app"));
+      await cluster.run(diagnosis("member.unstarted"));
     },
   },
   {
