@@ -248,6 +248,8 @@ quorate.signal.addEventListener("abort", () => clearInterval(sampler));
 let pause = new AbortController();
 let working = Promise.resolve();
 quorate.signal.addEventListener("abort", () => pause.abort());
+// Otherwise the client could close during the last call of a loop.
+quorate.addWorker(() => working);
 
 // The parent cannot clean up if it is killed.
 process.on("disconnect", () => process.exit(1));
