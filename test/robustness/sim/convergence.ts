@@ -122,8 +122,8 @@ export class Convergence {
     const { machine } = leader.core.replica;
     if (machine.members.get(leader.id) === undefined) return `removed member ${leader.name} is still the leader`;
     if (machine.appliedIndex < this.#world.truth.appliedIndex) return "the leader has unapplied entries";
-    // Only the member that raised the alarm clears it, and the scenario that follows may partition that member.
-    if (machine.alarms.list().some(({ type }) => type === "no-space")) return "a NOSPACE alarm has not been cleared";
+    // A member clears its own alarm, and the scenario that follows may partition that member.
+    if (machine.alarms.isRaised("no-space")) return "a NOSPACE alarm has not been cleared";
     for (const member of this.#belonging()) {
       if (member.isGone) return `lost member ${member.id} has not been removed`;
       if (member.life?.isServing !== true || member.core === undefined) return `member ${member.name} does not serve`;

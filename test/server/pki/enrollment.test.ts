@@ -104,10 +104,11 @@ test("a cluster created with init", async (t) => {
     const { id } = parseJoinToken(JSON.parse(await asRoot(founder, "token", "create")).token)!;
     const { replica } = founder.member!;
     // Both read the token before either write is applied.
-    const [, use] = await Promise.all([
+    const [record, use] = await Promise.all([
       revokeJoinToken(replica, id, systemUser),
       recordTokenUse(replica, id, { address: "127.0.0.1", atMs: Date.now() }),
     ]);
+    assert(record !== undefined, "the member had the token");
     assert.equal(use, "revoked");
   });
 
@@ -210,9 +211,10 @@ test("a cluster created with init", async (t) => {
     assert.equal((await request(second, message)).certificate, undefined);
     const unknown = await request(second, {
       ...message,
-      token: formatJoinToken({ ...parsed, ...generateJoinToken() }),
+      token: formatJoinToken(generateJoinToken(parsed.caHash)),
     });
     assert.equal(unknown.isRetryable, true, "the other members may have created the token");
+    assert.doesNotMatch(unknown.error!, /failed to handle the request/);
   });
 
   await t.test(
