@@ -71,8 +71,6 @@ async function attempt(activity: Activity, operation: () => Promise<unknown>): P
     if (!(error instanceof QuorateError)) throw error;
     // Only a pause or the shutdown aborts a call.
     if (error.code === "ABORTED") return;
-    // The shutdown can also end a waiter's session before the waiter has noticed its signal.
-    if (error.code === "SESSION_LOST" && quorate.signal.aborted) return;
     report({ kind: "failed", activity, error: `${error.code}: ${error.message}` });
     await sleep(paceMs);
   }
