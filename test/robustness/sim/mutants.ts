@@ -24,10 +24,11 @@ export async function killMutants(
       const run = waiting.shift();
       return run && { ...run.mutant, seed: first + run.tried++, mutation: run.mutant.name };
     },
-    onReport: ({ mutation = "", failure }, isWorkerLost) => {
+    onReport: ({ mutation = "", seed, failure }, isWorkerLost) => {
       const run = runs.get(mutation) as MutantRun;
       // On an overloaded machine any run can time out, so only a checker's verdict kills a mutant.
       run.found = isWorkerLost ? undefined : failure;
+      if (isWorkerLost) console.error(`failed to run seed ${seed} of the mutant ${mutation}: ${failure}`);
       if (run.found === undefined && run.tried < seeds) waiting.unshift(run);
       else onDone(run);
     },
