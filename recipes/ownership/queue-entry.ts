@@ -318,6 +318,10 @@ export class QueueEntry {
       // A key that may be left behind matters more than the original error, which becomes the cause.
       return isUnconfirmed(failure) ? unconfirmedError(isOver ? deadline.error : error, failure.message) : failure;
     }
+    if (!isOver && error instanceof QuorateError && error.code === "REMOVED") {
+      // A revoke deletes the key before the session learns of it. Without a response in time, the error stands.
+      await raceAbort(this.session.verifyLease(), deadline.cleanupOver).catch(() => undefined);
+    }
     return this.session.lost ?? (isOver ? deadline.error : error);
   }
 

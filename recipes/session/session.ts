@@ -77,7 +77,7 @@ export class Session
   readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   #lost: SessionLostError | undefined;
   #reported: SessionState = "held";
-  #isVerifying = false;
+  #verifying: Promise<void> | undefined;
   #isClosing = false;
   #closing: Promise<void> | undefined;
   readonly #retained = new Set<Promise<void>>();
@@ -179,18 +179,22 @@ export class Session
 
   /**
    * @internal Checks whether the lease still exists. Called when an attached key disappears, so that other users of the
-   *   session learn of an expiry before the next keepalive.
+   *   session learn of an expiry before the next keepalive. Concurrent calls share one request. Never rejects.
    */
   async verifyLease(): Promise<void> {
-    if (this.lost !== undefined || this.#isVerifying) return;
-    this.#isVerifying = true;
+    if (this.lost !== undefined) return;
+    this.#verifying ??= this.#readLease().finally(() => {
+      this.#verifying = undefined;
+    });
+    await this.#verifying;
+  }
+
+  async #readLease(): Promise<void> {
     try {
       const info = await this.client.lease.timeToLive(this.id, { signal: this.signal });
       if (info === undefined) this.markNotFound(`lease ${formatLeaseId(this.id)} not found`, undefined);
     } catch {
       // Inconclusive. The keepalive loop detects an expiry later.
-    } finally {
-      this.#isVerifying = false;
     }
   }
 

@@ -148,6 +148,21 @@ eachTarget((world) => {
     assert(((await rejection(waiting)) as QuorateError).code === "REMOVED");
   });
 
+  test("waiters whose lease was revoked report a lost session, not a deleted key", async () => {
+    const [holder, waiter] = await connectMany(2);
+    const prefix = world.prefix();
+    const names = [`${prefix}a`, `${prefix}b`];
+    for (const name of names) await new Mutex(holder!, name).acquire();
+    // No keepalive reveals the revoke during the test.
+    const session = await openSession(waiter!, { ttl: "60s" });
+    const errors = names.map((name) => rejection(new Mutex(waiter!, name, { session }).acquire()));
+    await waitFor("both wait", async () => (await keysBelow(holder!, prefix)).length === 4);
+    await holder!.lease.revoke(session.id);
+    // One delete wakes both waiters, so that their checks of the lease overlap.
+    await holder!.kv.delete({ prefix });
+    for (const error of await Promise.all(errors)) assert.equal((error as QuorateError).code, "SESSION_LOST");
+  });
+
   test("a lease revoked just after the predecessor's release never yields a lasting lock", async () => {
     const [holder, waiter] = await connectMany(2);
     const name = `${world.prefix()}lock`;
