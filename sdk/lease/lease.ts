@@ -233,8 +233,11 @@ export class Leases {
     readonly ttlMs: number;
   }> {
     const info = await this.timeToLive(id, options);
-    if (info === undefined)
-      throw new QuorateError("LEASE_NOT_FOUND", `lease ${id.toString(16)} expired before its grant was confirmed`);
+    if (info === undefined) {
+      // Retryable, because nothing remains of the grant. The ID is not reused here: its revoke may still be pending.
+      const cause = "it expired before the grant was confirmed";
+      throw new QuorateError("UNAVAILABLE", `failed to grant lease ${id.toString(16)}: ${cause}; retry the call`);
+    }
     return { header: info.header, id, ttlMs: info.grantedTtlMs };
   }
 

@@ -112,6 +112,20 @@ eachTarget((world) => {
     );
     await direct.lease.revoke(lease.id);
   });
+
+  test("a grant is retryable if its lease ends before a lost response is reconstructed", async () => {
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
+    const direct = await world.connect();
+    const id = 0x1775n;
+    faults.holdResponse("Lease/LeaseGrant").drop();
+    const read = faults.holdRequest("Lease/LeaseTimeToLive");
+    const rejected = assert.rejects(client.lease.grant({ ttl: "60s", id }), { code: "UNAVAILABLE", retryable: true });
+    await read.reached;
+    await direct.lease.revoke(id);
+    await read.release();
+    await rejected;
+  });
 });
 
 /** Runs `body` with a scripted server and a client on it. */
