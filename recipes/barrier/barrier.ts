@@ -18,6 +18,7 @@ import {
 } from "../internal/waiting.ts";
 import { checkedName, lenientText } from "../ownership/contenders.ts";
 import { OrphanKeyCleaner } from "../ownership/orphan-key-cleaner.ts";
+import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { waitDelete } from "../ownership/wait-delete.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 
@@ -56,6 +57,7 @@ export class Barrier {
    * Holds the barrier.
    *
    * @returns `false` if it was already held; the existing key is left unchanged.
+   * @throws {SessionLostError} The session was lost.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. `outcome` says whether the write may have
    *   been applied.
    */
@@ -69,12 +71,11 @@ export class Barrier {
     } & CallOptions = {},
   ): Promise<boolean> {
     checkOptions(options, ["session", "signal", "timeout"], "hold");
-    const { session, ...waitOptions } = options;
+    const { session: choice, ...waitOptions } = options;
     return this.#withDeadline(waitOptions, async (deadline) => {
-      const leaseId =
-        session === undefined
-          ? 0n
-          : (await sessionsOf(this.#client, session).get(deadline.signal, deadline.onError)).id;
+      const sessions = choice === undefined ? undefined : sessionsOf(this.#client, choice);
+      const session = await sessions?.get(deadline.signal, deadline.onError);
+      const leaseId = session?.id ?? 0n;
       // A unique value identifies our own key when the request is retried after a lost response.
       const mark = randomUuid(this.#client.random);
       const closing = this.#client
@@ -86,6 +87,9 @@ export class Barrier {
       const result = await retry(deadline, (signal) => {
         attempts += 1;
         return closing.commit({ signal });
+      }).catch((error: unknown) => {
+        if (session !== undefined) throwIfNoLease(session, error);
+        throw error;
       });
       if (attempts > 1) {
         // An earlier attempt may still arrive. After a release it would hold the barrier again, with no one to release it.

@@ -189,7 +189,8 @@ export class Leases {
    * Grants a lease without keeping it alive. The client chooses the ID, which makes the grant safe to retry after a
    * lost response: "lease already exists" then proves that the first attempt succeeded.
    *
-   * @throws {QuorateError} `LEASE_EXISTS` if the given `id` is taken.
+   * @throws {QuorateError} `LEASE_EXISTS` if the given `id` is taken, or `UNAVAILABLE` if the lease expired before a
+   *   lost response was reconstructed. Retry that with another ID, which is the default.
    */
   async grant(options: GrantOptions): Promise<{
     readonly header: Header;
@@ -234,7 +235,7 @@ export class Leases {
   }> {
     const info = await this.timeToLive(id, options);
     if (info === undefined) {
-      // Retryable, because nothing remains of the grant. The ID is not reused here: its revoke may still be pending.
+      // The caller retries with a new ID. This one is not granted again, because its revoke may still be pending.
       const cause = "it expired before the grant was confirmed";
       throw new QuorateError("UNAVAILABLE", `failed to grant lease ${id.toString(16)}: ${cause}; retry the call`);
     }

@@ -49,6 +49,14 @@ eachTarget((world) => {
     assert.equal(await new Barrier(client, `${prefix}b`).isHeld(), true);
   });
 
+  test("hold reports a revoked lease as a lost session", async () => {
+    const [client, other] = [await world.connect(), await world.connect()];
+    const session = await openSession(client, { ttl: "60s" });
+    await other.lease.revoke(session.id);
+    await assert.rejects(new Barrier(client, `${world.prefix()}import`).hold({ session }), { code: "SESSION_LOST" });
+    assert.equal(session.state, "lost");
+  });
+
   test("hold returns true after a lost response", async () => {
     await using faulty = await connectWithFaults(world);
     const barrier = new Barrier(faulty.client, `${world.prefix()}import`);

@@ -104,9 +104,7 @@ async function passDoubleBarrier(app: App): Promise<void> {
 async function holdBarrier(app: App, name: string): Promise<void> {
   const barrier = new Barrier(app.client, name);
   const forever = { timeout: Number.POSITIVE_INFINITY };
-  await barrier.hold({ ...app.options, ...forever }).catch((error: unknown) => {
-    if (!(error instanceof QuorateError && error.code === "LEASE_NOT_FOUND")) throw error;
-  });
+  await barrier.hold({ ...app.options, ...forever });
   await app.dwell();
   await barrier.release(forever);
 }
