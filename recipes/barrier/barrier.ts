@@ -84,13 +84,15 @@ export class Barrier {
         .then(op.put(this.name, mark, { leaseId }))
         .else(op.get(this.name, { codec: lenientText }));
       let attempts = 0;
-      const result = await retry(deadline, (signal) => {
+      const attempt = (signal: AbortSignal) => {
         attempts += 1;
         return closing.commit({ signal });
-      }).catch((error: unknown) => {
+      };
+      // Without its lease, an earlier attempt with an unknown outcome cannot hold the barrier either.
+      const onFailure = (error: unknown): void => {
         if (session !== undefined) throwIfNoLease(session, error);
-        throw error;
-      });
+      };
+      const result = await retry(deadline, attempt, { onFailure });
       if (attempts > 1) {
         // An earlier attempt may still arrive. After a release it would hold the barrier again, with no one to release it.
         const signal = timeoutSignal(this.#client.clock, maxRequestDelayMs);

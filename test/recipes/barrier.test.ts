@@ -57,6 +57,21 @@ eachTarget((world) => {
     assert.equal(session.state, "lost");
   });
 
+  test("hold reports a lost session if the lease is revoked after a lost response", async () => {
+    await using faulty = await connectWithFaults(world);
+    const other = await world.connect();
+    const session = await openSession(faulty.client, { ttl: "10m" });
+    const barrier = new Barrier(faulty.client, `${world.prefix()}import`);
+    const response = faulty.faults.holdResponse("KV/Txn");
+    const holding = barrier.hold({ session, timeout: "30s" });
+    await response.reached;
+    await other.lease.revoke(session.id);
+    response.drop();
+    await assert.rejects(holding, { code: "SESSION_LOST" });
+    assert.equal(session.state, "lost");
+    assert.equal(await barrier.isHeld(), false);
+  });
+
   test("hold returns true after a lost response", async () => {
     await using faulty = await connectWithFaults(world);
     const barrier = new Barrier(faulty.client, `${world.prefix()}import`);
