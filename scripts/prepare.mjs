@@ -1,18 +1,25 @@
 // Installs the dependencies from the lockfile and builds dist/. Requires only Node.js and npm.
 // Skips steps that are up to date, so that a second `npm start` is fast.
-// --force-build compiles even when nothing changed.
+//
+// The build has two stages. The first builds the program, without a type check. The second checks the types, and adds the
+// tests, the client package and the declarations. It rewrites no file of the first, so a member can keep running from dist/.
+//
+//   --program        stops after the first stage
+//   --force-build    compiles even when nothing changed
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { npmCommand } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const sourceDirs = ["server", "sdk", "recipes", "proto/gen", "test"];
+const dist = join(root, "dist");
+const productDirs = ["server", "sdk", "recipes", "proto/gen"];
 const installStamp = join(root, "node_modules", ".quorate-install");
-const buildStamp = join(root, "dist", ".build");
+const programStamp = join(dist, ".program");
+const buildStamp = join(dist, ".build");
 const lockPrefix = ".build-lock-";
 const maxLockRetryMs = 500;
 const lockTimeoutMinutes = 20;
@@ -101,7 +108,7 @@ function install() {
   writeFileSync(installStamp, digest);
 }
 
-function buildDigest() {
+function digestOf(sourceDirs) {
   const hash = createHash("sha256");
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
@@ -110,6 +117,7 @@ function buildDigest() {
       join(root, "scripts", `${name}.mjs`),
     ),
     join(root, "scripts", "program-main.cjs"),
+    join(root, "scripts", "tsconfig.program.json"),
     join(root, "tsconfig.json"),
     join(root, "package-lock.json"),
   ]) {
@@ -119,25 +127,53 @@ function buildDigest() {
   return hash.digest("hex");
 }
 
-async function build(force) {
-  const digest = buildDigest();
-  if (!force && isCurrent(buildStamp, digest)) return;
-  // Remove stale output, or the test runner would run tests whose source was deleted.
-  rmSync(join(root, "dist"), { recursive: true, force: true });
-  const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
-  run("compiling", process.execPath, [compiler, "-p", root]);
-  run("type-checking the console", process.execPath, [compiler, "-p", join(root, "server", "tools", "console", "app")]);
+const programDigest = () => digestOf(productDirs);
+const buildDigest = () => digestOf([...productDirs, "test"]);
+
+function compile(what, project, ...args) {
+  run(what, process.execPath, [join(root, "node_modules", "typescript", "bin", "tsc"), "-p", project, ...args]);
+}
+
+async function buildFirstStage(force) {
+  const digest = programDigest();
+  if (!force && isCurrent(programStamp, digest)) return;
+  rmSync(dist, { recursive: true, force: true });
+  compile("compiling the program", join(root, "scripts", "tsconfig.program.json"));
   // Imported lazily: the bundler may have only just been installed.
-  const { buildCommonjs } = await import("./build-commonjs.mjs");
-  await buildCommonjs();
-  const { buildTypes } = await import("./build-types.mjs");
-  buildTypes();
   const { buildConsole } = await import("./build-console.mjs");
   await buildConsole();
   const { buildEnvoyTypes } = await import("./build-envoy-types.mjs");
   buildEnvoyTypes();
   const { buildProgram } = await import("./build-program.mjs");
   await buildProgram();
+  writeFileSync(programStamp, digest);
+}
+
+/** Moves the files below `from` that `to` does not have. */
+function moveNewFiles(from, to) {
+  for (const entry of readdirSync(from, { withFileTypes: true })) {
+    const [source, target] = [join(from, entry.name), join(to, entry.name)];
+    if (!existsSync(target)) renameSync(source, target);
+    else if (entry.isDirectory()) moveNewFiles(source, target);
+  }
+}
+
+async function buildSecondStage() {
+  const digest = buildDigest();
+  if (isCurrent(buildStamp, digest)) return;
+  // This is beside dist/, so that the relative paths in source maps stay valid after the move.
+  const staging = join(root, ".build-staging");
+  // Only the tests can be stale, because any other change repeats the first stage, which empties dist/.
+  for (const path of [buildStamp, join(dist, "test"), staging]) rmSync(path, { recursive: true, force: true });
+  compile("checking types and compiling the tests", root, "--outDir", staging);
+  moveNewFiles(staging, dist);
+  rmSync(staging, { recursive: true });
+  compile("type-checking the console", join(root, "server", "tools", "console", "app"));
+  process.stderr.write("quorate: building the client package and the declarations\n");
+  const { buildCommonjs } = await import("./build-commonjs.mjs");
+  await buildCommonjs();
+  const { buildTypes } = await import("./build-types.mjs");
+  buildTypes();
   writeFileSync(buildStamp, digest);
 }
 
@@ -145,14 +181,17 @@ async function build(force) {
 function recordCommit() {
   if (!existsSync(join(root, ".git"))) return;
   const { status, stdout } = spawnSync("git", ["describe", "--always", "--dirty", "--exclude=*"], { cwd: root });
-  if (status === 0) writeFileSync(join(root, "dist", "server", "git-sha.txt"), stdout);
+  if (status === 0) writeFileSync(join(dist, "server", "git-sha.txt"), stdout);
 }
 
 const force = process.argv.includes("--force-build");
-if (force || !isCurrent(installStamp, installDigest()) || !isCurrent(buildStamp, buildDigest())) {
+const isProgramOnly = process.argv.includes("--program");
+const isBuilt = isCurrent(programStamp, programDigest()) && (isProgramOnly || isCurrent(buildStamp, buildDigest()));
+if (force || !isCurrent(installStamp, installDigest()) || !isBuilt) {
   await lock();
   // Each step checks again, because the previous holder of the lock may have done it.
   install();
-  await build(force);
+  await buildFirstStage(force);
+  if (!isProgramOnly) await buildSecondStage();
 }
 recordCommit();

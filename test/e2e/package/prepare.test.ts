@@ -1,9 +1,9 @@
 // scripts/prepare.mjs, in a checkout whose build steps are stubs.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode, mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -13,7 +13,17 @@ const files = {
   "tsconfig.json": "",
   "fast-clock.cjs": "let minutes = 0; performance.now = () => (minutes += 10) * 60_000;",
   "node_modules/.quorate-install": createHash("sha256").digest("hex"),
-  "node_modules/typescript/bin/tsc": 'require("node:fs").mkdirSync("dist", { recursive: true });',
+  // Copies the sources with its process ID, which shows whether an output was rewritten.
+  "node_modules/typescript/bin/tsc": `const fs = require("node:fs");
+    const [project, , outDir] = process.argv.slice(3);
+    if (project.endsWith("app")) process.exit();
+    for (const dir of outDir ? ["server", "test"] : ["server"]) {
+      const target = (outDir ?? "dist") + "/" + dir;
+      fs.mkdirSync(target, { recursive: true });
+      for (const name of fs.readdirSync(dir)) fs.writeFileSync(target + "/" + name, String(process.pid));
+    }
+    if (outDir && fs.existsSync("test/type-error")) process.exit(2);`,
+  "scripts/tsconfig.program.json": "",
   "scripts/program-main.cjs": "",
   "scripts/build-commonjs.mjs": "export function buildCommonjs() {}",
   "scripts/build-types.mjs": "export function buildTypes() {}",
@@ -27,7 +37,7 @@ const files = {
     }`,
 };
 
-test("a build waits for a running one and uses its result, but not forever, and not for a killed one", async (t) => {
+function createCheckout(t: TestContext): string {
   const cwd = tempDir(t);
   for (const dir of ["server", "sdk", "recipes", "proto/gen", "test"]) mkdirSync(join(cwd, dir), { recursive: true });
   for (const [path, text] of Object.entries(files)) {
@@ -35,6 +45,40 @@ test("a build waits for a running one and uses its result, but not forever, and 
     writeFileSync(join(cwd, path), text);
   }
   for (const path of ["scripts/prepare.mjs", "scripts/npm.mjs"]) cpSync(join(repositoryRoot, path), join(cwd, path));
+  return cwd;
+}
+
+test("the second stage leaves the program's files alone, and no stage keeps stale output", async (t) => {
+  const cwd = createCheckout(t);
+  const prepare = async (...args: string[]) =>
+    (await mustRun(process.execPath, ["scripts/prepare.mjs", ...args], { cwd })).stderr;
+  const compilerOfProgram = () => readFileSync(join(cwd, "dist/server/main"), "utf8");
+  for (const file of ["resume", "server/main", "test/old", "test/type-error"]) writeFileSync(join(cwd, file), "");
+
+  await prepare("--program");
+  const first = compilerOfProgram();
+  assert(!existsSync(join(cwd, "dist/test")));
+  await assert.rejects(prepare(), /checking types.* failed/);
+  await assert.rejects(prepare(), /checking types.* failed/);
+  rmSync(join(cwd, "test/type-error"));
+  await prepare();
+  assert.deepEqual(readdirSync(join(cwd, "dist/test")), ["old"]);
+  assert.deepEqual([await prepare(), await prepare("--program")], ["", ""]);
+
+  rmSync(join(cwd, "test/old"));
+  assert.equal(await prepare("--program"), "");
+  await prepare();
+  assert.deepEqual(readdirSync(join(cwd, "dist/test")), []);
+  assert.equal(compilerOfProgram(), first);
+
+  writeFileSync(join(cwd, "server/main"), "changed");
+  await prepare("--program");
+  assert.notEqual(compilerOfProgram(), first);
+  assert.match(await prepare(), /^quorate: checking types/);
+});
+
+test("a build waits for a running one and uses its result, but not forever, and not for a killed one", async (t) => {
+  const cwd = createCheckout(t);
   const prepare = () => launchNode(["scripts/prepare.mjs"], { cwd });
 
   await using killed = prepare();
