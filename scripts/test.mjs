@@ -1,12 +1,13 @@
 // Runs the compiled tests. Usage: npm test -- [SUITE] [OPTION...] [WORD...]
 //
 // Suites:
-//   (none)           *.test.ts files, except those in test/slow-tests.txt
+//   (none)           *.test.ts files, except those of the next two suites
 //   --slow           the files in test/slow-tests.txt
+//   --nightly        the files in test/nightly-tests.txt
 //   --stress         *.stress-test.ts: clusters and recipes under faults
 //   --sim            *.sim-test.ts: simulations in virtual time, which pass however slowly they run
 //   --browser        *.browser-test.ts: the console in Chromium
-//   --long           the first four suites, or the given one, with more iterations and random seeds; takes hours
+//   --long           the first five suites, or the given one, with more iterations and random seeds; takes hours
 //   --external       *.external-test.ts: comparisons with the reference data in $QUORATE_EXTERNAL_DATA
 //
 // Options:
@@ -14,19 +15,23 @@
 //   --node 22,24     runs on each of these Node.js majors, taken from the npm package `node`
 //   --executable     builds the single executable, and starts it instead of the bundle, with no `node` on PATH
 //   --unary          tests the client side without the SDK's pipeline
+//   --fail-on-skip   fails if a test is skipped, for example because etcd is not installed
 //   --coverage       writes a report to coverage/
 //   --stalls         pauses every process at random, to expose tests that depend on timing
 //
-// Words select the files whose path contains one of them, whether or not they are in test/slow-tests.txt.
+// Words select the files whose path contains one of them, including those of --slow and --nightly.
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { npmCommand } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const switches = ["slow", "stress", "sim", "browser", "long", "external", "coverage", "stalls", "unary", "executable"];
+/** The suites whose files are listed in test/NAME-tests.txt. */
+const listedSuites = ["slow", "nightly"];
+const suiteNames = [...listedSuites, "stress", "sim", "browser", "external"];
+const switches = [...suiteNames, "long", "coverage", "stalls", "unary", "executable", "fail-on-skip"];
 const { values: flags, positionals } = parseArgs({
   options: {
     ...Object.fromEntries(switches.map((name) => [name, { type: "boolean" }])),
@@ -40,7 +45,7 @@ const words = (flags.etcd !== undefined || flags.unary) && positionals.length ==
 // More files at once than the two cores of a small CI machine, because tests wait for timers and fsyncs. The more processes
 // the files of a suite start, the fewer of them run at once.
 const isHeavy = flags.stress || flags.sim || flags.long || flags.browser || flags.etcd !== undefined;
-const concurrency = isHeavy ? 3 : flags.slow || words.length > 0 ? 4 : 5;
+const concurrency = isHeavy ? 3 : flags.slow || flags.nightly || words.length > 0 ? 4 : 5;
 
 /** These test what Windows does not have: signals, the code cache, and moving the directory of an open file. */
 const posixOnly = [
@@ -61,11 +66,26 @@ function fail(message) {
   process.exit(1);
 }
 
+/** Returns the suite of each listed file, which must be one of `files`. */
+function readLists(files) {
+  const suiteOf = new Map();
+  for (const suite of listedSuites) {
+    const list = `test/${suite}-tests.txt`;
+    const lines = readFileSync(join(root, list), "utf8").split(/\r?\n/);
+    for (const file of lines.filter((line) => line !== "" && !line.startsWith("#"))) {
+      if (!files.includes(file)) fail(`failed to find ${file}; update ${list}`);
+      if (suiteOf.has(file)) fail(`failed to read ${list}: ${file} is already listed; remove one of its entries`);
+      suiteOf.set(file, suite);
+    }
+  }
+  return suiteOf;
+}
+
 /** Returns the source paths of the selected tests, relative to test/. */
 function selectTests() {
-  const suites = ["slow", "browser", "stress", "sim", "external"].filter((name) => flags[name]);
+  const suites = suiteNames.filter((name) => flags[name]);
   if (suites.length > 1) fail(`failed to select tests: --${suites.join(" and --")} cannot be combined`);
-  const kind = suites.find((name) => name !== "slow");
+  const kind = suites.find((name) => !listedSuites.includes(name));
   const suffixes = kind === undefined ? [".test.ts"] : [`.${kind}-test.ts`];
   if (flags.long && suites.length === 0) suffixes.push(".stress-test.ts", ".sim-test.ts");
   const all = readdirSync(join(root, "test"), { recursive: true }).map((file) => file.split(sep).join("/"));
@@ -76,13 +96,10 @@ function selectTests() {
     if (unmatched.length > 0) fail(`failed to select tests: no file matches ${unmatched.join(", ")}`);
     return files.filter((file) => words.some((word) => `test/${file}`.includes(word)));
   }
-  if (kind !== undefined || (flags.long && !flags.slow)) return files;
+  if (kind !== undefined || (flags.long && suites.length === 0)) return files;
 
-  const lines = readFileSync(join(root, "test", "slow-tests.txt"), "utf8").split(/\r?\n/);
-  const slow = lines.filter((line) => line !== "" && !line.startsWith("#"));
-  const missing = slow.filter((file) => !files.includes(file));
-  if (missing.length > 0) fail(`failed to find ${missing.join(", ")}; update test/slow-tests.txt`);
-  return files.filter((file) => slow.includes(file) === Boolean(flags.slow)).filter(appliesToPlatform);
+  const suiteOf = readLists(files);
+  return files.filter((file) => suiteOf.get(file) === suites[0]).filter(appliesToPlatform);
 }
 
 function outputOf(program, args) {
@@ -114,6 +131,16 @@ function pathWithoutNode() {
   return links;
 }
 
+/** Prints and removes the report of skip-reporter.cjs. Returns whether the run may pass. */
+function checkSkips(reportFile) {
+  const skipped = readFileSync(reportFile, "utf8");
+  rmSync(reportFile);
+  if (skipped === "") return true;
+  const heading = flags["fail-on-skip"] ? "failed to run every test: these were skipped" : "These tests were skipped";
+  console.log(`\n${heading}; docs/CONTRIBUTING.md says how to install what they require:\n${skipped}`);
+  return !flags["fail-on-skip"];
+}
+
 /** Returns whether all tests passed. `series` is the etcd release to test instead of Quorate, if any. */
 function runTests(files, node, series) {
   const env = { ...process.env };
@@ -133,6 +160,8 @@ function runTests(files, node, series) {
     console.log(`# etcd ${series}`);
     Object.assign(env, { QUORATE_ETCD_DIR: outputOf("scripts/get-etcd", [series]), QUORATE_ETCD_ONLY: "yes" });
   }
+  const skipReport = join(root, "dist", `skipped-${process.pid}.txt`);
+  writeFileSync(skipReport, "");
   const excluded = ["dist/test", "dist/proto", "scripts"].map((path) => `--exclude=${path}`);
   const [program, ...args] = [
     ...(flags.coverage ? ["npx", "--yes", "c8@10.1.3", ...excluded, "--reporter=text-summary", "--reporter=html"] : []),
@@ -144,9 +173,13 @@ function runTests(files, node, series) {
     `--test-concurrency=${concurrency}`,
     `--test-timeout=${flags.long || flags.sim ? 14_400_000 : 600_000}`,
     "--test-reporter=spec",
+    "--test-reporter-destination=stdout",
+    "--test-reporter=./scripts/skip-reporter.cjs",
+    `--test-reporter-destination=${skipReport}`,
     ...files.map((file) => join("dist", "test", file.replace(/ts$/, "js"))),
   ];
-  return spawnSync(program, args, { cwd: root, stdio: "inherit", env }).status === 0;
+  const { status } = spawnSync(program, args, { cwd: root, stdio: "inherit", env });
+  return checkSkips(skipReport) && status === 0;
 }
 
 if (flags.browser) {

@@ -779,6 +779,12 @@ test("no test is marked skip, todo or only", () => {
   assert.deepEqual(found, []);
 });
 
+test("a test that lacks a program is skipped, and not omitted", () => {
+  const omits = /\binstalledTargets\b|\brequires\([^)]*\)\.skip/;
+  const found = sources.filter((file) => /\.(\w+-)?test\.ts$/.test(file) && omits.test(textOf.get(file) ?? ""));
+  assert.deepEqual(found, [], "use targets(), or pass requires() as the options of the test");
+});
+
 test("tests draw from a fixed seed", () => {
   // Benchmarks and command-line programs may draw, and mutants contain source text. Concurrent files need different ports.
   const mayDraw =

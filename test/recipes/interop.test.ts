@@ -3,26 +3,19 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex } from "../../recipes/index.ts";
 import { launch, type TestProcess } from "../support/process.ts";
-import { findEtcd } from "../support/server-under-test.ts";
+import { programPath, requires } from "../support/requirements.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, isSettled, keysBelow } from "./support.ts";
 
-const etcdctl = findEtcd("etcdctl");
-if (etcdctl === undefined) {
-  console.log("# no etcdctl on PATH or in QUORATE_ETCD_DIR: locks and elections are not tried against it");
-}
-
 /** Starts a long-running etcdctl command. Stopping it sends SIGINT, which makes it release its lock or leadership. */
-const startEtcdctl = (program: string, endpoint: string, args: readonly string[]): TestProcess =>
-  launch(program, ["--endpoints", endpoint, ...args], { stderr: "inherit", stopSignal: "SIGINT" });
+const startEtcdctl = (endpoint: string, args: readonly string[]): TestProcess =>
+  launch(programPath("etcdctl"), ["--endpoints", endpoint, ...args], { stderr: "inherit", stopSignal: "SIGINT" });
 
 eachTarget((world) => {
-  if (etcdctl === undefined) return;
-
-  test("Mutex and etcdctl lock exclude each other", async () => {
+  test("Mutex and etcdctl lock exclude each other", requires("etcdctl"), async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
-    await using theirs = startEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
+    await using theirs = startEtcdctl(world.server.endpoint, ["lock", name]);
     await waitFor("etcdctl holds it", () => theirs.output.includes(name));
     const { holder } = await new Mutex(client, name).inspect();
     assert.equal(holder?.key, theirs.output.trim());
@@ -35,24 +28,24 @@ eachTarget((world) => {
     const lock = await ours;
     assert(lock.token > (holder?.token ?? 0n));
 
-    await using again = startEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
+    await using again = startEtcdctl(world.server.endpoint, ["lock", name]);
     await waitFor("etcdctl waits", async () => (await keysBelow(client, `${name}/`)).length === 2);
     assert.equal(again.output, "");
     await lock.release();
     await waitFor("etcdctl gets it", () => again.output.includes(name));
   });
 
-  test("Election and etcdctl elect share one queue and see each other's values", async () => {
+  test("Election and etcdctl elect share one queue and see each other's values", requires("etcdctl"), async () => {
     const client = await world.connect();
     const name = `${world.prefix()}election`;
     const election = new Election(client, name);
-    await using theirs = startEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "theirs"]);
+    await using theirs = startEtcdctl(world.server.endpoint, ["elect", name, "theirs"]);
     await waitFor("etcdctl leads", () => theirs.output.includes("theirs"));
     assert.equal((await election.inspect()).leader?.value, "theirs");
     const ours = election.campaign("ours");
     await waitFor("we stand", async () => (await election.inspect()).candidates.length === 1);
     assert(!(await isSettled(ours)));
-    await using listening = startEtcdctl(etcdctl, world.server.endpoint, ["elect", "-l", name]);
+    await using listening = startEtcdctl(world.server.endpoint, ["elect", "-l", name]);
     await waitFor("etcdctl sees the leader", () => listening.output.includes("theirs"));
     await theirs.stop();
     const leadership = await ours;
@@ -60,7 +53,7 @@ eachTarget((world) => {
     await leadership.proclaim("renamed");
     await waitFor("etcdctl sees what we proclaim", () => listening.output.includes("renamed"));
 
-    await using again = startEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "again"]);
+    await using again = startEtcdctl(world.server.endpoint, ["elect", name, "again"]);
     await waitFor("etcdctl stands", async () => (await election.inspect()).candidates[0]?.value === "again");
     await leadership.resign();
     await waitFor("etcdctl leads again", () => again.output.includes("again"));

@@ -9,6 +9,7 @@ import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
+import { defineTimingTests } from "./resolver-timing.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const keepLast = "1h";
@@ -31,6 +32,13 @@ eachTarget((world) => {
     const cut = await connectThroughProxy(world, { namespace });
     return { ...cut, writer: client, direct: new Registry(client), expire: await registerMortals(client, ...all) };
   }
+
+  defineTimingTests((title, body) =>
+    test(title, async () => {
+      await using cut = await connectThroughProxy(world);
+      await body({ cut, direct: await world.connect(), service: `${world.prefix()}s` });
+    }),
+  );
 
   test("instances that expire on a healthy cluster are removed from the list and the cache", async (t) => {
     const cacheDir = tempDir(t);

@@ -3,31 +3,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { openSession, type Registration, Registry, type Resolver, type ServiceEndpoint } from "../../recipes/index.ts";
-import { AbortError, type Client, ClosedError, InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
+import { Registry, type ServiceEndpoint } from "../../recipes/index.ts";
+import { AbortError, ClosedError, InvalidArgumentError, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
+import { addresses, defineTimingTests, record, register } from "./resolver-timing.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
-const addresses = (list: readonly ServiceEndpoint[]): string => list.map(({ address }) => address).join(" ");
 const goValue = (address: string, metadata: unknown = null): string =>
   JSON.stringify({ Op: 0, Addr: address, Metadata: metadata });
 
-/** Every list that a resolver shows, from the first on. */
-function record(resolver: Resolver): string[] {
-  const seen = [addresses(resolver.endpoints)];
-  resolver.on("change", ({ endpoints }) => seen.push(addresses(endpoints)));
-  return seen;
-}
-
 eachTarget((world) => {
-  const register = async (client: Client, service: string, ...where: readonly string[]) => {
-    const registry = new Registry(client);
-    return Promise.all(where.map((address) => registry.register({ service, address })));
-  };
-
   test("a resolver lists instances and tracks changes, including Go's records", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
@@ -133,92 +121,6 @@ eachTarget((world) => {
     await waitFor("the last", () => addresses(resolver.endpoints) === "a:1 b:1");
     assert.deepEqual(invalid, [`services/${service}/good`, `services/${service}/worse`]);
     assert.equal(resolver.endpoints[0]?.metadata.zone, "x");
-  });
-
-  test("a lost connection keeps the list and reports its age", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const [one, two] = await register(direct, service, "a:1", "b:1");
-    await using resolver = await new Registry(cut.client).resolve(service, { maxStale: "5s", keepLast: 0 });
-    const seen = record(resolver);
-    await waitFor("it is connected", () => resolver.staleForMs() === 0);
-    await cut.proxy.refuse();
-    await waitFor("it is old", () => resolver.staleForMs() > 300);
-    resolver.pick().end();
-    assert.equal(addresses(resolver.endpoints), "a:1 b:1");
-    await two!.close();
-    await waitFor("it is too old", () => resolver.staleForMs() > 5_100);
-    assert.throws(
-      () => resolver.pick(),
-      (error: unknown) =>
-        error instanceof QuorateError && error.code === "STALE" && /ms old, .*: .*127\.0\.0\.1/.test(error.message),
-    );
-    assert.equal(addresses(resolver.endpoints), "a:1 b:1");
-    await cut.proxy.accept();
-    await waitFor("it follows again", () => addresses(resolver.endpoints) === "a:1");
-    assert.equal(resolver.pick().endpoint.address, "a:1");
-    assert.deepEqual(seen, ["a:1 b:1", "a:1"], "no false removal was ever shown");
-    await one!.close();
-  });
-
-  test("instances that all expired after an outage are kept for keepLast", async () => {
-    await using cut = await connectThroughProxy(world);
-    const client = await world.connect();
-    const service = `${world.prefix()}s`;
-    const silently = async (): Promise<Registration> => {
-      const session = await openSession(client, { ttl: "60s" });
-      return new Registry(client, { session }).register({ service, address: "a:1" });
-    };
-    const one = await silently();
-    await using keeping = await new Registry(cut.client).resolve(service, { keepLast: "4s" });
-    await using trusting = await new Registry(cut.client).resolve(service, { keepLast: 0 });
-    await outage(cut.proxy, keeping);
-    await waitFor("it is connected", () => keeping.staleForMs() === 0);
-    await client.lease.revoke(one.session!.id);
-    await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && keeping.staleForMs() > 0);
-    assert.equal(addresses(keeping.endpoints), "a:1");
-    assert.equal(keeping.pick().endpoint.address, "a:1");
-    const isNobody = (error: unknown): boolean => error instanceof QuorateError && error.code === "NO_INSTANCES";
-    assert.throws(() => trusting.pick(), isNobody);
-    // It returns within keepLast, so the list is never empty.
-    const seen = record(keeping);
-    const again = await silently();
-    await waitFor("it is true again", () => keeping.staleForMs() === 0);
-    await client.lease.revoke(again.session!.id);
-    await waitFor("it is believed", () => keeping.endpoints.length === 0);
-    assert.throws(() => keeping.pick(), isNobody);
-    assert.deepEqual(seen.slice(-1), [""]);
-    assert.equal(keeping.staleForMs(), 0);
-  });
-
-  test("a graceful deregistration takes effect immediately, also after a reconnect", async () => {
-    await using cut = await connectThroughProxy(world);
-    const client = await world.connect();
-    const service = `${world.prefix()}s`;
-    const session = await openSession(client, { ttl: "60s" });
-    const dying = await new Registry(client, { session }).register({ service, address: "dying:1" });
-    const [drained, closed] = await register(client, service, "drained:1", "closed:1");
-    await using resolver = await new Registry(client).resolve(service);
-    await using late = await new Registry(cut.client).resolve(service);
-    await cut.proxy.refuse();
-    await waitFor("it is cut off", () => late.staleForMs() > 1100);
-    await drained!.drain();
-    await closed!.close();
-    await waitFor("two are gone", () => addresses(resolver.endpoints) === "dying:1");
-    await client.lease.revoke(session.id);
-    await waitFor("it has expired on a healthy cluster", () => resolver.endpoints.length === 0);
-    await cut.proxy.accept();
-    await waitFor("the late one knows as much", () => addresses(late.endpoints) === "dying:1");
-    await dying.close();
-    await drained!.resume();
-    await waitFor("somebody is there", () =>
-      [resolver, late].every((each) => addresses(each.endpoints) === "drained:1"),
-    );
-    await drained!.drain();
-    await waitFor("nobody is there", () => [resolver, late].every((each) => each.endpoints.length === 0));
-    assert.deepEqual([resolver.staleForMs(), late.staleForMs()], [0, 0]);
-    await drained!.close();
   });
 
   test("run skips failing endpoints until they register again", async () => {
@@ -350,3 +252,7 @@ simulate("resolve() waits for the cluster until it is canceled", async (world) =
   await cut.client.close();
   assert((await rejection(never)) instanceof ClosedError);
 });
+
+defineTimingTests((title, body) =>
+  simulate(title, async (world) => body({ cut: await world.start(), direct: await world.connect(), service: "s" })),
+);

@@ -2,26 +2,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AuthenticateResponse, PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { AuthError, connect, QuorateError } from "../../sdk/index.ts";
+import { AuthError, connect } from "../../sdk/index.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
 
 eachTarget(
   (world) => {
-    test("manages users, roles and permissions, and renews expired tokens for calls, watches and leases", async (t) => {
+    test("manages users, roles and permissions, and renews expired tokens for calls, watches and leases", async () => {
       const root = { username: "root", password: "secret" };
       const admin = await world.connect({ credentials: root });
-      try {
-        // Credentials are accepted before auth is enabled.
-        assert.equal((await admin.auth.status()).isEnabled, false);
-        await admin.kv.put("app/a", "1");
-        await admin.auth.users.add("root", "secret");
-      } catch (error) {
-        if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
-        t.diagnostic(`${world.target.name} does not authenticate yet`);
-        return;
-      }
+      // Credentials are accepted before auth is enabled.
+      assert.equal((await admin.auth.status()).isEnabled, false);
+      await admin.kv.put("app/a", "1");
+      await admin.auth.users.add("root", "secret");
       await admin.auth.users.grantRole("root", "root");
       await admin.auth.users.add("app", "pass");
       await admin.auth.users.add("certificate-only", undefined);

@@ -6,7 +6,7 @@ import { PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { Mutex, openSession, Registry } from "../../recipes/index.ts";
 import { connect, type QuorateError } from "../../sdk/index.ts";
 import type { Dial } from "../../sdk/internal/transport.ts";
-import { targets } from "../support/server-under-test.ts";
+import { quorateTarget } from "../support/server-under-test.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
 import { sleep } from "../support/wait.ts";
 import { lenientLiveness } from "./harness.ts";
@@ -191,7 +191,7 @@ simulate("responses with an old revision share the check of the store", async (s
 });
 
 test("a burst without a pipeline leaves half of the server's streams free", async () => {
-  await using server = await targets()[0]!.start({ args: ["--max-concurrent-streams=40"] });
+  await using server = await quorateTarget().start({ args: ["--max-concurrent-streams=40"] });
   const traffic = new Traffic();
   const dial = traffic.dial((_url, grpc) => grpc);
   const options = { pipeline: false, followMembership: false, requestTimeout: "120s", ...lenientLiveness } as const;

@@ -4,25 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { QuorateError } from "../../sdk/index.ts";
-import { formatLeaseId, type LeaseHandle, LeaseLostError } from "../../sdk/internal.ts";
+import { formatLeaseId, LeaseLostError } from "../../sdk/internal.ts";
 import type { Route, ScriptedStream } from "../robustness/sim/recipes/client-network.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
-import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { eachTarget, fastArgs, lenientLiveness, rejection, type World } from "./harness.ts";
+import { eachTarget, lenientLiveness, rejection } from "./harness.ts";
+import { checkAdoptAndDetach, untilRenewed } from "./lease-cases.ts";
 
-/** Waits for the next renewal, and until no keepalive is overdue. */
-async function untilRenewed(lease: LeaseHandle): Promise<void> {
-  const before = lease.deadlineMs;
-  await waitFor(
-    "it is renewed",
-    () => (lease.state === "held" && lease.deadlineMs > before) || lease.lost !== undefined,
-    60_000,
-  );
-  assert.equal(lease.lost, undefined);
-}
-
-function againstServers(world: World): void {
+eachTarget((world) => {
   test("grant, time to live, keys, list, keepalive once, revoke", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}k`;
@@ -42,43 +31,11 @@ function againstServers(world: World): void {
     assert.deepEqual([negative.id, formatLeaseId(negative.id)], [-5n, "-5"]);
     await client.lease.revoke(-5n);
   });
+});
 
-  test("many leases share one stream", async () => {
-    const client = await world.connect();
-    await using proxy = await TcpProxy.start(world.server.endpoint);
-    const other = await world.connect({ endpoints: proxy.endpoint });
-    const leases = await Promise.all(Array.from({ length: 50 }, () => other.lease.open({ ttl: "12s" })));
-    await Promise.all(leases.map(untilRenewed));
-    assert.equal(proxy.connections, 1);
-    await other.close({ timeout: "60s" });
-    const left = new Set(await client.lease.list());
-    assert(leases.every((lease) => !left.has(lease.id)));
-  });
-
-  test("adopt keeps another client's lease alive, and detach lets it expire", async () => {
-    const client = await world.connect();
-    const { id } = await client.lease.grant({ ttl: "9s" });
-    const lease = await client.lease.adopt(id);
-    await untilRenewed(lease);
-    lease.detach();
-    assert.deepEqual([lease.state], ["closed"]);
-    await waitFor("the lease has expired", async () => (await client.lease.timeToLive(id)) === undefined);
-    const error = await rejection(client.lease.adopt(id));
-    assert(error instanceof QuorateError && error.code === "LEASE_NOT_FOUND");
-  });
-
-  test("a lease survives the restart of its server", async () => {
-    await using server = await world.target.start({ args: fastArgs });
-    const client = await world.connect({ endpoints: server.endpoint });
-    const lease = await client.lease.open({ ttl: "24s" });
-    await server.kill();
-    await server.start();
-    await untilRenewed(lease);
-    await client.close();
-  });
-}
-
-eachTarget(againstServers, { isConcurrent: true });
+simulate("adopt keeps another client's lease alive, and detach lets it expire", async (world) => {
+  await checkAdoptAndDetach(await world.connect());
+});
 
 simulate("an open lease outlives its TTL many times over; closing the client revokes it", async (world) => {
   const client = await world.connect();

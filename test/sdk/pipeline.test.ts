@@ -14,7 +14,7 @@ import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../sdk/internal/transport.ts";
 import { ManualClock } from "../server/transport/support/memory-link.ts";
 import { startHttp2Proxy } from "../support/http2-proxy.ts";
-import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../support/server-under-test.ts";
 import { eachTarget, lenientLiveness } from "./harness.ts";
 
 /** A pipeline whose member is the test. */
@@ -257,14 +257,14 @@ eachTarget((world) => {
 });
 
 test("a burst far above the member's stream limit is applied completely", async () => {
-  await using server = await targets()[0]!.start({ args: ["--max-concurrent-streams=200"] });
+  await using server = await quorateTarget().start({ args: ["--max-concurrent-streams=200"] });
   await using client = await connect({ endpoints: server.endpoint, requestTimeout: "120s", ...lenientLiveness });
   const results = await Promise.all(Array.from({ length: 3000 }, (_, i) => client.kv.put("burst", String(i))));
   assert.equal(new Set(results.map(({ revision }) => revision)).size, 3000);
 });
 
 test("a write that is aborted before it leaves the pipeline's queue is not applied, also with middleware", async () => {
-  await using server = await targets()[0]!.start();
+  await using server = await quorateTarget().start();
   for (const middleware of [[], [(call, options) => call.next(call.request, options)]] satisfies ClientMiddleware[][]) {
     await using client = await connect({ endpoints: server.endpoint, middleware, ...lenientLiveness });
     await client.kv.get("aborted");
@@ -280,7 +280,7 @@ test("a write that is aborted before it leaves the pipeline's queue is not appli
 const needsSigterm = { skip: process.platform === "win32" && "Windows has no SIGTERM" };
 
 test("a graceful restart under load leaves no write unknown", needsSigterm, async () => {
-  await using server = await targets()[0]!.start();
+  await using server = await quorateTarget().start();
   const options = { requestTimeout: "120s", ...lenientLiveness, connectTimeout: "120s" } as const;
   await using client = await connect({ endpoints: server.endpoint, ...options });
   let isRestarting = true;

@@ -1,9 +1,15 @@
-import type { TcpProxy } from "./tcp-proxy.ts";
 import { waitFor } from "./wait.ts";
+
+/** A `TcpProxy`, or a `Route` of the simulator. */
+export interface RefusingProxy {
+  readonly endpoint: string;
+  refuse(): Promise<void> | void;
+  accept(): Promise<void> | void;
+}
 
 /** Cuts a reader of the registry off for long enough that it assumes an outage, runs `meanwhile`, and reconnects it. */
 export async function outage(
-  proxy: TcpProxy,
+  proxy: RefusingProxy,
   reader: { staleForMs(): number },
   meanwhile: () => Promise<unknown> = async () => undefined,
 ): Promise<void> {

@@ -1,12 +1,14 @@
 // Starts Quorate or etcd as a child process, with the same flags. Each server gets free loopback ports and its own data
 // directory.
-import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { basename, join } from "node:path";
+import { test } from "node:test";
 import { freePorts } from "./free-ports.ts";
 import { quorateProgram } from "./paths.ts";
 import { launch, mustRun, type TestProcess } from "./process.ts";
+import { programPath, requires } from "./requirements.ts";
 
 export interface StartOptions {
   /** Additional command-line flags. */
@@ -33,48 +35,28 @@ const defaultStartTimeoutMs = 30_000;
 const startAttempts = 3;
 const logLinesMax = 400;
 
-/** Finds an etcd binary in `$QUORATE_ETCD_DIR` or on PATH. */
-export function findEtcd(program: "etcd" | "etcdctl" | "etcdutl" = "etcd"): string | undefined {
-  const dirs = [process.env["QUORATE_ETCD_DIR"] ?? "", ...(process.env["PATH"] ?? "").split(delimiter)];
-  return dirs
-    .filter((dir) => dir !== "")
-    .map((dir) => join(dir, program))
-    .find(existsSync);
-}
-
-/** The release series of the etcd that {@link findEtcd} finds, such as "3.7"; `undefined` if there is none. */
-export function etcdSeries(): string | undefined {
-  const program = findEtcd();
-  if (program === undefined) return undefined;
-  return /etcd Version: (\d+\.\d+)/.exec(execFileSync(program, ["--version"], { encoding: "utf8" }))?.[1];
-}
-
-/** etcdctl 3.5, whose output our CLI reproduces: `$TEST_ETCDCTL_35`, else the one that belongs to an etcd 3.5 under test. */
-export const findEtcdctl35 = (): string | undefined =>
-  process.env["TEST_ETCDCTL_35"] ?? (etcdSeries() === "3.5" ? findEtcd("etcdctl") : undefined);
-
 /** Set by `npm test -- --etcd 3.5,3.6,3.7`, so that the cases for our own member are not repeated for each etcd release. */
 export const isEtcdOnly = process.env["QUORATE_ETCD_ONLY"] === "yes";
 
-let isAbsenceTold = false;
+/** Returns Quorate, and etcd if it is installed. For benchmarks and tools; tests use {@link targets}. */
+export const installedTargets = (): readonly Target[] =>
+  requires("etcd").skip ? [quorateTarget()] : [quorateTarget(), etcdTarget()];
 
-/** Returns Quorate, and etcd if it is installed. Prints a notice once if etcd is missing. */
+/**
+ * Returns the servers to define tests for: Quorate and etcd. If etcd is missing, it defines one skipped test in place of
+ * those for etcd, so call it where tests are defined, and not while one runs.
+ */
 export function targets(): readonly Target[] {
-  const found = [quorateTarget(quorateProgram)];
-  const etcd = findEtcd();
-  if (etcd !== undefined) found.push(createTarget("etcd", etcd, []));
-  else if (!isAbsenceTold) {
-    isAbsenceTold = true;
-    console.log("# no etcd on PATH or in QUORATE_ETCD_DIR: tests that also run against etcd run against quorate only");
-  }
-  return found;
+  const { skip } = requires("etcd");
+  if (skip) test(`${basename(process.argv[1]!)} against etcd`, { skip });
+  return installedTargets();
 }
 
-/** Returns a target for the `quorate` script of a specific installation. */
-export const quorateTarget = (script: string): Target => createTarget("quorate", process.execPath, [script]);
+/** Returns a target for this build, or for the `quorate` script of another installation. */
+export const quorateTarget = (script = quorateProgram): Target => createTarget("quorate", process.execPath, [script]);
 
-/** Returns a target for a specific etcd binary. */
-export const etcdTarget = (program: string): Target => createTarget("etcd", program, []);
+/** Returns a target for the installed etcd, or for another binary. */
+export const etcdTarget = (program = programPath("etcd")): Target => createTarget("etcd", program, []);
 
 function createTarget(name: "quorate" | "etcd", program: string, programArgs: readonly string[]): Target {
   const create = (options: StartOptions, member: MemberPlan): ServerUnderTest =>
@@ -212,9 +194,8 @@ export class ServerUnderTest implements AsyncDisposable {
 
   /** Kills the member, replaces its data with a snapshot, and starts it again on the same ports. */
   async restore(snapshotPath: string, flags: readonly string[] = []): Promise<void> {
-    const program = this.target === "etcd" ? findEtcd("etcdutl") : process.execPath;
+    const program = this.target === "etcd" ? programPath("etcdutl") : process.execPath;
     const args = this.target === "etcd" ? [] : [quorateProgram];
-    if (program === undefined) throw new Error("failed to restore the snapshot: no etcdutl. Run scripts/get-etcd");
     const identity = ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls"].map(
       (flag) => `${flag}=${this.#args[this.#args.indexOf(flag) + 1]}`,
     );
@@ -242,13 +223,4 @@ export class ServerUnderTest implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.dispose();
   }
-}
-
-/** Runs etcdctl and returns its stdout. Throws if it fails or is not installed. */
-export function etcdctl(endpoint: string, ...args: readonly string[]): string {
-  const program = findEtcd("etcdctl");
-  if (program === undefined) throw new Error("etcdctl is not on PATH or in QUORATE_ETCD_DIR");
-  const result = spawnSync(program, ["--endpoints", endpoint, ...args], { encoding: "utf8" });
-  if (result.status !== 0) throw new Error(`etcdctl ${args.join(" ")}: ${result.stderr}`);
-  return result.stdout;
 }

@@ -11,7 +11,7 @@ import { startBackground } from "../../compat/interop/background-program.ts";
 import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { installedTargets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
@@ -42,7 +42,7 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
     process.stdout.write(discoveryUsage);
     return 0;
   }
-  const etcd = targets().find(({ name }) => name === "etcd");
+  const etcd = installedTargets().find(({ name }) => name === "etcd");
   const missing = spawnSync("dnsperf", ["-h"]).error === undefined ? firstMissing("taskset", "go") : "dnsperf";
   if (missing !== undefined || etcd === undefined) {
     process.stderr.write(`${missing ?? "etcd"} is not installed\n`);

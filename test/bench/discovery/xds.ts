@@ -9,7 +9,7 @@ import { startDiscoveryProcess } from "../../compat/interop/discovery-process.ts
 import { goValue } from "../../server/tools/discovery/http-support.ts";
 import { adsPath, decodeResponse, encodeRequest } from "../../server/tools/discovery/xds-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { installedTargets } from "../../support/server-under-test.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
@@ -80,7 +80,7 @@ export async function runXds(args: readonly string[]): Promise<number> {
     return 0;
   }
   const rows: string[][] = [];
-  for (const target of targets()) {
+  for (const target of installedTargets()) {
     await using store = await target.start();
     await using client = await connect(store.endpoint);
     for (let index = 1; index < options.instances; index++) {

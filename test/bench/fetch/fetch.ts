@@ -4,7 +4,7 @@ import { parseArgs } from "node:util";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { launchNode } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median, spreadOf } from "../lib/statistics.ts";
 import { formatCount, formatRatio, formatTable } from "../lib/text-table.ts";
@@ -33,7 +33,7 @@ export async function runFetch(args: readonly string[]): Promise<number> {
     process.stdout.write(fetchUsage);
     return 0;
   }
-  await using server = await targets()[0]!.start();
+  await using server = await quorateTarget().start();
   await using backend = launchNode([fileURLToPath(new URL("./backend.js", import.meta.url))]);
   await backend.waitForOutput("]\n");
   const ports = JSON.parse(backend.stdout) as readonly number[];

@@ -3,7 +3,7 @@
 import { parseArgs } from "node:util";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
-import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
+import { installedTargets, type ServerUnderTest, type Target } from "../../support/server-under-test.ts";
 import { anonymousMemoryBytes, peakMemoryBytes } from "../lib/process-usage.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
@@ -40,7 +40,7 @@ export async function runGrowth(args: readonly string[]): Promise<number> {
     return 0;
   }
   const rows: string[][] = [];
-  for (const target of targets().filter(({ name }) => name === (options.only ?? name))) {
+  for (const target of installedTargets().filter(({ name }) => name === (options.only ?? name))) {
     const growth = await grow(target, options.keys, options.bytes);
     rows.push([
       target.name,

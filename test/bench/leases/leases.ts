@@ -2,7 +2,7 @@
 // process, so that client and server CPU time can be measured separately.
 import { parseArgs } from "node:util";
 import { connect } from "../../../sdk/index.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { installedTargets } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
 import { cpuTimeOf } from "../lib/process-usage.ts";
 import { numberOf, UsageError } from "../options.ts";
@@ -26,7 +26,7 @@ export async function runLeases(args: readonly string[]): Promise<number> {
     process.stdout.write(leasesUsage);
     return 0;
   }
-  const target = targets().find(({ name }) => name === options.server);
+  const target = installedTargets().find(({ name }) => name === options.server);
   if (target === undefined) throw new UsageError(`invalid --server: ${options.server} is not available`);
   await using server = await target.start();
   await using client = await connect({ endpoints: server.endpoint, requestTimeout: "60s" });

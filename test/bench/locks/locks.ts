@@ -6,7 +6,7 @@ import { parseArgs } from "node:util";
 import { Mutex, openSession, type Session } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { installedTargets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
@@ -40,7 +40,7 @@ export async function runLocks(args: readonly string[]): Promise<number> {
   if (firstMissing("go") === undefined) programs.push(["Go's client", contendInGo()]);
   else process.stdout.write("Go is not installed; skipping its client\n");
   const figures = new Map<string, Figures[]>();
-  for (const target of targets()) {
+  for (const target of installedTargets()) {
     await using server = await target.start();
     // Warm up the JIT.
     for (let round = 0; round < warmUpRounds; round++) await contendHere(server.endpoint, warmUpContenders);

@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { z } from "zod";
 import { ConfigReleases, loadConfig, releaseSource } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { installedTargets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median } from "../lib/statistics.ts";
@@ -48,7 +48,7 @@ export async function runReleases(args: readonly string[]): Promise<number> {
   }
   const rows: string[][] = [];
   let isWithinLimit = true;
-  for (const target of targets()) {
+  for (const target of installedTargets()) {
     await using server = await target.start();
     const { bare, release } = await measure(server.endpoint, subscribers, runs);
     isWithinLimit &&= release <= bare * maxRatio;

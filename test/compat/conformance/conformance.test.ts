@@ -3,11 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clusterIdOf, memberIdOf } from "../../../server/core/state/cluster/member-id.ts";
+import { requires } from "../../support/requirements.ts";
 import { allowedDifferences } from "./allowed-differences.ts";
 import { type Party, problemsOf } from "./compare.ts";
 import { etcdErrors } from "./etcd-errors.ts";
 import { digestOf, isRecordedFrom, lineOf, lines, oracle, readRecorded, recordedCase } from "./recorded.ts";
-import { findEtcd, findMember, type Program } from "./server-process.ts";
+import { etcdServer, type Program, quorateServer } from "./server-process.ts";
 import { sweepProgram } from "./sweep.ts";
 import { caseName, groups } from "./table.ts";
 
@@ -98,21 +99,12 @@ async function judge(program: Program, party: Party): Promise<{ readonly version
 }
 
 test("Quorate matches the recorded responses", async (t) => {
-  const member = findMember();
-  if (member === undefined) {
-    t.diagnostic("left out: this checkout has no server yet (dist/server/server.js)");
-    return;
-  }
-  const { version, passed } = await judge(member, "member");
+  const { version, passed } = await judge(quorateServer(), "member");
   t.diagnostic(`${passed} cases pass on our member, which says it is ${version}`);
 });
 
-test("etcd matches the recorded responses", async (t) => {
-  const etcd = findEtcd();
-  if (etcd === undefined) {
-    t.diagnostic("left out: no etcd on PATH or in $QUORATE_ETCD_DIR");
-    return;
-  }
+test("etcd matches the recorded responses", requires("etcd"), async (t) => {
+  const etcd = etcdServer();
   const { version, passed } = await judge(etcd, lineOf(etcd.version));
   t.diagnostic(`${passed} cases pass on etcd ${version}`);
 });

@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { Etcd3, EtcdLeaseInvalidError, EtcdLockFailedError, Range } from "etcd3";
+import { requires } from "../../support/requirements.ts";
 import { sleep } from "../../support/wait.ts";
-import { findEtcd, findMember, type Program, startServer } from "./server-process.ts";
+import { etcdServer, type Program, quorateServer, startServer } from "./server-process.ts";
 
 type Check = (client: Etcd3, endpoint: string) => Promise<void>;
 
@@ -251,15 +252,7 @@ async function runChecks(program: Program): Promise<void> {
 
 test("npm's etcd3 works", { concurrency: true }, async (t) => {
   await Promise.all([
-    t.test("on etcd", async (t) => {
-      const etcd = findEtcd();
-      if (etcd === undefined) t.diagnostic("left out: no etcd on PATH or in $QUORATE_ETCD_DIR");
-      else await runChecks(etcd);
-    }),
-    t.test("on Quorate", async (t) => {
-      const member = findMember();
-      if (member === undefined) t.diagnostic("left out: this checkout has no server yet (dist/server/server.js)");
-      else await runChecks(member);
-    }),
+    t.test("on etcd", requires("etcd"), () => runChecks(etcdServer())),
+    t.test("on Quorate", () => runChecks(quorateServer())),
   ]);
 });

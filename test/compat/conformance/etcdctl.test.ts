@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { launch } from "../../support/process.ts";
+import { programPath, requires } from "../../support/requirements.ts";
 import { type Command, script } from "./etcdctl-script.ts";
-import { findEtcd, findEtcdctl, findMember, type Program, startServer } from "./server-process.ts";
+import { etcdServer, type Program, quorateServer, startServer } from "./server-process.ts";
 
 interface Printed {
   readonly status: number | null;
@@ -145,13 +146,9 @@ async function runScript(etcdctl: string, program: Program): Promise<Printed[][]
   }
 }
 
-test("etcdctl prints the same output for Quorate and etcd", async (t) => {
-  const etcdctl = findEtcdctl();
-  if (etcdctl === undefined) {
-    t.diagnostic("left out: no etcdctl on PATH or in $QUORATE_ETCD_DIR");
-    return;
-  }
-  const programs = [findEtcd(), findMember()].filter((program) => program !== undefined);
+test("etcdctl prints the same output for Quorate and etcd", requires("etcd", "etcdctl"), async (t) => {
+  const etcdctl = programPath("etcdctl");
+  const programs = [etcdServer(), quorateServer()];
   const results = await Promise.all(programs.map((program) => runScript(etcdctl, program)));
   const problems: string[] = [];
   for (const [index, command] of script.entries()) {
@@ -171,5 +168,4 @@ test("etcdctl prints the same output for Quorate and etcd", async (t) => {
   }
   assert(problems.length === 0, `${problems.length} of ${script.length} commands differ\n\n${problems.join("\n\n")}`);
   t.diagnostic(`${script.length} commands on ${programs.map(({ name }) => name).join(" and ")}`);
-  if (programs.length < 2) t.diagnostic("nothing to compare with: only exit statuses were checked");
 });

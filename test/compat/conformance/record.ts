@@ -2,12 +2,11 @@
 // takes from it. The table runs twice; nothing is written if the runs differ.
 import { isDeepStrictEqual } from "node:util";
 import { digestOf, isRecordedFrom, lineOf, type RecordedCase, recordedFile, writeRecorded } from "./recorded.ts";
-import { findEtcd } from "./server-process.ts";
+import { etcdServer } from "./server-process.ts";
 import { sweepProgram } from "./sweep.ts";
 import { caseName, groups } from "./table.ts";
 
-const program = findEtcd();
-if (program === undefined) throw new Error("no etcd on PATH or in $QUORATE_ETCD_DIR");
+const program = etcdServer();
 const line = lineOf(program.version);
 const first = await sweepProgram(program, groups, () => true);
 const second = await sweepProgram(program, groups, () => true);

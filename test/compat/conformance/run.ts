@@ -4,7 +4,7 @@
 import { parseArgs } from "node:util";
 import { type Party, problemsOf } from "./compare.ts";
 import { lineOf, oracle, readRecorded } from "./recorded.ts";
-import { findEtcd, findMember } from "./server-process.ts";
+import { etcdServer, quorateServer } from "./server-process.ts";
 import { type Sweep, sweepEndpoint, sweepProgram } from "./sweep.ts";
 import { caseName, groups } from "./table.ts";
 
@@ -22,8 +22,7 @@ const wanted = (name: string): boolean => name.toLowerCase().includes(options.on
 
 async function sweep(): Promise<Sweep & { readonly leftOut?: readonly string[] }> {
   if (options.endpoint !== undefined) return sweepEndpoint(options.endpoint, groups, wanted);
-  const program = options.program === "etcd" ? findEtcd() : findMember();
-  if (program === undefined) throw new Error(`no ${options.program ?? "member"} to run; give --endpoint HOST:PORT`);
+  const program = options.program === "etcd" ? etcdServer() : quorateServer();
   return sweepProgram(program, groups, wanted);
 }
 

@@ -1,6 +1,7 @@
 // Adapts the servers of test/support for the conformance runner.
-import { spawnSync } from "node:child_process";
-import { findEtcd as findTool, type Target, targets } from "../../support/server-under-test.ts";
+import { execFileSync } from "node:child_process";
+import { programPath } from "../../support/requirements.ts";
+import { etcdTarget, quorateTarget, type Target } from "../../support/server-under-test.ts";
 
 export interface Program {
   readonly name: "quorate" | "etcd";
@@ -17,22 +18,13 @@ export interface RunningServer {
   close(): Promise<void>;
 }
 
-/** Finds etcd in $QUORATE_ETCD_DIR or on PATH. */
-export function findEtcd(): Program | undefined {
-  const file = findTool("etcd");
-  const target = targets().find(({ name }) => name === "etcd");
-  if (file === undefined || target === undefined) return undefined;
-  const { stdout } = spawnSync(file, ["--version"], { encoding: "utf8" });
-  const version = /etcd Version: (\S+)/.exec(stdout ?? "")?.[1];
-  return version === undefined ? undefined : { name: "etcd", target, version };
+/** @throws Error if etcd is not installed. */
+export function etcdServer(): Program {
+  const output = execFileSync(programPath("etcd"), ["--version"], { encoding: "utf8" });
+  return { name: "etcd", target: etcdTarget(), version: /etcd Version: (\S+)/.exec(output)![1] };
 }
 
-export const findEtcdctl = (): string | undefined => findTool("etcdctl");
-
-export function findMember(): Program | undefined {
-  const target = targets().find(({ name }) => name === "quorate");
-  return target === undefined ? undefined : { name: "quorate", target, version: undefined };
-}
+export const quorateServer = (): Program => ({ name: "quorate", target: quorateTarget(), version: undefined });
 
 /** Starts a fresh server and resolves when it is ready. */
 export async function startServer(program: Program, flags: readonly string[] = []): Promise<RunningServer> {

@@ -2,7 +2,7 @@
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { http1 } from "../../server/transport/support/clients.ts";
 import { startCluster, type TestOwner } from "../../server/transport/support/member.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { installedTargets, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { consulHosts } from "./consul-hosts.ts";
 import { kubernetes } from "./kubernetes.ts";
@@ -62,7 +62,7 @@ async function main(wanted: readonly string[]): Promise<number> {
 async function runUser(user: User): Promise<readonly Run[]> {
   const tries = user.prepare();
   const runs: Run[] = [];
-  for (const target of targets()) {
+  for (const target of installedTargets()) {
     console.log(`${user.name} (${user.implementation}): running against ${target.name}`);
     const members = await target.startCluster(3);
     try {

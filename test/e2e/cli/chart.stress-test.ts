@@ -11,6 +11,7 @@ import { chartDir, Kubernetes, namespace, type Resource } from "../../support/ku
 import { hasNamespaces } from "../../support/network-namespaces.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";
+import { longOnly } from "../../support/requirements.ts";
 import { waitFor } from "../../support/wait.ts";
 
 const skip = !(await hasNamespaces()) && "requires root and network namespaces";
@@ -357,9 +358,7 @@ describe("the Helm chart", { skip }, () => {
     await apply();
   });
 
-  test("a file forces a cluster from the one volume that has survived", {
-    skip: !isLongRun && "runs with --long",
-  }, async () => {
+  test("a file forces a cluster from the one volume that has survived", longOnly, async () => {
     await asRoot("move-leader", ids[2]!);
     for (const ordinal of [0, 1]) await loseVolume(ordinal);
     for (const ordinal of [0, 1]) await (await kubernetes.startPod(ordinal)).waitForOutput("waiting to join");

@@ -9,11 +9,10 @@ import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
-import { findEtcdctl35, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
+import { programPath, requires } from "../../support/requirements.ts";
+import { quorateTarget, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts, runProgram, runQuorate } from "./run-program.ts";
-
-const etcdctl = findEtcdctl35();
 
 for (const target of targets()) defineTests(target);
 
@@ -204,11 +203,8 @@ function defineTests(target: Target): void {
     assert.match(listener.stdout, /^e\/[0-9a-f]+\none\ne\/[0-9a-f]+\ntwo\n$/);
   });
 
-  on("watch output matches etcdctl in every format", async () => {
-    if (etcdctl === undefined) {
-      console.log("# no etcdctl 3.5: watches are not compared");
-      return;
-    }
+  test(`watch output matches etcdctl in every format (${target.name})`, requires("etcdctl 3.5"), async () => {
+    const etcdctl = programPath("etcdctl 3.5");
     const { revision } = await client.kv.put("s/a", "1");
     await client.kv.put("s/a", "2");
     await client.kv.delete("s/a");
@@ -267,7 +263,7 @@ test("TLS flags apply to endpoints without a scheme, and certificates are verifi
   writeFileSync(keyFile, made.keyPem);
   const [port] = await freePorts(1);
   const url = `https://127.0.0.1:${port}`;
-  const member = targets()[0]!;
+  const member = quorateTarget();
   await using _server = await member.start({
     args: ["--listen-client-urls", url, "--advertise-client-urls", url, "--cert-file", certFile, "--key-file", keyFile],
   });

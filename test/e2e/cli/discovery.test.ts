@@ -10,7 +10,8 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { startMember } from "../../../server/server.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { requires } from "../../support/requirements.ts";
+import { etcdTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 const domain = "example.com";
@@ -129,11 +130,12 @@ async function discoverThrough(t: TestContext, endpoint: string, token: string):
   }
 }
 
-test("members discover each other through an existing Quorate or etcd cluster", async (t) => {
+test("members discover each other through an existing Quorate cluster", async (t) => {
   await using own = await startLocalMember(tempDir(t));
   await discoverThrough(t, own.clientUrls[0]!, "token-1");
-  const etcd = targets().find(({ name }) => name === "etcd");
-  if (etcd === undefined) return;
-  await using registry = await etcd.start();
+});
+
+test("members discover each other through an existing etcd cluster", requires("etcd"), async (t) => {
+  await using registry = await etcdTarget().start();
   await discoverThrough(t, registry.endpoint, "token-2");
 });

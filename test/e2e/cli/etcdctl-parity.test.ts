@@ -1,11 +1,12 @@
-// Compares output and exit status with etcdctl 3.5, on Quorate and, if available, on etcd. Each program gets its own
-// server. Without etcdctl, recorded results are used.
+// Compares output and exit status with etcdctl 3.5, on Quorate and on etcd. Each program gets its own server.
+// A comparison with recorded results needs no etcdctl.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
-import { findEtcdctl35, type Target, targets } from "../../support/server-under-test.ts";
+import { programPath, requires } from "../../support/requirements.ts";
+import { quorateTarget, type Target, targets } from "../../support/server-under-test.ts";
 import { allowed } from "./etcdctl-differences.ts";
 import { type CommandResult, type Row, readRows, runRow } from "./etcdctl-rows.ts";
 
@@ -15,7 +16,6 @@ interface Recorded {
 }
 
 const rows = readRows();
-const etcdctl = findEtcdctl35();
 const recorded = JSON.parse(
   readFileSync(join(repositoryRoot, "test/e2e/cli/etcdctl-3.5.recorded.json"), "utf8"),
 ) as Recorded;
@@ -25,17 +25,20 @@ test("every etcdctl command in the table has recorded output from etcd", () => {
     assert(recorded.answers[text] !== undefined, `missing from the recording; run record.js: ${text}`);
 });
 
+test(`output matches the recording of etcdctl ${recorded.version}`, async () => {
+  assert.deepEqual(await compare(quorateTarget(), rows), []);
+});
+
 for (const target of targets()) {
   // Commands that never reach a server need only one target.
   const some = target.name === "quorate" ? rows : rows.filter(({ isLocal }) => !isLocal);
-  test(`output matches etcdctl${etcdctl === undefined ? ` ${recorded.version} (recorded)` : ""} on ${target.name}`, async (t) => {
-    const { differences, skipped } = await compare(target, some);
-    if (skipped.length > 0) t.diagnostic(`skipped unimplemented commands: ${skipped.join("; ")}`);
-    assert.deepEqual(differences, []);
+  test(`output matches etcdctl on ${target.name}`, requires("etcdctl 3.5"), async () => {
+    assert.deepEqual(await compare(target, some, programPath("etcdctl 3.5")), []);
   });
 }
 
-async function compare(target: Target, some: readonly Row[]) {
+/** Returns the differences from `etcdctl`, or without it from the recording. */
+async function compare(target: Target, some: readonly Row[], etcdctl?: string): Promise<unknown[]> {
   // The output includes the server version, so report the recorded one.
   const env = { QUORATE_API_VERSION: recorded.version };
   await using ours = await target.start({ env });
@@ -46,7 +49,6 @@ async function compare(target: Target, some: readonly Row[]) {
     stdout: result.stdout.replaceAll(recorded.version, etcdserver),
   });
   const differences: unknown[] = [];
-  const skipped: string[] = [];
   const seen = new Map<string, number>();
   for (const row of some) {
     const nth = seen.get(row.text) ?? 0;
@@ -58,11 +60,9 @@ async function compare(target: Target, some: readonly Row[]) {
         : runRow(etcdctl, theirs.endpoint, row),
     ]);
     if (isSame(found, expected) || allowed(row.text, found, expected)) continue;
-    // The recording may use features that Quorate does not implement.
-    if (theirs === undefined && /not offered|not implemented/i.test(found.error)) skipped.push(row.text);
-    else differences.push({ row: row.text, found, expected });
+    differences.push({ row: row.text, found, expected });
   }
-  return { differences, skipped };
+  return differences;
 }
 
 const isSame = (a: CommandResult, b: CommandResult): boolean =>

@@ -4,18 +4,17 @@ import assert from "node:assert/strict";
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { isLongRun } from "../../support/iterations.ts";
 import { VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { longOnly } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { WriteLoad } from "../../support/write-load.ts";
 import { cleanEnvironment, runInProcess } from "./run-program.ts";
 
 const ready = "ready to serve client requests";
-const skip = !isLongRun && "runs in `npm test -- --long`";
 
-test("a default member grows to three machines under writes, and heals after a wipe", { skip }, async (t) => {
+test("a default member grows to three machines under writes, and heals after a wipe", longOnly, async (t) => {
   const network = new VirtualNetwork();
   t.after(() => network.close());
   const dir = tempDir(t);

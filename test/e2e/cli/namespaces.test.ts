@@ -9,11 +9,11 @@ import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
 import { type Client, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runInProcess, runQuorate } from "./run-program.ts";
 
-const quorate = targets()[0]!;
+const quorate = quorateTarget();
 const denied = { code: "PERMISSION_DENIED" };
 
 for (const target of targets()) {

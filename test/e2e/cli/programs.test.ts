@@ -7,7 +7,7 @@ import { after, before, type TestContext, test } from "node:test";
 import { ConfigReleases, generateEncryptionKey } from "../../../recipes/index.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type ConfigCluster, startConfigCluster } from "./config-cluster.ts";
@@ -15,7 +15,7 @@ import { cleanEnvironment, longTimeouts, runInProcess } from "./run-program.ts";
 
 let cluster: ConfigCluster;
 before(async () => {
-  cluster = await startConfigCluster(targets().find(({ name }) => name === "quorate")!, []);
+  cluster = await startConfigCluster(quorateTarget(), []);
 });
 after(() => cluster.close());
 

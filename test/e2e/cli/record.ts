@@ -3,12 +3,12 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
-import { findEtcdctl35, targets } from "../../support/server-under-test.ts";
+import { programPath } from "../../support/requirements.ts";
+import { etcdTarget } from "../../support/server-under-test.ts";
 import { type CommandResult, readRows, runRow } from "./etcdctl-rows.ts";
 
-const etcdctl = findEtcdctl35();
-const etcd = targets().find(({ name }) => name === "etcd");
-if (etcdctl === undefined || etcd === undefined) throw new Error("etcd and etcdctl are required");
+const etcdctl = programPath("etcdctl 3.5");
+const etcd = etcdTarget();
 const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";
 const answers: { [row: string]: CommandResult[] } = {};
 {

@@ -12,7 +12,7 @@ import { localitiesOf, XdsClient } from "../../server/tools/discovery/xds-suppor
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
-import { type Target, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type Target, targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, runInProcess } from "./run-program.ts";
@@ -126,7 +126,7 @@ function defineIsolationTests(target: Target): void {
 
 for (const target of targets()) describe(target.name, () => defineIsolationTests(target));
 
-const quorate = targets()[0]!;
+const quorate = quorateTarget();
 
 test("every key of the registry is under the namespace and the service prefix", async (t) => {
   const { root, connectAsRoot } = await startCluster(t, quorate);

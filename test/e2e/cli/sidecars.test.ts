@@ -17,13 +17,13 @@ import { listenOptionsOf, parseListenUrl, peerOf, portOf } from "../../../server
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
 test("requested sidecars start with the member and exit when it is killed", async () => {
   const [consolePort, dnsPort, httpPort] = (await freePorts(3)) as [number, number, number];
-  const quorate = targets().find(({ name }) => name === "quorate")!;
+  const quorate = quorateTarget();
   const server = await quorate.start({
     // An etcdctl user's shell may have this set.
     env: {

@@ -13,7 +13,7 @@ import { freePorts } from "../../support/free-ports.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode, mustRun } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 
 const packages = [
@@ -57,7 +57,7 @@ async function build(t: TestContext): Promise<string> {
 
 test("a Next.js application survives restarts of the store and a deploy with a long request", async (t) => {
   const program = await build(t);
-  await using store = await targets()[0]!.start();
+  await using store = await quorateTarget().start();
   await using client = await connect(store.endpoint);
   const registry = new Registry(client);
   const start = async () => {

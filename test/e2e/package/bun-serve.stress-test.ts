@@ -9,7 +9,7 @@ import { isRefused } from "../../recipes/support.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
@@ -31,7 +31,7 @@ test("Bun.serve finishes its request on SIGTERM, or has it cut off before the de
   const bun = join(await installPackages(["bun@1.5.0"]), "node_modules", ".bin", "bun");
   const program = join(tempDir(t), "program.mjs");
   writeFileSync(program, source);
-  await using store = await targets()[0]!.start();
+  await using store = await quorateTarget().start();
   await using client = await connect(store.endpoint);
   const registry = new Registry(client);
   for (const isFinished of [true, false]) {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch } from "../../support/process.ts";
-import { quorateTarget, targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { endpointVariable, importLine, program, requireLine } from "./programs.ts";
 import { ciProjects, type Project, projects } from "./projects.ts";
 
@@ -107,7 +107,7 @@ const matches = (project: Project, word: string): boolean =>
   word === "installed" ? ciProjects.includes(project) : project.name.toLowerCase().includes(word);
 const chosen = projects.filter((project) => words.length === 0 || words.some((word) => matches(project, word)));
 const scratch = mkdtempSync(join(tmpdir(), "quorate-package-"));
-const server = await targets()[0]!.start();
+const server = await quorateTarget().start();
 try {
   await mustRun(repositoryRoot, ["npm", "pack", "--pack-destination", scratch]);
   await mustRun(repositoryRoot, [process.execPath, join("scripts", "pack-client.mjs")]);

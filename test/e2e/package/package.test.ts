@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import {
   endpointVariable,
   frameworkIdentities,
@@ -37,7 +37,7 @@ before(async () => {
   for (const name of ["@nestjs", "fastify"]) {
     symlinkSync(join(repositoryRoot, "node_modules", name), join(scratch, "node_modules", name));
   }
-  server = await targets()[0]!.start();
+  server = await quorateTarget().start();
 });
 
 after(async () => {

@@ -1,5 +1,5 @@
 // Cluster operations from the command line: status, adding and removing members, leadership transfer, and reads and
-// writes. Runs with Quorate's CLI, and with etcdctl if it is installed.
+// writes. Runs with Quorate's CLI, and with etcdctl.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { runProgram } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { etcdSeries, findEtcd } from "../../support/server-under-test.ts";
+import { hasEtcdSeries, programPath, requires } from "../../support/requirements.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster } from "./cluster/cluster.ts";
 import { MemberProcess, type UnexpectedEnd } from "./cluster/member-process.ts";
@@ -26,11 +26,6 @@ function toolOf(program: readonly string[]): Tool {
     return `${ended.stdout.toString()}${ended.stderr}`;
   };
 }
-
-const tools: readonly (readonly [string, Tool])[] = [
-  ["quorate", toolOf([process.execPath, quorateProgram])],
-  ...(findEtcd("etcdctl") === undefined ? [] : [["etcdctl", toolOf([findEtcd("etcdctl") as string])] as const]),
-];
 
 /** Retries until success. For example, a new learner cannot be promoted until it has caught up. */
 async function retryUntilSuccess<T>(what: () => Promise<T>): Promise<T> {
@@ -106,7 +101,7 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
 
   await using fourth = await createFourth(cluster, electionTimeout);
   const added = await run(all, "member", "add", "fourth", "--learner", `--peer-urls=${fourth.peerUrl}`);
-  const verb = tool === "etcdctl" && etcdSeries() !== "3.5" ? "added as learner" : "added";
+  const verb = tool === "etcdctl" && !hasEtcdSeries("3.5") ? "added as learner" : "added";
   assert.match(added, new RegExp(`Member +[0-9a-f]+ ${verb} to cluster`));
   assert.match(added, /ETCD_INITIAL_CLUSTER_STATE="existing"/);
   const id = /Member +([0-9a-f]+) added/.exec(added)?.[1] as string;
@@ -147,5 +142,9 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
 
 type Member = Cluster["members"][number];
 
-if (tools.length === 1) console.log("# no etcdctl on PATH or in QUORATE_ETCD_DIR: our own client commands only");
-for (const [name, run] of tools) test(`three members and a fourth, with ${name}`, (t) => operate(t, name, run));
+test("three members and a fourth, with quorate", (t) =>
+  operate(t, "quorate", toolOf([process.execPath, quorateProgram])));
+
+test("three members and a fourth, with etcdctl", requires("etcdctl"), (t) =>
+  operate(t, "etcdctl", toolOf([programPath("etcdctl")])),
+);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { existsSync, statfsSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
+import { describe, test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { openState, restoreInto } from "../../server/backup/restored.ts";
 import { fill } from "../../support/fill.ts";
@@ -102,7 +102,7 @@ test("a leader whose WAL hangs reports it and transfers leadership, and clients 
   assert.deepEqual(cluster.unexpectedEnds, []);
 });
 
-if (DataVolume.canMount()) {
+describe("a full disk", DataVolume.requiresMount(), () => {
   test("a leader with a full disk reports it and transfers leadership, and the others keep writing", async () => {
     await using cluster = await Cluster.start({ size: 3, hasNetwork: false, smallDisk });
     const member = await prepare(cluster);
@@ -224,4 +224,4 @@ if (DataVolume.canMount()) {
       assert.equal(String(mvcc.valueOf(mvcc.current(key) ?? assert.fail(key))), value);
     assert.deepEqual(cluster.unexpectedEnds, []);
   });
-} else console.log("# cannot mount a file system here: full disks are tested in memory only");
+});

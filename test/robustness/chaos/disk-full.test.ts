@@ -31,31 +31,29 @@ async function writeUntilRejected(member: ClusterMember, from: number): Promise<
   throw new Error(`${writesMax} writes fitted on the disk`);
 }
 
-if (DataVolume.canMount()) {
-  test("a full disk rejects only writes, also after a restart", async () => {
-    await using cluster = await Cluster.start({ size: 1, smallDisk: { name: "m1", sizeBytes } });
-    const [member] = cluster.members as [ClusterMember];
-    assert.equal(await put(member, 0), undefined);
-    member.volume.fill(16 * 1024);
-    const { acknowledged, why } = await writeUntilRejected(member, 1);
-    assert.match(why, /database space exceeded/);
-    // The member must also survive a flush that fails for lack of space.
-    await sleep(1000);
-    assert.deepEqual(cluster.unexpectedEnds, []);
-    assert.equal(await countOf(member), acknowledged);
+test("a full disk rejects only writes, also after a restart", DataVolume.requiresMount(), async () => {
+  await using cluster = await Cluster.start({ size: 1, smallDisk: { name: "m1", sizeBytes } });
+  const [member] = cluster.members as [ClusterMember];
+  assert.equal(await put(member, 0), undefined);
+  member.volume.fill(16 * 1024);
+  const { acknowledged, why } = await writeUntilRejected(member, 1);
+  assert.match(why, /database space exceeded/);
+  // The member must also survive a flush that fails for lack of space.
+  await sleep(1000);
+  assert.deepEqual(cluster.unexpectedEnds, []);
+  assert.equal(await countOf(member), acknowledged);
 
-    await member.process.kill();
-    member.process.start();
-    assert(await member.process.untilReady(20_000), member.process.logTail);
-    assert.equal(await countOf(member), acknowledged);
+  await member.process.kill();
+  member.process.start();
+  assert(await member.process.untilReady(20_000), member.process.logTail);
+  assert.equal(await countOf(member), acknowledged);
 
-    member.volume.free();
-    for (let tries = 0; (await put(member, acknowledged)) !== undefined; tries++) {
-      assert(tries < 100, await put(member, acknowledged));
-      await member.wire.call("Maintenance/Alarm", { action: 2, memberID: member.id, alarm: 1 });
-      await sleep(100);
-    }
-    assert.equal(await countOf(member), acknowledged + 1);
-    assert.deepEqual(cluster.unexpectedEnds, []);
-  });
-} else console.log("# no file system can be mounted here: what a full disk does is not tested");
+  member.volume.free();
+  for (let tries = 0; (await put(member, acknowledged)) !== undefined; tries++) {
+    assert(tries < 100, await put(member, acknowledged));
+    await member.wire.call("Maintenance/Alarm", { action: 2, memberID: member.id, alarm: 1 });
+    await sleep(100);
+  }
+  assert.equal(await countOf(member), acknowledged + 1);
+  assert.deepEqual(cluster.unexpectedEnds, []);
+});

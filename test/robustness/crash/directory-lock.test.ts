@@ -76,7 +76,7 @@ test("exactly one of many concurrent processes acquires the lock", async (t) => 
 test("the lock is exclusive across containers with equal process IDs", async (t) => {
   const container = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"];
   if (spawnSync(container[0]!, [...container.slice(1), "true"]).status !== 0) {
-    t.diagnostic("left out: no process of its own numbering can be started here");
+    t.skip("requires unshare and PID namespaces");
     return;
   }
   const folder = tempDir(t);

@@ -2,7 +2,7 @@
 // is freed.
 
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, openSync, readdirSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -16,6 +16,7 @@ import { encodeChanges } from "../../server/core/storage/stores.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep } from "../../support/wait.ts";
 import { allKeys, openWire, type Wire } from "../../support/wire.ts";
+import { DataVolume } from "../chaos/cluster/data-volume.ts";
 import { linesOf, startProcess } from "./process-member.ts";
 
 const mebibyte = 1024 * 1024;
@@ -23,14 +24,15 @@ const valueBytes = 128 * 1024;
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const contentFor = (key: string): Uint8Array => Buffer.alloc(valueBytes, key);
 
-/** Mounts a small tmpfs. Returns undefined if mounting is not permitted. */
-function mountSmallDisk(t: TestContext, sizeBytes: number): string | undefined {
+const requiresMount = DataVolume.requiresMount();
+
+/** Mounts a small tmpfs. */
+function mountSmallDisk(t: TestContext, sizeBytes: number): string {
   const dir = tempDir(t);
   t.after(() => spawnSync("umount", ["-l", dir], { stdio: "ignore" }));
   const options = ["-t", "tmpfs", "-o", `size=${sizeBytes}`, "tmpfs", dir];
-  if (spawnSync("mount", options).status === 0) return dir;
-  console.log("# no file system may be mounted here: full disks are tested with disks in memory only");
-  return undefined;
+  execFileSync("mount", options);
+  return dir;
 }
 
 function writeUntilFull(path: string): void {
@@ -82,57 +84,59 @@ async function assertHolds(wire: Wire, keys: Iterable<string>): Promise<void> {
   for (const key of keys) assert(found.get(key)?.equals(contentFor(key)), `${key} is lost`);
 }
 
-test("a full disk rejects puts but allows reads and deletes, and the member recovers without loss", async (t) => {
-  const folder = mountSmallDisk(t, 96 * mebibyte);
-  if (folder === undefined) return;
-  const dataDir = join(folder, "d");
-  const ballast = join(folder, "ballast");
-  let member = await startProcess(t, dataDir);
-  let wire = openWire(member.url);
-  for (let i = 0; i < 3; i++) await wire.kv.put({ key: bytes(`before ${i}`), value: contentFor(`before ${i}`) });
-  writeUntilFull(ballast);
-  const keys = new Set(["before 0", "before 1", "before 2", ...(await putUntilRejected(wire, "filled "))]);
-  t.diagnostic(`${keys.size} writes of ${valueBytes} bytes were taken`);
-  await assertHolds(wire, keys);
+test(
+  "a full disk rejects puts but allows reads and deletes, and the member recovers without loss",
+  requiresMount,
+  async (t) => {
+    const folder = mountSmallDisk(t, 96 * mebibyte);
+    const dataDir = join(folder, "d");
+    const ballast = join(folder, "ballast");
+    let member = await startProcess(t, dataDir);
+    let wire = openWire(member.url);
+    for (let i = 0; i < 3; i++) await wire.kv.put({ key: bytes(`before ${i}`), value: contentFor(`before ${i}`) });
+    writeUntilFull(ballast);
+    const keys = new Set(["before 0", "before 1", "before 2", ...(await putUntilRejected(wire, "filled "))]);
+    t.diagnostic(`${keys.size} writes of ${valueBytes} bytes were taken`);
+    await assertHolds(wire, keys);
 
-  // Deletes are accepted, using the reserved space.
-  const { deleted } = await wire.kv.deleteRange({ key: bytes("before 0") });
-  assert.equal(deleted, 1n);
-  keys.delete("before 0");
-  await wire.kv.compact({ revision: 3n });
-  // Leases can be renewed and revoked, but not granted.
-  await assert.rejects(wire.lease.leaseGrant({ TTL: 60n }), { code: Status.RESOURCE_EXHAUSTED });
-  await assertHolds(wire, keys);
+    // Deletes are accepted, using the reserved space.
+    const { deleted } = await wire.kv.deleteRange({ key: bytes("before 0") });
+    assert.equal(deleted, 1n);
+    keys.delete("before 0");
+    await wire.kv.compact({ revision: 3n });
+    // Leases can be renewed and revoked, but not granted.
+    await assert.rejects(wire.lease.leaseGrant({ TTL: 60n }), { code: Status.RESOURCE_EXHAUSTED });
+    await assertHolds(wire, keys);
 
-  // Crash and restart while the disk is full.
-  member.child.signal("SIGKILL");
-  await member.ended;
-  wire.close();
-  member = await startProcess(t, dataDir);
-  assert(member.child.isRunning, member.log());
-  wire = openWire(member.url);
-  await assertHolds(wire, keys);
-  for (const key of await putUntilRejected(wire, "again ")) keys.add(key);
-  await assertHolds(wire, keys);
+    // Crash and restart while the disk is full.
+    member.child.signal("SIGKILL");
+    await member.ended;
+    wire.close();
+    member = await startProcess(t, dataDir);
+    assert(member.child.isRunning, member.log());
+    wire = openWire(member.url);
+    await assertHolds(wire, keys);
+    for (const key of await putUntilRejected(wire, "again ")) keys.add(key);
+    await assertHolds(wire, keys);
 
-  rmSync(ballast);
-  await untilAccepted(wire, "after");
-  keys.add("after");
-  for (let i = 0; i < 20; i++) await wire.kv.put({ key: bytes(`later ${i}`), value: contentFor(`later ${i}`) });
-  await assertHolds(wire, keys);
-  wire.close();
-  member.child.signal("SIGTERM");
-  assert.equal((await member.ended).signal, "SIGTERM");
+    rmSync(ballast);
+    await untilAccepted(wire, "after");
+    keys.add("after");
+    for (let i = 0; i < 20; i++) await wire.kv.put({ key: bytes(`later ${i}`), value: contentFor(`later ${i}`) });
+    await assertHolds(wire, keys);
+    wire.close();
+    member.child.signal("SIGTERM");
+    assert.equal((await member.ended).signal, "SIGTERM");
 
-  member = await startProcess(t, dataDir);
-  wire = openWire(member.url);
-  await assertHolds(wire, keys);
-  wire.close();
-});
+    member = await startProcess(t, dataDir);
+    wire = openWire(member.url);
+    await assertHolds(wire, keys);
+    wire.close();
+  },
+);
 
-test("a batch that fills the disk fails without data loss and can be retried", async (t) => {
+test("a batch that fills the disk fails without data loss and can be retried", requiresMount, async (t) => {
   const folder = mountSmallDisk(t, 24 * mebibyte);
-  if (folder === undefined) return;
   const ballast = join(folder, "ballast");
   const store = new LmdbStore({ dir: join(folder, "store"), clock: systemClock, metrics: noMetrics });
   const rowsOf = (count: number, value: Uint8Array): Uint8Array[] => {
@@ -164,44 +168,46 @@ test("a batch that fills the disk fails without data loss and can be retried", a
   await store.close();
 });
 
-test("loading a snapshot fails with no-space at every step, never fills the disk, and can be retried", async (t) => {
-  const folder = mountSmallDisk(t, 24 * mebibyte);
-  if (folder === undefined) return;
-  const [dir, ballast] = [join(folder, "store"), join(folder, "ballast")];
-  const store = new LmdbStore({ dir, clock: systemClock, metrics: noMetrics });
-  const leaveFree = (freeBytes: number): void => {
-    writeUntilFull(ballast);
-    truncateSync(ballast, statSync(ballast).size - freeBytes);
-  };
-  let minFreeBytes = Number.POSITIVE_INFINITY;
-  async function* chunks(mebibytes: number): AsyncIterable<Uint8Array> {
-    for (let i = 0; i < mebibytes; i++) {
-      minFreeBytes = Math.min(minFreeBytes, systemDisk.freeBytes(dir));
-      yield* encodeChanges([{ table: "events", key: `row ${10 + i}`, value: Buffer.alloc(mebibyte) }]);
+test(
+  "loading a snapshot fails with no-space at every step, never fills the disk, and can be retried",
+  requiresMount,
+  async (t) => {
+    const folder = mountSmallDisk(t, 24 * mebibyte);
+    const [dir, ballast] = [join(folder, "store"), join(folder, "ballast")];
+    const store = new LmdbStore({ dir, clock: systemClock, metrics: noMetrics });
+    const leaveFree = (freeBytes: number): void => {
+      writeUntilFull(ballast);
+      truncateSync(ballast, statSync(ballast).size - freeBytes);
+    };
+    let minFreeBytes = Number.POSITIVE_INFINITY;
+    async function* chunks(mebibytes: number): AsyncIterable<Uint8Array> {
+      for (let i = 0; i < mebibytes; i++) {
+        minFreeBytes = Math.min(minFreeBytes, systemDisk.freeBytes(dir));
+        yield* encodeChanges([{ table: "events", key: `row ${10 + i}`, value: Buffer.alloc(mebibyte) }]);
+      }
     }
-  }
-  // The first transaction of 16 MiB would fit, but leave too little for the snapshot's file and the WAL.
-  leaveFree(17 * mebibyte);
-  await assert.rejects(store.stage(chunks(20)), { code: "no-space" });
-  assert(minFreeBytes > 4 * mebibyte, `the load left ${minFreeBytes} bytes free`);
+    // The first transaction of 16 MiB would fit, but leave too little for the snapshot's file and the WAL.
+    leaveFree(17 * mebibyte);
+    await assert.rejects(store.stage(chunks(20)), { code: "no-space" });
+    assert(minFreeBytes > 4 * mebibyte, `the load left ${minFreeBytes} bytes free`);
 
-  for (const freeBytes of [0, 4096, 12_288]) {
+    for (const freeBytes of [0, 4096, 12_288]) {
+      rmSync(ballast);
+      const staged = await store.stage(chunks(1));
+      leaveFree(freeBytes);
+      await assert.rejects(store.stage(chunks(1)), { code: "no-space" });
+      await assert.rejects(staged.commit(assert.fail), { code: "no-space" });
+      assert.deepEqual(readdirSync(dir), ["gen-1"]);
+    }
     rmSync(ballast);
-    const staged = await store.stage(chunks(1));
-    leaveFree(freeBytes);
-    await assert.rejects(store.stage(chunks(1)), { code: "no-space" });
-    await assert.rejects(staged.commit(assert.fail), { code: "no-space" });
-    assert.deepEqual(readdirSync(dir), ["gen-1"]);
-  }
-  rmSync(ballast);
-  await (await store.stage(chunks(2))).commit(() => undefined);
-  assert.equal(store.rowCount("events"), 2);
-  await store.close();
-});
+    await (await store.stage(chunks(2))).commit(() => undefined);
+    assert.equal(store.rowCount("events"), 2);
+    await store.close();
+  },
+);
 
-test("a new member on a full disk logs the error and exits with status 1", async (t) => {
+test("a new member on a full disk logs the error and exits with status 1", requiresMount, async (t) => {
   const folder = mountSmallDisk(t, 10 * mebibyte);
-  if (folder === undefined) return;
   const { status, signal, log } = await (await startProcess(t, join(folder, "d"))).ended;
   assert.deepEqual([status, signal], [1, null]);
   const last = linesOf(log).at(-1);

@@ -5,7 +5,7 @@ import { ClientError, Status } from "nice-grpc";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType } from "../../../proto/gen/mvccpb/kv.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
 import { allKeys, onlyRequest, openWire, type Wire } from "../../support/wire.ts";
 import { isLeaseKey, LeaseTracker, leaseKeyOf } from "./lease-tracker.ts";
@@ -48,9 +48,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text);
 const text = (data: Uint8Array): string => Buffer.from(data).toString();
 
 export async function runKillLoop(options: StormOptions): Promise<StormReport> {
-  const target = targets().find(({ name }) => name === "quorate");
-  assert(target !== undefined, "there is no program to test");
-  await using server = await target.start({ args: memberArgs });
+  await using server = await quorateTarget().start({ args: memberArgs });
   const storm = new Storm(server, createRandom(options.seed));
   return await storm.run(options.kills);
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
 import { KVDefinition, WatchDefinition, type WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 
 const heapMegabytes = 400;
 /** Each read request is 1.8 MB, and each watch request half that. */
@@ -13,9 +13,7 @@ const longKey = Buffer.alloc(900_000, "k");
 const numbered = (index: number): Buffer => Buffer.concat([longKey, Buffer.from(String(index).padStart(6, "0"))]);
 
 test("a member survives many reads and watches of very long, absent keys", { timeout: 300_000 }, async (t) => {
-  const quorate = targets().find(({ name }) => name === "quorate");
-  assert(quorate !== undefined);
-  await using server = await quorate.start({ env: { NODE_OPTIONS: `--max-old-space-size=${heapMegabytes}` } });
+  await using server = await quorateTarget().start({ env: { NODE_OPTIONS: `--max-old-space-size=${heapMegabytes}` } });
   const channel = createChannel(server.endpoint);
   t.after(() => channel.close());
   const kv = createClient(KVDefinition, channel);

@@ -10,9 +10,9 @@ import { connect } from "../../../sdk/index.ts";
 import { openBackupLocation } from "../../../server/backup/location.ts";
 import { mustRunCli } from "../../server/pki/managed-cluster.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { isLongRun } from "../../support/iterations.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
+import { longOnly } from "../../support/requirements.ts";
 import { startSeaweedFs } from "../../support/seaweedfs.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -20,7 +20,6 @@ import { runDrill, type Site } from "./drill.ts";
 import { quorate } from "./local-site.ts";
 
 const timeoutMs = 180_000;
-const skip = !isLongRun && "runs in `npm test -- --long`; drill.test.ts is the reduced version";
 
 const machinesOf = (disks: string, ports: readonly number[]) =>
   [0, 1, 2].map((index) => ({
@@ -30,7 +29,7 @@ const machinesOf = (disks: string, ports: readonly number[]) =>
     peerUrl: `https://127.0.0.1:${ports[2 * index + 1]}`,
   }));
 
-test("services survive the loss of all three members and a restore from S3", { skip }, async (t) => {
+test("services survive the loss of all three members and a restore from S3", longOnly, async (t) => {
   await using s3 = await startSeaweedFs();
   Object.assign(process.env, s3.env);
   const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));

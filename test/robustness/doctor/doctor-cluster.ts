@@ -11,6 +11,7 @@ import { type Authority, TestPki } from "../../server/transport/support/certific
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
+import { programPath } from "../../support/requirements.ts";
 import { waitFor } from "../../support/wait.ts";
 import { DataVolume } from "../chaos/cluster/data-volume.ts";
 import { PeerNetwork } from "../chaos/cluster/peer-network.ts";
@@ -136,7 +137,7 @@ export class DoctorCluster implements AsyncDisposable {
     ];
     const env = { ...cleanEnvironment(), XDG_STATE_HOME: join(this.dir, `${name}-state`) };
     member.process = this.isEtcd
-      ? launch("etcd", args, { env })
+      ? launch(programPath("etcd"), args, { env })
       : launch(process.execPath, [quorateProgram, ...args], { env });
   }
 

@@ -2,7 +2,7 @@
 // QUORATE_LONG runs every scenario, and also runs those that apply on etcd if it is on PATH.
 import { describe, test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { requires } from "../../support/requirements.ts";
 import { DataVolume } from "../chaos/cluster/data-volume.ts";
 import { testManagedCluster } from "./managed-cluster.ts";
 import { memberScenarios } from "./member-scenarios.ts";
@@ -28,7 +28,7 @@ describe("quorate doctor", { concurrency: 3 }, () => {
     ...quotaScenarios,
   ]);
   describeScenarios("a small quota", { size: 1, flags: () => [smallQuota] }, [liveDataScenario, failingBackupScenario]);
-  if (DataVolume.canMount()) describeScenarios("a small disk", { size: 1, diskBytes: 128 * 2 ** 20 }, [diskScenario]);
+  describeScenarios("a small disk", { size: 1, diskBytes: 128 * 2 ** 20 }, [diskScenario], DataVolume.requiresMount());
   describeScenarios("an unfinished upgrade", { flags: (name) => (name === "m2" ? ["--max-feature-version=2"] : []) }, [
     {
       title: "a member holds the feature version back",
@@ -41,8 +41,8 @@ describe("quorate doctor", { concurrency: 3 }, () => {
     },
   ]);
   if (isLongRun) test("a cluster from `quorate init` is healthy, and loses a volume and a machine", testManagedCluster);
-  if (isLongRun && targets().some(({ name }) => name === "etcd")) {
+  if (isLongRun) {
     const scenarios = [...memberScenarios, ...tlsScenarios, ...quotaScenarios].filter(({ isForEtcd }) => isForEtcd);
-    describeScenarios("etcd", { isEtcd: true, flags: () => [smallQuota] }, scenarios);
+    describeScenarios("etcd", { isEtcd: true, flags: () => [smallQuota] }, scenarios, requires("etcd"));
   }
 });

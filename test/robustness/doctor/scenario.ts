@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
+import type { Requirement } from "../../support/requirements.ts";
 import { DoctorCluster, type DoctorClusterOptions } from "./doctor-cluster.ts";
 
 export interface Scenario {
@@ -16,10 +17,15 @@ export interface Scenario {
 }
 
 /** Runs scenarios in turn on one cluster, which is replaced only after a failure. */
-export function describeScenarios(title: string, options: DoctorClusterOptions, all: readonly Scenario[]): void {
+export function describeScenarios(
+  title: string,
+  options: DoctorClusterOptions,
+  all: readonly Scenario[],
+  requirement?: Requirement,
+): void {
   const scenarios = all.filter(({ isInCi }) => isLongRun || isInCi);
   if (scenarios.length === 0) return;
-  describe(title, { concurrency: 1 }, () => {
+  describe(title, { concurrency: 1, ...requirement }, () => {
     let shared: DoctorCluster | undefined;
     after(() => shared?.[Symbol.asyncDispose]());
     for (const scenario of scenarios) {

@@ -8,8 +8,8 @@ import type { RunningMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { isLongRun } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
+import { longOnly } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { restoreInto } from "./restored.ts";
 
@@ -68,54 +68,54 @@ test("three members restored from one snapshot are one cluster, with its keys, h
   assert.equal(await one.kv.get("leased"), undefined);
 });
 
-const skip = !isLongRun && "runs in `npm test -- --long`";
+test(
+  "three members are restored at their old addresses, one after another, with the printed bump",
+  longOnly,
+  async (t) => {
+    const dir = tempDir(t);
+    const path = join(dir, "snapshot.db");
+    const url = (port: number | undefined): string => `http://127.0.0.1:${port}`;
+    const ports = await freePorts(6);
+    const initialCluster = [0, 1, 2].map((index) => `m${index}=${url(ports[index])}`).join();
+    const identityOf = (index: number): string[] => [
+      ...[`--name=m${index}`, `--initial-cluster=${initialCluster}`],
+      `--initial-advertise-peer-urls=${url(ports[index])}`,
+    ];
+    const running: Promise<RunningMember>[] = [];
+    const start = (index: number, name: string): void => {
+      const urls = [`--listen-peer-urls=${url(ports[index])}`, `--listen-client-urls=${url(ports[3 + index])}`];
+      running.push(startLocalMember(join(dir, `${name}-${index}`), undefined, [...identityOf(index), ...urls]));
+    };
+    const stop = () => Promise.all(running.splice(0).map(async (member) => (await member).close()));
+    t.after(stop);
+    for (const index of [0, 1, 2]) start(index, "old");
+    await Promise.all(running);
+    await using client = await connect({
+      endpoints: ports.slice(3).map(url),
+      connectTimeout: "1m",
+      requestTimeout: "1m",
+    });
+    await client.kv.put("k", "saved");
+    // A linearizable read, so that this member has applied the write.
+    await quorate("get", "k", `--endpoints=${url(ports[3])}`);
+    await quorate("snapshot", "save", path, `--endpoints=${url(ports[3])}`);
+    const { revision } = await client.kv.put("k", "undone");
+    await stop();
 
-test("three members are restored at their old addresses, one after another, with the printed bump", {
-  skip,
-}, async (t) => {
-  const dir = tempDir(t);
-  const path = join(dir, "snapshot.db");
-  const url = (port: number | undefined): string => `http://127.0.0.1:${port}`;
-  const ports = await freePorts(6);
-  const initialCluster = [0, 1, 2].map((index) => `m${index}=${url(ports[index])}`).join();
-  const identityOf = (index: number): string[] => [
-    ...[`--name=m${index}`, `--initial-cluster=${initialCluster}`],
-    `--initial-advertise-peer-urls=${url(ports[index])}`,
-  ];
-  const running: Promise<RunningMember>[] = [];
-  const start = (index: number, name: string): void => {
-    const urls = [`--listen-peer-urls=${url(ports[index])}`, `--listen-client-urls=${url(ports[3 + index])}`];
-    running.push(startLocalMember(join(dir, `${name}-${index}`), undefined, [...identityOf(index), ...urls]));
-  };
-  const stop = () => Promise.all(running.splice(0).map(async (member) => (await member).close()));
-  t.after(stop);
-  for (const index of [0, 1, 2]) start(index, "old");
-  await Promise.all(running);
-  await using client = await connect({
-    endpoints: ports.slice(3).map(url),
-    connectTimeout: "1m",
-    requestTimeout: "1m",
-  });
-  await client.kv.put("k", "saved");
-  // A linearizable read, so that this member has applied the write.
-  await quorate("get", "k", `--endpoints=${url(ports[3])}`);
-  await quorate("snapshot", "save", path, `--endpoints=${url(ports[3])}`);
-  const { revision } = await client.kv.put("k", "undone");
-  await stop();
-
-  const restore = (index: number) => [
-    "snapshot",
-    "restore",
-    path,
-    `--data-dir=${join(dir, `new-${index}`)}`,
-    ...identityOf(index),
-  ];
-  const flags = /--bump-revision=\d+ --mark-compacted/.exec((await runInProcess(restore(0))).stderr)![0].split(" ");
-  for (const index of [0, 1, 2]) {
-    assert.doesNotMatch(await quorate(...restore(index), ...flags, "--max-session-ttl=1s"), /still running/);
-    start(index, "new");
-  }
-  await Promise.all(running);
-  assert.equal((await client.kv.get("k"))?.value, "saved");
-  assert((await client.kv.put("k", "new")).revision > revision);
-});
+    const restore = (index: number) => [
+      "snapshot",
+      "restore",
+      path,
+      `--data-dir=${join(dir, `new-${index}`)}`,
+      ...identityOf(index),
+    ];
+    const flags = /--bump-revision=\d+ --mark-compacted/.exec((await runInProcess(restore(0))).stderr)![0].split(" ");
+    for (const index of [0, 1, 2]) {
+      assert.doesNotMatch(await quorate(...restore(index), ...flags, "--max-session-ttl=1s"), /still running/);
+      start(index, "new");
+    }
+    await Promise.all(running);
+    assert.equal((await client.kv.get("k"))?.value, "saved");
+    assert((await client.kv.put("k", "new")).revision > revision);
+  },
+);

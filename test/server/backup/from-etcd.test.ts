@@ -11,22 +11,23 @@ import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts
 import { iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { launch, mustRun } from "../../support/process.ts";
-import { etcdTarget, findEtcd, findEtcdctl35 } from "../../support/server-under-test.ts";
+import { hasEtcdSeries, programPath, requires } from "../../support/requirements.ts";
+import { etcdTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 
-const dirs = [...new Set([findEtcd(), findEtcdctl35()].flatMap((path) => (path === undefined ? [] : dirname(path))))];
 const root = { username: "root", password: "secret" };
 const app = { username: "app", password: "other" };
-if (dirs.length === 0) console.log("# no etcd on PATH or in QUORATE_ETCD_DIR: the migration is not tested");
 
 async function statusOf(path: string): Promise<{ readonly revision: number; readonly totalKey: number }> {
   const { stdout } = await runInProcess(["snapshot", "status", path, "-w", "json"]);
   return JSON.parse(stdout.toString());
 }
 
-for (const dir of dirs.slice(0, iterations(1, 2))) {
-  test(`a live cluster of ${join(dir, "etcd")} moves to Quorate without losing a write`, async (t) => {
+for (const tool of (["etcdctl", "etcdctl 3.5"] as const).slice(0, iterations(1, 2))) {
+  const title = `a live cluster of the etcd beside ${tool} moves to Quorate without losing a write`;
+  test(title, requires("etcd", tool), async (t) => {
+    const dir = dirname(programPath(tool));
     const work = tempDir(t);
     const members = await etcdTarget(join(dir, "etcd")).startCluster(3, { args: ["--bcrypt-cost=4"] });
     t.after(() => Promise.all(members.map((member) => member.dispose())));
@@ -134,9 +135,11 @@ for (const dir of dirs.slice(0, iterations(1, 2))) {
   });
 }
 
-const [etcdctl, etcdutl] = [findEtcd("etcdctl"), findEtcd("etcdutl")];
-if (etcdctl !== undefined && etcdutl !== undefined) {
-  test("a Go watcher ends with the compacted error instead of skipping events, and etcdutl reads our snapshots", async (t) => {
+test(
+  "a Go watcher ends with the compacted error instead of skipping events, and etcdutl reads our snapshots",
+  requires("etcd", "etcdctl", "etcdutl"),
+  async (t) => {
+    const [etcdctl, etcdutl] = [programPath("etcdctl"), programPath("etcdutl")];
     const dir = tempDir(t);
     await using site = await startLocalSite(dir);
     await using client = await connect(site.clientOptions);
@@ -155,18 +158,18 @@ if (etcdctl !== undefined && etcdutl !== undefined) {
     await site.backUp(0n);
     const theirs = join(dir, "theirs");
     await mustRun(etcdutl, ["snapshot", "restore", site.snapshot, `--data-dir=${theirs}`]);
-    await using etcd = await etcdTarget(findEtcd()!).start({ dataDir: theirs });
+    await using etcd = await etcdTarget().start({ dataDir: theirs });
     await using moved = await connect({ ...site.clientOptions, endpoints: etcd.endpoint });
     assert((await moved.kv.put("k", "")).revision > 5e12);
     assert.equal((await statusOf(site.snapshot)).totalKey, 1);
     await etcd.stop();
     // etcdutl 3.5 counts rows, and prints no version.
-    if (dirname(etcdutl) === dirname(findEtcdctl35() ?? "")) return;
+    if (hasEtcdSeries("3.5")) return;
     for (const path of [site.snapshot, join(theirs, "member", "snap", "db")]) {
       for (const format of ["simple", "json", "fields"]) {
         const args = ["snapshot", "status", path, "-w", format];
         assert.equal((await runInProcess(args)).stdout.toString(), (await mustRun(etcdutl, args)).stdout);
       }
     }
-  });
-}
+  },
+);

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { assertSame, findBothSides, save, startFrom } from "./move.ts";
+import { assertSame, bothSides, requiresBothSides, save, startFrom } from "./move.ts";
 
 const history = ["one", "two", "three", "four", "five", "six"];
 
@@ -21,12 +21,8 @@ async function fill(client: Client): Promise<readonly bigint[]> {
   return revisions;
 }
 
-test("Quorate and etcd start from each other's snapshots", async (t) => {
-  const sides = findBothSides();
-  if (sides === undefined) {
-    t.diagnostic("left out: there is no etcd with etcdctl and etcdutl");
-    return;
-  }
+test("Quorate and etcd start from each other's snapshots", requiresBothSides, async (t) => {
+  const sides = bothSides();
   for (const [from, to] of [
     [sides.quorate, sides.etcd],
     [sides.etcd, sides.quorate],

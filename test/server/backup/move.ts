@@ -4,7 +4,8 @@ import { join } from "node:path";
 import type { Client } from "../../../sdk/index.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { describeExit, launch } from "../../support/process.ts";
-import { findEtcd, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
+import { programPath, requires } from "../../support/requirements.ts";
+import { etcdTarget, quorateTarget, type ServerUnderTest, type Target } from "../../support/server-under-test.ts";
 
 /** The server and snapshot tools of both Quorate and etcd. */
 export interface BothSides {
@@ -19,14 +20,13 @@ interface Side {
   readonly restore: readonly string[];
 }
 
-export function findBothSides(): BothSides | undefined {
-  const [etcdctl, etcdutl] = [findEtcd("etcdctl"), findEtcd("etcdutl")];
-  const [quorate, etcd] = ["quorate", "etcd"].map((name) => targets().find((target) => target.name === name));
-  if (quorate === undefined || etcd === undefined || etcdctl === undefined || etcdutl === undefined) return undefined;
+export const requiresBothSides = requires("etcd", "etcdctl", "etcdutl");
+
+export function bothSides(): BothSides {
   const own = [process.execPath, quorateProgram];
   return {
-    quorate: { target: quorate, save: own, restore: own },
-    etcd: { target: etcd, save: [etcdctl], restore: [etcdutl] },
+    quorate: { target: quorateTarget(), save: own, restore: own },
+    etcd: { target: etcdTarget(), save: [programPath("etcdctl")], restore: [programPath("etcdutl")] },
   };
 }
 

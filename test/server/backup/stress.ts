@@ -14,10 +14,10 @@ import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
 import { fileOf, writtenFile } from "./bbolt/memory-file.ts";
-import { assertSame, findBothSides, run, save, startFrom } from "./move.ts";
+import { assertSame, bothSides, requiresBothSides, run, save, startFrom } from "./move.ts";
 import { withDigest } from "./restored.ts";
 
 const keysInTxn = 100;
@@ -164,9 +164,7 @@ async function saveUnderWrites({ name, server, client, saver }: FullServer, path
 async function main(keys: number): Promise<void> {
   console.log(`${await flipEveryBit()} flipped bits, all rejected`);
   const dir = mkdtempSync(join(tmpdir(), "quorate-snapshots-"));
-  const [target] = targets();
-  assert(target !== undefined);
-  await using server = await target.start();
+  await using server = await quorateTarget().start();
   await using client = await connect(server.endpoint);
   try {
     await fill(client, keys, new ProgressBar("filling"));
@@ -175,8 +173,11 @@ async function main(keys: number): Promise<void> {
     const { before, most } = await saveUnderWrites(own, path);
     if (keys <= 1_000_000) assert(most.own - before.own <= maxMemoryBytes, "more memory than a snapshot may take");
 
-    const sides = findBothSides();
-    if (sides === undefined) return;
+    if (requiresBothSides.skip) {
+      console.log(`skipped the migration: it ${requiresBothSides.skip}`);
+      return;
+    }
+    const sides = bothSides();
     const { header } = await client.kv.put("last", "x");
     await save(sides.etcd, server, path);
     await using etcd = await startFrom(sides.etcd, path, dir);

@@ -6,7 +6,7 @@ import { type Client, op, QuorateError } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { defaultMemoryBudgetBytes, MemberMemory, minMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import { fill } from "../../support/fill.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { assertWithinBudget, budgetBytes, clientOf, enableAuth, startLimited } from "./limited-member.ts";
 import { linuxOnly } from "./process-usage.ts";
@@ -54,7 +54,7 @@ test("waiting calls leave room for a write of the maximum size", () => {
 });
 
 test("a valid txn whose estimated memory exceeds the pool is served by an idle member", async (t) => {
-  const member = await targets()[0]!.start({ args: [`--memory-budget-bytes=${minMemoryBudgetBytes}`] });
+  const member = await quorateTarget().start({ args: [`--memory-budget-bytes=${minMemoryBudgetBytes}`] });
   t.after(() => member.dispose());
   using raw = new RawGrpc(member.endpoint);
   let count = 0;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { eventLoopCpuMs, mebibyte, peakAnonymousRssBytes } from "./process-usage.ts";
 
 export const budgetBytes = 256 * mebibyte;
@@ -15,7 +15,7 @@ export async function startLimited(
   args: readonly string[] = [],
   env: { readonly [name: string]: string } = {},
 ): Promise<[ServerUnderTest, ...ServerUnderTest[]]> {
-  const members = await targets()[0]!.startCluster(size, {
+  const members = await quorateTarget().startCluster(size, {
     args: ["--bcrypt-cost=4", "--enable-v2", ...args],
     env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), ...env },
   });

@@ -3,14 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { descriptions, proxyDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
-import { etcdSeries, targets } from "../../support/server-under-test.ts";
+import { hasEtcdSeries } from "../../support/requirements.ts";
+import { etcdTarget } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { scrape } from "./samples.ts";
 
-const skip = etcdSeries() === "3.7" ? false : "needs etcd 3.7";
+const skip = !hasEtcdSeries("3.7") && "requires etcd 3.7";
 
 test("metrics with etcd's names match etcd 3.7", { skip }, async (t) => {
-  const etcd = targets().find(({ name }) => name === "etcd")!;
+  const etcd = etcdTarget();
   const members = await etcd.startCluster(2, { args: ["--metrics=extensive"] });
   t.after(() => Promise.all(members.map((member) => member.dispose())));
   const { endpoint } = members[0]!;

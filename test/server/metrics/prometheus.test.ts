@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { launch } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { mustRunCli } from "../pki/managed-cluster.ts";
@@ -57,7 +57,7 @@ test("Prometheus finds every series of the rules and the dashboard, and alerts w
     ...["--listen-metrics-urls=https://127.0.0.1:0", `--trusted-ca-file=${authority.certFile}`],
     ...[`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--backup-location=${join(dir, "backups")}`],
   ];
-  const members = await targets()[0]!.startCluster(3, { args });
+  const members = await quorateTarget().startCluster(3, { args });
   await using _members = {
     [Symbol.asyncDispose]: async () => void (await Promise.all(members.map((member) => member.dispose()))),
   };

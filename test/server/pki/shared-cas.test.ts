@@ -14,6 +14,7 @@ import { extendAuthority } from "../../../server/pki/x509.ts";
 import { startMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { mustRun } from "../../support/process.ts";
+import { requires } from "../../support/requirements.ts";
 import { asRoot, issueFlags, ManagedCluster, mustRunCli, type Node, presented, untilVoter } from "./managed-cluster.ts";
 
 async function createCas(cluster: ManagedCluster, name = "shared"): Promise<string> {
@@ -192,26 +193,30 @@ test("a member keeps CAs of its own, and rejects unsafe shared ones", async () =
   await assert.rejects(cluster.start(node), /does not contain the CA keys/);
 });
 
-test("CAs from another tool keep their key identifiers, and certificates name the hosts in --tls-san", async () => {
-  await using cluster = new ManagedCluster();
-  const shared = join(cluster.dir, "shared");
-  mkdirSync(caDirOf(shared), { recursive: true });
-  const create = (ca: (typeof caNames)[number], curve: string) =>
-    mustRun("openssl", [
-      ...["req", "-x509", "-newkey", "ec", "-pkeyopt", `ec_paramgen_curve:${curve}`, "-nodes", "-days", "3650"],
-      ...["-subj", `/CN=${ca}`, "-addext", "subjectKeyIdentifier=01:02:03", "-addext", "authorityKeyIdentifier=none"],
-      ...["-keyout", caKeyFileOf(shared, ca), "-out", caFileOf(shared, ca)],
-    ]);
-  await Promise.all([create("peer", "P-256"), create("client", "P-384")]);
-  const node = await cluster.define(`--shared-ca-dir=${shared}`, "--tls-san=Store.example,2001:db8:0::1");
-  await assert.rejects(cluster.start(node), /client-ca-key.pem is not the ECDSA P-256 key of a CA/);
+test(
+  "CAs from another tool keep their key identifiers, and certificates name the hosts in --tls-san",
+  requires("openssl"),
+  async () => {
+    await using cluster = new ManagedCluster();
+    const shared = join(cluster.dir, "shared");
+    mkdirSync(caDirOf(shared), { recursive: true });
+    const create = (ca: (typeof caNames)[number], curve: string) =>
+      mustRun("openssl", [
+        ...["req", "-x509", "-newkey", "ec", "-pkeyopt", `ec_paramgen_curve:${curve}`, "-nodes", "-days", "3650"],
+        ...["-subj", `/CN=${ca}`, "-addext", "subjectKeyIdentifier=01:02:03", "-addext", "authorityKeyIdentifier=none"],
+        ...["-keyout", caKeyFileOf(shared, ca), "-out", caFileOf(shared, ca)],
+      ]);
+    await Promise.all([create("peer", "P-256"), create("client", "P-384")]);
+    const node = await cluster.define(`--shared-ca-dir=${shared}`, "--tls-san=Store.example,2001:db8:0::1");
+    await assert.rejects(cluster.start(node), /client-ca-key.pem is not the ECDSA P-256 key of a CA/);
 
-  await create("client", "P-256");
-  const leaf = await presented(await cluster.start(node), "client");
-  assert(leaf.checkHost("store.example") && leaf.checkIP("2001:db8::1"));
-  assert(leaf.checkIssued(new X509Certificate(readFileSync(caFileOf(shared, "client")))));
-  assert(leaf.checkIssued(await extendAuthority(node.pki.authority("client"), Date.now())));
-});
+    await create("client", "P-256");
+    const leaf = await presented(await cluster.start(node), "client");
+    assert(leaf.checkHost("store.example") && leaf.checkIP("2001:db8::1"));
+    assert(leaf.checkIssued(new X509Certificate(readFileSync(caFileOf(shared, "client")))));
+    assert(leaf.checkIssued(await extendAuthority(node.pki.authority("client"), Date.now())));
+  },
+);
 
 test("flags that cannot take effect are rejected", async () => {
   for (const [flags, message, isInit] of [

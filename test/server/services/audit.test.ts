@@ -344,7 +344,9 @@ test("a file that cannot be opened fails the start", async (t) => {
   await assert.rejects(startLocalMember(tempDir(t), undefined, flags), /failed to open the audit log: ENOENT/);
 });
 
-test("events that cannot be written go to the server log", { skip: process.platform !== "linux" }, async (t) => {
+test("events that cannot be written go to the server log", {
+  skip: process.platform !== "linux" && "requires Linux",
+}, async (t) => {
   const logger = createMemoryLogger();
   await using member = await startLocalMember(tempDir(t), undefined, ["--audit-log=/dev/full"], logger);
   await using client = await connect({ endpoints: member.clientUrls });

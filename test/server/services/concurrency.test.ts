@@ -10,10 +10,11 @@ import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import { Replica } from "../../../server/core/replica/replica.ts";
 import { WaiterCleanup } from "../../../server/services/concurrency/waiting-calls.ts";
 import { startLocalMember } from "../../support/local-member.ts";
+import { requires } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openWire, type Wire } from "../../support/wire.ts";
-import { commandOf, findProgram, quorate, startCluster } from "../transport/support/member.ts";
+import { etcdctl, quorate, startCluster } from "../transport/support/member.ts";
 
 const text = (value: string): Uint8Array => Buffer.from(value);
 const hex = (lease: bigint): string => lease.toString(16);
@@ -115,10 +116,9 @@ test("locks and elections", async (t) => {
     await (await third).release();
   });
 
-  const etcdctl = findProgram(t, "etcdctl");
-  const programs = { quorate, ...(etcdctl === undefined ? {} : { etcdctl: commandOf(etcdctl) }) };
-  for (const [program, run] of Object.entries(programs)) {
-    await t.test(`\`${program} lock\` and the Lock RPC exclude each other`, async () => {
+  for (const [program, run] of Object.entries({ quorate, etcdctl })) {
+    const requirement = run === etcdctl ? requires("etcdctl") : {};
+    await t.test(`\`${program} lock\` and the Lock RPC exclude each other`, requirement, async () => {
       const name = `by ${program}`;
       const { key } = await lock.lock({ name: text(name), lease: await callers.lease() });
       const ended = run("--endpoints", endpoint, "lock", name, "echo", "held");

@@ -1,59 +1,53 @@
 // Tests third-party clients: etcdctl, grpc-js, etcd3, curl, h2load and h2spec. Missing programs are skipped.
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { Client, credentials, Metadata, status } from "@grpc/grpc-js";
 import { Etcd3 } from "etcd3";
 import { launch, mustRun } from "../../support/process.ts";
+import { programPath, requires } from "../../support/requirements.ts";
 import { waitFor } from "../../support/wait.ts";
 import { checkMember } from "./h2spec/check-member.ts";
-import { findH2spec } from "./h2spec/find-h2spec.ts";
 import { TestPki } from "./support/certificates.ts";
 import { EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
-import { findProgram } from "./support/member.ts";
 import { createTestMux } from "./support/test-mux.ts";
 import { addTinyKv } from "./support/tiny-kv.ts";
 import { grpcMessage } from "./support/wire.ts";
 
-/** Returns whether a program is installed, and reports a skip if not. */
-function isInstalled(t: TestContext, program: string, argument: string): boolean {
-  if (spawnSync(program, [argument]).error === undefined) return true;
-  t.diagnostic(`${program} is not installed: this comparison was left out`);
-  return false;
-}
-
-test("clients: etcdctl puts, gets, watches and keeps leases alive, with and without TLS", async (t) => {
-  const program = findProgram(t, "etcdctl");
-  if (program === undefined) return;
-  using pki = new TestPki();
-  const authority = pki.authority("authority");
-  const client = authority.issue({ commonName: "etcdctl" });
-  const server = authority.issue({ hosts: ["localhost", "127.0.0.1"] });
-  await using open = await createTestMux({ tlsOptions: { ...server, trustedCaFile: authority.certFile } });
-  addTinyKv(open.grpc);
-  const plain = await open.listen("http://127.0.0.1:0");
-  const secure = await open.listen("https://127.0.0.1:0");
-  const tls = [`--cacert=${authority.certFile}`, `--cert=${client.certFile}`, `--key=${client.keyFile}`];
-  const env = { ...process.env, ETCDCTL_API: "3" };
-  for (const globals of [[`--endpoints=${plain.url}`], [`--endpoints=${secure.url}`, ...tls]]) {
-    const etcdctl = async (...args: string[]): Promise<string> =>
-      (await mustRun(program, [...globals, ...args], { env })).stdout;
-    assert.equal(await etcdctl("put", "a/key", "a value"), "OK\n");
-    assert.equal(await etcdctl("get", "a/key"), "a/key\na value\n");
-    assert.equal((await etcdctl("put", "large", "v".repeat(100_000))).trim(), "OK");
-    assert.equal(await etcdctl("get", "large", "--print-value-only"), `${"v".repeat(100_000)}\n`);
-    await assert.rejects(etcdctl("del", "a/key"), /unknown method DeleteRange for service etcdserverpb\.KV/);
-    assert.match(await etcdctl("lease", "grant", "60"), /granted with TTL\(60s\)/);
-    assert.match(await etcdctl("lease", "keep-alive", "--once", "4d"), /keepalived with TTL\(10\)/);
-    await using watch = launch(program, [...globals, "watch", "a/key"], { env });
-    // etcdctl writes the three lines of an event separately.
-    for (let i = 0; watch.stdout.split("\n").length <= 3; i++) await etcdctl("put", "a/key", `value ${i}`);
-    assert.match(watch.stdout, /^PUT\na\/key\nvalue \d+\n/);
-  }
-});
+test(
+  "clients: etcdctl puts, gets, watches and keeps leases alive, with and without TLS",
+  requires("etcdctl"),
+  async () => {
+    const program = programPath("etcdctl");
+    using pki = new TestPki();
+    const authority = pki.authority("authority");
+    const client = authority.issue({ commonName: "etcdctl" });
+    const server = authority.issue({ hosts: ["localhost", "127.0.0.1"] });
+    await using open = await createTestMux({ tlsOptions: { ...server, trustedCaFile: authority.certFile } });
+    addTinyKv(open.grpc);
+    const plain = await open.listen("http://127.0.0.1:0");
+    const secure = await open.listen("https://127.0.0.1:0");
+    const tls = [`--cacert=${authority.certFile}`, `--cert=${client.certFile}`, `--key=${client.keyFile}`];
+    const env = { ...process.env, ETCDCTL_API: "3" };
+    for (const globals of [[`--endpoints=${plain.url}`], [`--endpoints=${secure.url}`, ...tls]]) {
+      const etcdctl = async (...args: string[]): Promise<string> =>
+        (await mustRun(program, [...globals, ...args], { env })).stdout;
+      assert.equal(await etcdctl("put", "a/key", "a value"), "OK\n");
+      assert.equal(await etcdctl("get", "a/key"), "a/key\na value\n");
+      assert.equal((await etcdctl("put", "large", "v".repeat(100_000))).trim(), "OK");
+      assert.equal(await etcdctl("get", "large", "--print-value-only"), `${"v".repeat(100_000)}\n`);
+      await assert.rejects(etcdctl("del", "a/key"), /unknown method DeleteRange for service etcdserverpb\.KV/);
+      assert.match(await etcdctl("lease", "grant", "60"), /granted with TTL\(60s\)/);
+      assert.match(await etcdctl("lease", "keep-alive", "--once", "4d"), /keepalived with TTL\(10\)/);
+      await using watch = launch(program, [...globals, "watch", "a/key"], { env });
+      // etcdctl writes the three lines of an event separately.
+      for (let i = 0; watch.stdout.split("\n").length <= 3; i++) await etcdctl("put", "a/key", `value ${i}`);
+      assert.match(watch.stdout, /^PUT\na\/key\nvalue \d+\n/);
+    }
+  },
+);
 
 test("clients: npm etcd3 puts, gets and watches", async () => {
   await using open = await createTestMux();
@@ -136,8 +130,7 @@ test("clients: @grpc/grpc-js with large messages, deadlines and a thousand strea
   client.close();
 });
 
-test("clients: curl over HTTP/1.1 and HTTP/2", async (t) => {
-  if (!isInstalled(t, "curl", "--version")) return;
+test("clients: curl over HTTP/1.1 and HTTP/2", requires("curl"), async () => {
   await using open = await createTestMux();
   const { url } = await open.listen("http://127.0.0.1:0");
   for (const option of ["--http1.1", "--http2-prior-knowledge", "--http2"]) {
@@ -148,8 +141,7 @@ test("clients: curl over HTTP/1.1 and HTTP/2", async (t) => {
   }
 });
 
-test("clients: h2load, with many connections and streams", async (t) => {
-  if (!isInstalled(t, "h2load", "--version")) return;
+test("clients: h2load, with many connections and streams", requires("h2load"), async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-h2load-"));
   try {
     const body = join(folder, "request.bin");
@@ -171,12 +163,8 @@ test("clients: h2load, with many connections and streams", async (t) => {
   }
 });
 
-test("clients: h2spec passes against a member, with and without TLS", async (t) => {
-  const h2spec = findH2spec();
-  if (h2spec === undefined) {
-    t.diagnostic("h2spec is not installed: `npm run tool -- h2spec` would build it; this comparison was left out");
-    return;
-  }
+test("clients: h2spec passes against a member, with and without TLS", requires("h2spec"), async () => {
+  const h2spec = programPath("h2spec");
   for (const isTls of [false, true]) {
     const { sections, remarks } = await checkMember(h2spec, isTls);
     assert.deepEqual(remarks, []);

@@ -10,6 +10,7 @@ import { createRandom } from "../../../server/lib/random.ts";
 import { certificateNames, normalizeSerial, pemBlocks } from "../../../server/transport/tls/certificate.ts";
 import { Revocations } from "../../../server/transport/tls/revocations.ts";
 import { createSelfSigned, loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";
+import { requires } from "../../support/requirements.ts";
 import { TestPki } from "./support/certificates.ts";
 import { derInteger, derObjectId, derTime } from "./support/der.ts";
 
@@ -33,16 +34,14 @@ test("a self-signed certificate has the requested hosts and validity", async (t)
   assert.equal(normalizeSerial(certificate.serialNumber), certificate.serialNumber.toLowerCase().replace(/^0+/, ""));
   assert.deepEqual(names.dnsNames, ["localhost", "node-1.example.com"]);
   assert.deepEqual(names.ipAddresses, ["127.0.0.1", "::1", "2001:db8::ff00:42:8329", "10.0.0.1"]);
-  const openssl = spawnSync("openssl", ["x509", "-noout", "-text"], { input: certificatePem, encoding: "utf8" });
-  if (openssl.error !== undefined) {
-    t.diagnostic("openssl is not installed: its opinion was left out");
-    return;
-  }
-  assert.equal(openssl.status, 0, openssl.stderr);
-  assert.match(openssl.stdout, /ecdsa-with-SHA256/);
-  assert.match(openssl.stdout, /TLS Web Server Authentication, TLS Web Client Authentication/);
-  assert.match(openssl.stdout, /DNS:node-1\.example\.com/);
-  assert.match(openssl.stdout, /X509v3 Key Usage: critical\s+Digital Signature\n/);
+  await t.test("OpenSSL reads it", requires("openssl"), () => {
+    const openssl = spawnSync("openssl", ["x509", "-noout", "-text"], { input: certificatePem, encoding: "utf8" });
+    assert.equal(openssl.status, 0, openssl.stderr);
+    assert.match(openssl.stdout, /ecdsa-with-SHA256/);
+    assert.match(openssl.stdout, /TLS Web Server Authentication, TLS Web Client Authentication/);
+    assert.match(openssl.stdout, /DNS:node-1\.example\.com/);
+    assert.match(openssl.stdout, /X509v3 Key Usage: critical\s+Digital Signature\n/);
+  });
 });
 
 test("a stored self-signed certificate is reused until it expires", async () => {

@@ -1,6 +1,6 @@
 // Runs most xDS cases with @grpc/grpc-js-xds against one member. `npm run interop` also runs the other clients, and etcd.
 import { test } from "node:test";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../support/server-under-test.ts";
 import { casesWith } from "./cases.ts";
 import { nodeClient } from "./clients.ts";
 import { Fixture } from "./fixture.ts";
@@ -9,7 +9,7 @@ import { Fixture } from "./fixture.ts";
 const omitted = /^(fractional|spillover|ten instances|weight changes|outlier detection|TLS|stale servers)/;
 
 test("@grpc/grpc-js-xds follows the registry", async (t) => {
-  await using member = await targets()[0]!.start();
+  await using member = await quorateTarget().start();
   await using fixture = new Fixture(nodeClient, [member]);
   await fixture.start();
   for (const [title, work] of Object.entries(casesWith(2000)).filter(([title]) => !omitted.test(title))) {

@@ -4,15 +4,14 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { repositoryRoot } from "../../../support/paths.ts";
-import { findEtcd } from "../../../support/server-under-test.ts";
+import { programPath } from "../../../support/requirements.ts";
 import { sleep } from "../../../support/wait.ts";
 import { readSteps, Session } from "./session.ts";
 
 /** Time for an idle cluster to reach a stable state. */
 const settleMs = 1500;
 
-const [etcd, etcdctl] = [findEtcd("etcd"), findEtcd("etcdctl")];
-if (etcd === undefined || etcdctl === undefined) throw new Error("etcd and etcdctl are required");
+const [etcd, etcdctl] = [programPath("etcd"), programPath("etcdctl")];
 const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";
 // etcd 3.5 serves the v2 API only if it is enabled.
 const server = { command: [etcd] as const, env: {}, moreConfig: "enable-v2: true\n" };

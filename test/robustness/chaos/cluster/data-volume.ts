@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Requirement } from "../../../support/requirements.ts";
 
 export class DataVolume {
   readonly folder: string;
@@ -33,12 +34,13 @@ export class DataVolume {
     }
   }
 
-  static canMount(): boolean {
+  /** Skips a test unless this process can mount a file system. */
+  static requiresMount(): Requirement {
     const folder = mkdtempSync(join(tmpdir(), "quorate-mount-"));
     const volume = DataVolume.mountSmall(join(folder, "small"), 1024 * 1024);
     volume?.dispose();
     rmSync(folder, { recursive: true, force: true });
-    return volume !== undefined;
+    return { skip: volume === undefined && "requires permission to mount a tmpfs" };
   }
 
   /** Deletes the contents, as if the disk had been replaced. */

@@ -1,6 +1,7 @@
 // Two rows of the topology matrix, with limits that a busy machine meets. `npm run chaos -- matrix` checks the real ones.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { requires } from "../../../support/requirements.ts";
 import type { Limits, ViolationKind } from "./checker.ts";
 import { topologyFaults } from "./faults.ts";
 import { runMatrix } from "./matrix.ts";
@@ -18,23 +19,28 @@ const rows = [
 
 describe("the topology matrix", { concurrency: true }, () => {
   for (const { name, security, faultNames } of rows) {
-    test(`the application is safe, honest and recovers: ${name}, ${security}, ${faultNames.join(", ")}`, async () => {
-      const topology = topologies.find((candidate) => candidate.name === name)!;
-      const faults = faultNames.map((faultName) => topologyFaults.find((fault) => fault.name === faultName)!);
-      const [result] = await runMatrix({
-        rows: [{ topology, security }],
-        faults,
-        limits,
-        burstPuts: 0,
-        concurrency: 1,
-      });
-      const { verdict } = result!;
-      if (verdict instanceof Error) throw verdict;
-      assert.deepEqual(
-        verdict.violations.filter(({ kind }) => !dependOnSpeed.includes(kind)),
-        [],
-      );
-      assert.deepEqual([...verdict.recoveryMs.keys()].sort(), [...faultNames].sort());
-    });
+    const requirement = name === "nginx" ? requires("nginx") : {};
+    test(
+      `the application is safe, honest and recovers: ${name}, ${security}, ${faultNames.join(", ")}`,
+      requirement,
+      async () => {
+        const topology = topologies.find((candidate) => candidate.name === name)!;
+        const faults = faultNames.map((faultName) => topologyFaults.find((fault) => fault.name === faultName)!);
+        const [result] = await runMatrix({
+          rows: [{ topology, security }],
+          faults,
+          limits,
+          burstPuts: 0,
+          concurrency: 1,
+        });
+        const { verdict } = result!;
+        if (verdict instanceof Error) throw verdict;
+        assert.deepEqual(
+          verdict.violations.filter(({ kind }) => !dependOnSpeed.includes(kind)),
+          [],
+        );
+        assert.deepEqual([...verdict.recoveryMs.keys()].sort(), [...faultNames].sort());
+      },
+    );
   }
 });

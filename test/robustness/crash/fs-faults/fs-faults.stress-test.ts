@@ -7,6 +7,7 @@ import { isSegmentName, segmentName } from "../../../../server/core/wal/segment.
 import { createMember, type MemberSpec, planMembers } from "../../../support/members.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { mustRun } from "../../../support/process.ts";
+import { requires } from "../../../support/requirements.ts";
 import { waitFor } from "../../../support/wait.ts";
 import type { Wire } from "../../../support/wire.ts";
 import { type Scenario, sweepFaults } from "./sweep.ts";
@@ -48,17 +49,19 @@ async function singleMember(
   };
 }
 
-test("defragmentation survives file-system faults", (t) =>
+test("defragmentation survives file-system faults", requires("cc"), (t) =>
   sweepFaults(t, async (dir) => ({
     ...(await singleMember(dir, ({ maintenance }) => maintenance.defragment({}))),
     first: /^mkdir .*gen-#\.tmp/,
     last: /^rmdir .*gen-#/,
-  })));
+  })),
+);
 
-test("WAL rotation survives file-system faults", (t) =>
-  sweepFaults(t, async (dir) => ({ ...(await singleMember(dir)), first: /spare\.tmp/, last: /^fsync .*\/log$/ })));
+test("WAL rotation survives file-system faults", requires("cc"), (t) =>
+  sweepFaults(t, async (dir) => ({ ...(await singleMember(dir)), first: /spare\.tmp/, last: /^fsync .*\/log$/ })),
+);
 
-test("snapshot installation survives file-system faults", (t) =>
+test("snapshot installation survives file-system faults", requires("cc"), (t) =>
   sweepFaults(t, async (dir) => {
     const [voter, learner] = (await planMembers(dir, 2)) as [MemberSpec, MemberSpec];
     const createLeader = () => createMember({ ...voter, initialCluster: `m1=${voter.peerUrl}` }, { args });
@@ -87,9 +90,10 @@ test("snapshot installation survives file-system faults", (t) =>
         await restartAndVerify(learner, writes);
       },
     };
-  }));
+  }),
+);
 
-test("restore survives file-system faults", (t) =>
+test("restore survives file-system faults", requires("cc"), (t) =>
   sweepFaults(t, async (dir) => {
     const [spec] = await planMembers(dir, 1);
     const snapshot = join(dir, "snapshot.db");
@@ -118,4 +122,5 @@ test("restore survives file-system faults", (t) =>
         await restartAndVerify(spec, writes);
       },
     };
-  }));
+  }),
+);

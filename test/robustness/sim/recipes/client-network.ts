@@ -169,6 +169,10 @@ export class Route {
     this.cut();
   }
 
+  accept(): void {
+    this.isRefusing = false;
+  }
+
   /** Ends all faults, and delivers what was held. */
   heal(): void {
     const { toServer = [], toClient = [] } = this.held;

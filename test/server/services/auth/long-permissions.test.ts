@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../support/server-under-test.ts";
 
 test("a lease's keys are checked against a permission with very long bounds", async (t) => {
-  const server = await targets()[0]!.start({ args: ["--bcrypt-cost=4"] });
+  const server = await quorateTarget().start({ args: ["--bcrypt-cost=4"] });
   t.after(() => server.dispose());
   const wire = new WireClient(new URL(server.endpoint).host);
   t.after(() => wire.close());

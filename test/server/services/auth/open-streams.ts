@@ -4,7 +4,7 @@ import type { TestContext } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { type CallFailure, type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
-import { type ServerUnderTest, targets } from "../../../support/server-under-test.ts";
+import { quorateTarget, type ServerUnderTest } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 
 export const password = "pw";
@@ -30,7 +30,7 @@ export async function startWithUsers(
   readers: readonly string[],
   args: readonly string[] = [],
 ): Promise<{ readonly server: ServerUnderTest; readonly anonymous: Client }> {
-  const server = await targets()[0]!.start({ args: ["--bcrypt-cost=4", ...args] });
+  const server = await quorateTarget().start({ args: ["--bcrypt-cost=4", ...args] });
   t.after(() => server.dispose());
   const anonymous = await connectTo(t, server.endpoint);
   for (const name of ["root", ...readers]) {

@@ -1,13 +1,13 @@
 // Records the sessions from etcd 3.5, the last version with `/v2/`. Run `node dist/test/server/services/v2/record.js`
 // with etcd on PATH or in $QUORATE_ETCD_DIR.
 import { freePorts } from "../../../support/free-ports.ts";
-import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
+import { programPath } from "../../../support/requirements.ts";
+import { ServerUnderTest } from "../../../support/server-under-test.ts";
 import { ask } from "./client.ts";
 import { type Recorded, writeRecorded } from "./recorded.ts";
 import { sessions } from "./sessions.ts";
 
-const program = findEtcd("etcd");
-if (program === undefined) throw new Error("no etcd on PATH or in $QUORATE_ETCD_DIR");
+const program = programPath("etcd");
 const [client, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
 await using server = new ServerUnderTest(
   "etcd",

@@ -22,7 +22,7 @@ import {
   reportCluster,
 } from "../../../../server/tools/diagnostics/index.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { enableAccounts } from "../diagnostics/enable-auth.ts";
 import { callApi } from "./api-client.ts";
@@ -98,7 +98,7 @@ test("reports an unreachable member with the reason, and its recovery", async ()
 });
 
 test("with auth enabled and no quorum, a running member is not reported as down", async () => {
-  const servers = await targets()[0]!.startCluster(2);
+  const servers = await quorateTarget().startCluster(2);
   await using survivor = servers[0]!;
   await using other = servers[1]!;
   await using client = await connect({ endpoints: survivor.endpoint, ...lenientLiveness });
@@ -125,7 +125,7 @@ test("with auth enabled and no quorum, a running member is not reported as down"
 });
 
 test("keeps the member list and polls the other members when the only endpoint fails", async () => {
-  const servers = await targets()[0]!.startCluster(2);
+  const servers = await quorateTarget().startCluster(2);
   await using asked = servers[0]!;
   await using other = servers[1]!;
   await using fixture = await startMonitor(asked, { intervalMs: 50, secondPollDelayMs: 50 });

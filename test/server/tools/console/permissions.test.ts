@@ -5,7 +5,7 @@ import { Mutex, openSession } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import type { ServiceListUpdate } from "../../../../server/tools/console/shared/services.ts";
 import type { ErrorResponse } from "../../../../server/tools/console/shared/session.ts";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget, targets } from "../../../support/server-under-test.ts";
 import { goValue } from "../discovery/http-support.ts";
 import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
@@ -37,7 +37,7 @@ for (const target of targets()) {
 }
 
 test("in a namespace, a restricted user sees the prefixes and locks that the role has inside it", async (context) => {
-  const member = await targets()[0]!.start({ args: ["--bcrypt-cost=4"] });
+  const member = await quorateTarget().start({ args: ["--bcrypt-cost=4"] });
   context.after(() => member.dispose());
   await using root = await connect({
     endpoints: member.endpoint,

@@ -15,7 +15,7 @@ import {
 import { readMemberMetrics } from "../../../../server/tools/diagnostics/member-metrics.ts";
 import { eachTarget, lenientLiveness } from "../../../sdk/harness.ts";
 import { freePorts } from "../../../support/free-ports.ts";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget, targets } from "../../../support/server-under-test.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { unhurried } from "./each-server.ts";
@@ -66,8 +66,8 @@ eachTarget((world) => {
 });
 
 test("reports a stopped member and a stopped cluster with the cause", async (context) => {
-  const [target] = targets();
-  const servers = await target!.startCluster(3);
+  const target = quorateTarget();
+  const servers = await target.startCluster(3);
   const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...lenientLiveness });
   try {
     // The leader raises the version only while it is connected to all members, which can be after they are ready.
@@ -152,7 +152,7 @@ test("lists the members of a slow cluster", async () => {
 });
 
 test("with auth enabled and no quorum, doctor reports the missing leader instead of a login failure", async () => {
-  const servers = await targets()[0]!.startCluster(2);
+  const servers = await quorateTarget().startCluster(2);
   await using survivor = servers[0]!;
   await using other = servers[1]!;
   await using client = await connect({ endpoints: survivor.endpoint, ...lenientLiveness });
@@ -170,7 +170,7 @@ test("with auth enabled and no quorum, doctor reports the missing leader instead
 
 test("a member whose URL reaches another cluster is not reported as unstarted", async () => {
   await using server = await startTestServer();
-  await using other = await targets()[0]!.start();
+  await using other = await quorateTarget().start();
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await using astray = await connect({ endpoints: other.endpoint, ...lenientLiveness });
   const { members } = await reportCluster(client, { ...unhurried, clientOf: async () => astray });

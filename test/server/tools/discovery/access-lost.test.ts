@@ -4,7 +4,7 @@ import { Resolver } from "node:dns/promises";
 import { test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
 import { freePorts } from "../../../support/free-ports.ts";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../support/server-under-test.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { ask, startDns } from "./dns-support.ts";
@@ -21,9 +21,9 @@ async function enableAuth(endpoints: string): Promise<void> {
 
 test("embedded discovery fails its queries once auth is enabled, and names the remedy", async () => {
   const [dnsPort, httpPort] = (await freePorts(2)) as [number, number];
-  await using server = await targets()
-    .find(({ name }) => name === "quorate")!
-    .start({ args: [`--registry-dns-addr=127.0.0.1:${dnsPort}`, `--registry-http-addr=127.0.0.1:${httpPort}`] });
+  await using server = await quorateTarget().start({
+    args: [`--registry-dns-addr=127.0.0.1:${dnsPort}`, `--registry-http-addr=127.0.0.1:${httpPort}`],
+  });
   await using client = await connect(server.endpoint);
   await client.kv.put("services/web/a", goValue("10.0.0.1:80"));
   const get = (path: string) => fetch(`http://127.0.0.1:${httpPort}${path}`);
@@ -42,9 +42,7 @@ test("embedded discovery fails its queries once auth is enabled, and names the r
 });
 
 test("DNS sends resolvers to their next server without access, and serves current records when it returns", async () => {
-  await using server = await targets()
-    .find(({ name }) => name === "quorate")!
-    .start();
+  await using server = await quorateTarget().start();
   await using client = await connect(server.endpoint);
   const register = async (writer: typeof client, host: string): Promise<void> => {
     await writer.kv.put("services/web/a", goValue(`${host}:80`));

@@ -8,7 +8,7 @@ import { testEachStore } from "../../../support/each-store.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { launchNode } from "../../../support/process.ts";
-import { targets } from "../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { TestPki } from "../../transport/support/certificates.ts";
 import { startCluster } from "../../transport/support/member.ts";
@@ -35,7 +35,7 @@ const waitUntilReady = (url: string): Promise<void> =>
 
 test("the sidecar runs checks as its own user, and Consul requests as the caller", async () => {
   const [port] = (await freePorts(1)) as [number];
-  await using server = await targets()[0]!.start({
+  await using server = await quorateTarget().start({
     env: { QUORATECTL_USER: "root:root" },
     args: [
       ...["--bcrypt-cost=4", `--registry-http-addr=127.0.0.1:${port}`],

@@ -6,14 +6,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
-import {
-  bytesCodec,
-  type Client,
-  type ClientOptions,
-  connect,
-  type QuorateError,
-  type Watch,
-} from "../../../../sdk/index.ts";
+import { bytesCodec, type Client, type ClientOptions, connect, type Watch } from "../../../../sdk/index.ts";
 import { type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
 import type { RunningMember } from "../../../../server/server.ts";
 import { TestClock } from "../../../../server/testing/test-clock.ts";
@@ -99,41 +92,35 @@ test("watches with different credentials are not coalesced", async (t) => {
   assert.equal(await metric(member.clientUrls[0]!, "/metrics", "etcd_debugging_mvcc_watcher_total"), 2);
 });
 
-test("joining a watch checks the current permissions", async (t) => {
-  // Requires a server with auth.
-  const target = targets().at(-1)!;
-  const server = await target.start();
-  t.after(() => server.dispose());
-  const admin = await connectTo(t, server.endpoint);
-  const can = (method: keyof typeof rpcMethods.auth, request: object): Promise<unknown> =>
-    admin.raw.call(rpcMethods.auth[method] as RpcMethod<object, object>, request);
-  try {
+for (const target of targets()) {
+  test(`joining a watch checks the current permissions (${target.name})`, async (t) => {
+    const server = await target.start();
+    t.after(() => server.dispose());
+    const admin = await connectTo(t, server.endpoint);
+    const can = (method: keyof typeof rpcMethods.auth, request: object): Promise<unknown> =>
+      admin.raw.call(rpcMethods.auth[method] as RpcMethod<object, object>, request);
     await can("roleAdd", { name: "reader" });
-  } catch (error) {
-    if ((error as QuorateError).code !== "UNIMPLEMENTED") throw error;
-    t.diagnostic("left out: no server with users is there");
-    return;
-  }
-  const options = { noPassword: false };
-  for (const name of ["root", "u"]) await can("userAdd", { name, password: "pw", options, hashedPassword: "" });
-  const perm = { permType: 0, key: Buffer.from("a"), rangeEnd: new Uint8Array(0) };
-  await can("roleGrantPermission", { name: "reader", perm });
-  await can("userGrantRole", { user: "root", role: "root" });
-  await can("userGrantRole", { user: "u", role: "reader" });
-  await can("enable", {});
-  const { token } = await admin.raw.call(rpcMethods.auth.authenticate, { name: "u", password: "pw" });
-  const proxy = await startProxy(t, server.endpoint);
-  const root = await connectTo(t, proxy.url, { credentials: { username: "root", password: "pw" } });
-  const watch = async (): Promise<void> =>
-    (await connectTo(t, proxy.url, { token })).watch("a", { resync: "error" }).ready;
-  await Promise.all([watch(), watch()]);
-  const range = { role: "reader", key: perm.key, rangeEnd: perm.rangeEnd };
-  await root.raw.call(rpcMethods.auth.roleRevokePermission, range);
-  await sleep(1_100);
-  await assert.rejects(watch(), /permission denied/);
-  const other = (await connectTo(t, proxy.url)).watch("a", { resync: "error" });
-  await assert.rejects(other.ready, /user name is empty/);
-});
+    const options = { noPassword: false };
+    for (const name of ["root", "u"]) await can("userAdd", { name, password: "pw", options, hashedPassword: "" });
+    const perm = { permType: 0, key: Buffer.from("a"), rangeEnd: new Uint8Array(0) };
+    await can("roleGrantPermission", { name: "reader", perm });
+    await can("userGrantRole", { user: "root", role: "root" });
+    await can("userGrantRole", { user: "u", role: "reader" });
+    await can("enable", {});
+    const { token } = await admin.raw.call(rpcMethods.auth.authenticate, { name: "u", password: "pw" });
+    const proxy = await startProxy(t, server.endpoint);
+    const root = await connectTo(t, proxy.url, { credentials: { username: "root", password: "pw" } });
+    const watch = async (): Promise<void> =>
+      (await connectTo(t, proxy.url, { token })).watch("a", { resync: "error" }).ready;
+    await Promise.all([watch(), watch()]);
+    const range = { role: "reader", key: perm.key, rangeEnd: perm.rangeEnd };
+    await root.raw.call(rpcMethods.auth.roleRevokePermission, range);
+    await sleep(1_100);
+    await assert.rejects(watch(), /permission denied/);
+    const other = (await connectTo(t, proxy.url)).watch("a", { resync: "error" });
+    await assert.rejects(other.ready, /user name is empty/);
+  });
+}
 
 test("repeated upstream disconnections lose no event and no lease", async (t) => {
   const member = await startMemberHere(t);

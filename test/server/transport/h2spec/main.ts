@@ -1,12 +1,17 @@
 // Runs h2spec against the client port of a member, with TLS and without: `npm run tool -- h2spec`. Ends with status 1 when a
 // case failed or was skipped, and names it.
+import { join } from "node:path";
 import { formatTable } from "../../../bench/lib/text-table.ts";
+import { repositoryRoot } from "../../../support/paths.ts";
+import { mustRun } from "../../../support/process.ts";
 import { checkedPath, checkMember } from "./check-member.ts";
-import { buildH2spec, findH2spec } from "./find-h2spec.ts";
 import type { H2specReport, Section } from "./run-h2spec.ts";
 
 async function main(): Promise<number> {
-  const program = findH2spec() ?? buildH2spec();
+  const program = join(
+    (await mustRun(join(repositoryRoot, "scripts/get-h2spec"), [], { timeoutMs: 600_000 })).stdout.trim(),
+    "h2spec",
+  );
   console.log(`${program} --strict against ${checkedPath} of a member\n`);
   const plain = await checkMember(program, false);
   const secure = await checkMember(program, true);

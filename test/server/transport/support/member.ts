@@ -1,10 +1,9 @@
 // Starts member processes and CLI clients for transport tests.
-import { spawnSync } from "node:child_process";
-import type { TestContext } from "node:test";
 import { type ProcessResult, runProgram, runQuorate } from "../../../e2e/cli/run-program.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
-import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
+import { programPath } from "../../../support/requirements.ts";
+import { ServerUnderTest } from "../../../support/server-under-test.ts";
 
 /** Short election timeouts speed up startup. */
 const fastArgs = ["--heartbeat-interval", "20", "--election-timeout", "200"] as const;
@@ -117,16 +116,6 @@ export function logLines(member: ServerUnderTest, message: string): readonly { r
     .filter(({ msg }) => msg === message);
 }
 
-/** Returns the program's path, or reports that it is missing and returns undefined. */
-export function findProgram(t: TestContext, name: "etcdctl" | "curl"): string | undefined {
-  const found = name === "etcdctl" ? findEtcd("etcdctl") : name;
-  if (found !== undefined && spawnSync(found, [name === "curl" ? "--version" : "version"]).error === undefined) {
-    return found;
-  }
-  t.diagnostic(`${name} is not installed: what it would show was left out`);
-  return undefined;
-}
-
 /** Runs a CLI client and returns its result. */
 export type Command = (...args: readonly string[]) => Promise<ProcessResult>;
 
@@ -136,3 +125,5 @@ export const commandOf =
   (program: string): Command =>
   (...args) =>
     runProgram(program, args, { env: { ETCDCTL_API: "3" } });
+
+export const etcdctl: Command = (...args) => commandOf(programPath("etcdctl"))(...args);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { connect } from "../../../../../sdk/index.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
 import { rejection } from "../../../../sdk/harness.ts";
-import { targets } from "../../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../../support/server-under-test.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, openPage } from "./browser.ts";
 import { overviewAt } from "./busy-overview.ts";
@@ -58,9 +58,7 @@ test("charts are aligned below their scales regardless of caption height", async
 });
 
 test("reports failed members and the loss of quorum", async () => {
-  const target = targets().find(({ name }) => name === "quorate");
-  assert(target !== undefined);
-  const members = await target.startCluster(3);
+  const members = await quorateTarget().startCluster(3);
   try {
     await using server = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
     await using browserPage = await openPage(server.url);

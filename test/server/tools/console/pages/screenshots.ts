@@ -4,7 +4,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
 import { repositoryRoot } from "../../../../support/paths.ts";
-import { targets } from "../../../../support/server-under-test.ts";
+import { quorateTarget } from "../../../../support/server-under-test.ts";
 import { startConsole } from "../console.ts";
 import { findChromium } from "./chromium.ts";
 import { openShop } from "./shop.ts";
@@ -22,7 +22,7 @@ const pictures = [
 
 const executablePath = findChromium();
 if (executablePath === undefined) throw new Error("Chromium not found: install it or set QUORATE_CHROMIUM");
-const quorate = targets().find(({ name }) => name === "quorate")!;
+const quorate = quorateTarget();
 const members = await quorate.startCluster(3);
 try {
   const endpoints = members.map(({ endpoint }) => endpoint);
