@@ -16,8 +16,8 @@ jobs:
   test:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    # .ci/run may take 45 minutes, and the first run also builds three etcd releases.
-    timeout-minutes: 60
+    # .ci/run may take 20 minutes, and half as long again with QUORATE_CI_NODE=20.
+    timeout-minutes: 35
     strategy:
       fail-fast: false
       matrix:
@@ -25,8 +25,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The upgrade tests build an earlier commit.
-          fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
@@ -36,17 +34,13 @@ jobs:
         with:
           go-version: stable
           cache: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
       - name: Cache the etcd binaries
         uses: actions/cache@v4
         with:
           path: ~/.cache/quorate/etcd
           key: etcd-${{ runner.os }}-${{ hashFiles('scripts/get-etcd') }}
       # .ci/run needs root, and installs the remaining programs with apt-get.
-      - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" QUORATE_CI_NODE=${{ matrix.node }} .ci/run
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" QUORATE_CI_NODE=${{ matrix.node }} .ci/run
 
   # The README's commands on developers' machines. The other suites need Linux.
   development:
