@@ -60,10 +60,13 @@ install_packages() {
 node_major=${QUORATE_CI_NODE:-24}
 
 install_and_build() {
-  step "install packages" install_packages curl:curl ip:iproute2 openssl:openssl ps:procps
-  step "build Quorate and etcd 3.7, and install Node.js $node_major" together \
-    "npm run build && npm exec --yes --package=node@$node_major -- node --version" "scripts/get-etcd 3.7"
+  step "install packages" install_packages curl:curl git:git ip:iproute2 openssl:openssl ps:procps
+  step "build the program and etcd 3.7, and install Node.js $node_major" together \
+    "npm start version && npm exec --yes --package=node@$node_major -- node --version" "scripts/get-etcd 3.7"
   PATH=$(scripts/get-etcd 3.7):$PATH
+  # Until the next step, dist/ has only what `npm start` builds.
+  check "smoke test" scripts/smoke-test "$PWD/dist/bin/quorate.js"
+  step "build" npm run build
 }
 
 # A test whose program is missing is skipped. CI installs every program, so a skip there is a check that did not run.
@@ -91,7 +94,7 @@ finish_simulations() {
 }
 await_simulations() {
   sim_status=0
-  if ! timeout "$1m" tail --pid="$sim_pid" -f /dev/null; then
+  if ! timeout --foreground "$1m" tail --pid="$sim_pid" -f /dev/null; then
     stop_simulations
     echo "failed to finish the simulations: they still ran $1 minutes after the other checks; run npm test -- --sim" >>"$sim_output"
     sim_status=1

@@ -9,6 +9,7 @@ import { test } from "node:test";
 import { isCallExpression, isFunctionLikeDeclaration, type Node, type SourceFile } from "typescript/unstable/ast";
 import { API } from "typescript/unstable/sync";
 import { repositoryRoot } from "./support/paths.ts";
+import { requires } from "./support/requirements.ts";
 
 type Rule = { readonly prefix: string; readonly may: readonly string[] };
 
@@ -796,13 +797,14 @@ test("tests draw from a fixed seed", () => {
   assert.deepEqual(found, [], "use test/support/seed.ts or test/support/fast-check.ts");
 });
 
-test("the top level contains only the expected entries", () => {
+test("the top level contains only the expected entries", requires("git"), (t) => {
+  if (!existsSync(join(repositoryRoot, ".git"))) return t.skip("requires a git checkout");
   const listed = spawnSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
     cwd: repositoryRoot,
     encoding: "utf8",
   });
-  // The rule applies to committed files, so it is vacuous in an unpacked archive.
-  const names = listed.status === 0 ? listed.stdout.split("\n").filter((name) => name !== "") : [];
+  assert.equal(listed.status, 0, listed.stderr);
+  const names = listed.stdout.split("\n").filter((name) => name !== "");
   const strange = new Set(
     names.map((name) => name.split("/")[0] ?? "").filter((name) => !name.startsWith(".") && !topLevel.includes(name)),
   );

@@ -346,7 +346,7 @@ eachTarget((world) => {
     // A long timeout prevents a fallback on a slow machine.
     const first = await loadConfig({ ...options, timeout: "30s" });
     await first.close();
-    assert.equal(statSync(lastGood).mode & 0o777, 0o600);
+    if (process.platform !== "win32") assert.equal(statSync(lastGood).mode & 0o777, 0o600);
     assert.equal(readdirSync(join(lastGood, "..")).length, 1, "no scratch file is left");
 
     await cut.proxy.refuse();

@@ -19,10 +19,14 @@ export type ProgramName =
   | "etcdctl"
   | "etcdctl 3.5"
   | "etcdutl"
+  | "git"
   | "h2load"
   | "h2spec"
   | "nginx"
-  | "openssl";
+  | "openssl"
+  | "script"
+  | "ss"
+  | "unshare";
 
 function findProgram(name: ProgramName): string | undefined {
   const { PATH = "", QUORATE_ETCD_DIR = "", TEST_ETCDCTL_35 } = process.env;

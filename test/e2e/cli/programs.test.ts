@@ -7,6 +7,7 @@ import { after, before, type TestContext, test } from "node:test";
 import { ConfigReleases, generateEncryptionKey } from "../../../recipes/index.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
+import { requires } from "../../support/requirements.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -224,7 +225,7 @@ test("a check leaves no process behind, and a reload command ends with its comma
   await waitFor("the watchdog stops the reload command", () => !isRunning(pid));
 });
 
-test("as PID 1, lock waits for an orphan but not for its zombie", async (t) => {
+test("as PID 1, lock waits for an orphan but not for its zombie", requires("unshare"), async (t) => {
   const { start, write, has } = project(t);
   const namespace = ["--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"];
   const job = "(until [ -e finish ]; do sleep 0.01; done; touch done) &";
@@ -280,25 +281,29 @@ function terminal(t: TestContext) {
   return { ...files, shell, type: (text: string) => void shell.child.stdin!.write(text) };
 }
 
-test("on a terminal, a program reads stdin and /dev/tty, is suspended by Ctrl-Z, and gets Ctrl-C once", async (t) => {
-  const { shell, type, write } = terminal(t);
-  write("ask.sh", '#!/bin/sh\necho asking; read a; read b </dev/tty; echo "read $a $b" >/dev/tty; ./job.sh\n');
-  type('./quorate lock tty --ttl=60 -- ./ask.sh; echo "status $?"\n');
-  await shell.waitForOutput("asking");
-  type("one\ntwo\n");
-  await shell.waitForOutput("read one two");
-  const pid = await appPid(shell);
-  type("\x1a");
-  await shell.waitForOutput("status 148");
-  await waitFor("the program is suspended", () => stateOf(pid) === "T");
-  type('fg; echo "status $?"\n');
-  await waitFor("the program continues", () => stateOf(pid) !== "T");
-  type("\x03");
-  await shell.waitForOutput("got SIGINT");
-  assert.equal(await keysOf("tty"), 1);
-  write("finish");
-  await shell.waitForOutput(/app finished.*status 1\s/s);
-});
+test(
+  "on a terminal, a program reads stdin and /dev/tty, is suspended by Ctrl-Z, and gets Ctrl-C once",
+  requires("script"),
+  async (t) => {
+    const { shell, type, write } = terminal(t);
+    write("ask.sh", '#!/bin/sh\necho asking; read a; read b </dev/tty; echo "read $a $b" >/dev/tty; ./job.sh\n');
+    type('./quorate lock tty --ttl=60 -- ./ask.sh; echo "status $?"\n');
+    await shell.waitForOutput("asking");
+    type("one\ntwo\n");
+    await shell.waitForOutput("read one two");
+    const pid = await appPid(shell);
+    type("\x1a");
+    await shell.waitForOutput("status 148");
+    await waitFor("the program is suspended", () => stateOf(pid) === "T");
+    type('fg; echo "status $?"\n');
+    await waitFor("the program continues", () => stateOf(pid) !== "T");
+    type("\x03");
+    await shell.waitForOutput("got SIGINT");
+    assert.equal(await keysOf("tty"), 1);
+    write("finish");
+    await shell.waitForOutput(/app finished.*status 1\s/s);
+  },
+);
 
 /** Kills the command when its program is running, but `spawn` has not returned. */
 const killInSpawn = `
@@ -314,46 +319,58 @@ childProcess.spawn = (file, ...args) => {
 require("node:module").syncBuiltinESMExports();
 `;
 
-test("a program is stopped if lock is killed while it starts the program, with or without a terminal", async (t) => {
-  const { shell, type, write, quorate } = terminal(t);
-  write("kill.cjs", killInSpawn);
-  type("NODE_OPTIONS=--require=./kill.cjs ./quorate lock early-tty -- sleep 300\n");
-  const child = quorate(["lock", "early", "--", "sleep", "300"], { NODE_OPTIONS: "--require=./kill.cjs" });
-  const pids = await Promise.all([appPid(shell), appPid(child)]);
-  await waitFor("the watchdogs stop the programs", () => !pids.some(isRunning));
-});
+test(
+  "a program is stopped if lock is killed while it starts the program, with or without a terminal",
+  requires("script"),
+  async (t) => {
+    const { shell, type, write, quorate } = terminal(t);
+    write("kill.cjs", killInSpawn);
+    type("NODE_OPTIONS=--require=./kill.cjs ./quorate lock early-tty -- sleep 300\n");
+    const child = quorate(["lock", "early", "--", "sleep", "300"], { NODE_OPTIONS: "--require=./kill.cjs" });
+    const pids = await Promise.all([appPid(shell), appPid(child)]);
+    await waitFor("the watchdogs stop the programs", () => !pids.some(isRunning));
+  },
+);
 
-test("on a terminal, a signal reaches the program's orphans, but no other process of the job", async (t) => {
-  const { shell, type, write } = terminal(t);
-  write("orphan.sh", '#!/bin/sh\n(node app.js &); echo "lock is $PPID."; sleep 100\n');
-  type(`./quorate lock orphans -- ./orphan.sh | (cat; echo "pipe $?")\n`);
-  await appPid(shell);
-  await shell.waitForOutput(/lock is \d+\./);
-  process.kill(Number(/lock is (\d+)/.exec(shell.output)![1]), "SIGTERM");
-  await shell.waitForOutput("got SIGTERM");
-  assert.equal(await keysOf("orphans"), 1);
-  write("finish");
-  await shell.waitForOutput(/app finished.*pipe 0/s);
-});
+test(
+  "on a terminal, a signal reaches the program's orphans, but no other process of the job",
+  requires("script"),
+  async (t) => {
+    const { shell, type, write } = terminal(t);
+    write("orphan.sh", '#!/bin/sh\n(node app.js &); echo "lock is $PPID."; sleep 100\n');
+    type(`./quorate lock orphans -- ./orphan.sh | (cat; echo "pipe $?")\n`);
+    await appPid(shell);
+    await shell.waitForOutput(/lock is \d+\./);
+    process.kill(Number(/lock is (\d+)/.exec(shell.output)![1]), "SIGTERM");
+    await shell.waitForOutput("got SIGTERM");
+    assert.equal(await keysOf("orphans"), 1);
+    write("finish");
+    await shell.waitForOutput(/app finished.*pipe 0/s);
+  },
+);
 
-test("on a terminal, service register suspends its program on Ctrl-Z, and drains before it forwards Ctrl-C", async (t) => {
-  const { shell, type, write } = terminal(t);
-  write("ask.sh", '#!/bin/sh\necho asking; read a; echo "read $a"; ./job.sh\n');
-  type("./quorate service register drained --address=127.0.0.1:1 --ttl=60s --drain-delay=1h -- ./ask.sh\n");
-  await shell.waitForOutput("asking");
-  type("one\n");
-  await shell.waitForOutput("read one");
-  const pid = await appPid(shell);
-  await shell.waitForOutput("is registered");
-  type("\x1a");
-  await shell.waitForOutput("Stopped");
-  await waitFor("the program is suspended", () => stateOf(pid) === "T");
-  type("fg\n");
-  await waitFor("the program continues", () => stateOf(pid) !== "T");
-  type("\x03");
-  await waitFor("the instance is deregistered", async () => (await keysOf("services/drained")) === 0);
-  assert.doesNotMatch(shell.output, /got SIGINT/);
-  write("finish");
-  type("\x03");
-  await shell.waitForOutput(/got SIGINT.*app finished/s);
-});
+test(
+  "on a terminal, service register suspends its program on Ctrl-Z, and drains before it forwards Ctrl-C",
+  requires("script"),
+  async (t) => {
+    const { shell, type, write } = terminal(t);
+    write("ask.sh", '#!/bin/sh\necho asking; read a; echo "read $a"; ./job.sh\n');
+    type("./quorate service register drained --address=127.0.0.1:1 --ttl=60s --drain-delay=1h -- ./ask.sh\n");
+    await shell.waitForOutput("asking");
+    type("one\n");
+    await shell.waitForOutput("read one");
+    const pid = await appPid(shell);
+    await shell.waitForOutput("is registered");
+    type("\x1a");
+    await shell.waitForOutput("Stopped");
+    await waitFor("the program is suspended", () => stateOf(pid) === "T");
+    type("fg\n");
+    await waitFor("the program continues", () => stateOf(pid) !== "T");
+    type("\x03");
+    await waitFor("the instance is deregistered", async () => (await keysOf("services/drained")) === 0);
+    assert.doesNotMatch(shell.output, /got SIGINT/);
+    write("finish");
+    type("\x03");
+    await shell.waitForOutput(/got SIGINT.*app finished/s);
+  },
+);

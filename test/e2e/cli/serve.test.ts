@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import {
   appendFileSync,
-  chmodSync,
   closeSync,
   existsSync,
   mkdirSync,
@@ -294,14 +293,6 @@ test("unusable data directories and etcd data directories are rejected", async (
   const { status, stderr } = await runQuorate(etcds.flags);
   assert.equal(status, 1);
   assert.match(stderr, /contains the data of an etcd member; choose another --data-dir/);
-
-  // Permission checks do not apply to root.
-  if (process.getuid?.() === 0) t.diagnostic("running as root: skipped the unreadable directory");
-  else {
-    mkdirSync(join(dir, "closed"));
-    chmodSync(join(dir, "closed"), 0);
-    assert.match((await expectStartupFailure((await memberFlags(join(dir, "closed"))).flags)).msg, /EACCES/);
-  }
 });
 
 test("a corrupt WAL prevents startup", async (t) => {

@@ -110,8 +110,7 @@ test("a start on an unusable data directory exits with status 1 and modifies not
   const unreadable = join(folder, "unreadable");
   mkdirSync(unreadable);
   chmodSync(unreadable, 0);
-  // Permission bits do not restrict root.
-  const dirs = [file, join(file, "below"), etcds, "/proc/quorate", ...(process.getuid?.() === 0 ? [] : [unreadable])];
+  const dirs = [file, join(file, "below"), etcds, "/proc/quorate", unreadable];
   for (const dataDir of dirs) {
     const before = contentOf(folder);
     const { status, signal, log } = await endOf(await startProcess(t, dataDir));
@@ -119,6 +118,7 @@ test("a start on an unusable data directory exits with status 1 and modifies not
     const last = linesOf(log).at(-1);
     assert.equal(last?.level, "fatal");
     assert.match(last?.msg ?? "", /data directory|data of an etcd member/, dataDir);
+    if (dataDir === unreadable) assert.match(last?.msg ?? "", /EACCES/);
     assert.equal(contentOf(folder), before);
   }
 });

@@ -33,7 +33,9 @@ export async function startProcess(t: TestContext, dataDir: string, openFilesMax
     ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
   ];
   const limit = openFilesMax === undefined ? "" : `ulimit -n ${openFilesMax} && `;
-  const command = [process.execPath, quorateProgram, ...flags];
+  // With CAP_DAC_OVERRIDE, root may write to any directory, and a test of file permissions would check nothing.
+  const restrict = process.getuid?.() === 0 ? ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-all"] : [];
+  const command = [...restrict, process.execPath, quorateProgram, ...flags];
   const child = launch("sh", ["-c", `${limit}exec "$@"`, "sh", ...command]);
   t.after(() => child.kill());
   const ended = child.closed.then(([status, signal]) => ({ status, signal, log: child.stderr }));
