@@ -55,8 +55,7 @@ function bodyOf(line: string, context: Context): Json {
   const body = JSON.parse(line) as JsonObject;
   const { code, message } = body;
   if (typeof code !== "number" || typeof message !== "string") return normalise(body, "", context);
-  // Go's protobuf library deliberately varies between a space and a no-break space here.
-  return { error: statusText({ code, message: message.replace(/^proto:\u00a0/, "proto: ") }) };
+  return { error: statusText({ code, message }) };
 }
 
 /**

@@ -226,9 +226,15 @@ export function normaliseResponse(path: string, response: object, context: Conte
   return { begins: text.slice(0, 300), characters: text.length, sha256: sha256(text).slice(0, 16) };
 }
 
-/** Formats a status. grpc-js includes timing details in deadline errors, which are not comparable. */
-export const statusText = ({ code, message }: Status): string =>
-  `${codeNames[code] ?? `code ${code}`}: ${message.replace(/^(Deadline exceeded) after .*/, "$1")}`;
+/** Formats a status, without the parts that vary between runs and builds. */
+export function statusText({ code, message }: Status): string {
+  const comparable = message
+    // grpc-js includes timing details in deadline errors.
+    .replace(/^(Deadline exceeded) after .*/, "$1")
+    // Go's protobuf library chooses a space or a no-break space by a hash of the binary, which differs between machines.
+    .replace("proto:\u00a0", "proto: ");
+  return `${codeNames[code] ?? `code ${code}`}: ${comparable}`;
+}
 
 /** Converts case data to JSON for digests and reports, with bytes as strings and 64-bit integers as decimals. */
 export function toJson(value: unknown): Json {
