@@ -131,14 +131,16 @@ function pathWithoutNode() {
   return links;
 }
 
-/** Prints and removes the report of skip-reporter.cjs. Returns whether the run may pass. */
+/** Reads and removes the report of skip-reporter.cjs. Returns whether the run may pass. */
 function checkSkips(reportFile) {
   const skipped = readFileSync(reportFile, "utf8");
   rmSync(reportFile);
-  if (skipped === "") return true;
-  const heading = flags["fail-on-skip"] ? "failed to run every test: these were skipped" : "These tests were skipped";
-  console.log(`\n${heading}; docs/CONTRIBUTING.md says how to install what they require:\n${skipped}`);
-  return !flags["fail-on-skip"];
+  if (skipped === "" || !flags["fail-on-skip"]) return true;
+  console.log(
+    `\nfailed to run every test: these were skipped; docs/CONTRIBUTING.md says how to install what they require:`,
+  );
+  console.log(skipped);
+  return false;
 }
 
 /** Returns whether all tests passed. `series` is the etcd release to test instead of Quorate, if any. */

@@ -36,7 +36,7 @@ function createCheckout(t: TestContext, tests: Record<string, string>, slow = ""
   return root;
 }
 
-test("every kind of skip is listed, and fails the run only with --fail-on-skip", async (t) => {
+test("every kind of skip is listed and fails the run, but only with --fail-on-skip", async (t) => {
   const root = createCheckout(t, {
     skips: `test("option", requires("etcd", "curl"), () => {});
       describe("suite", requires("etcd"), () => test("inside", () => {}));
@@ -45,18 +45,17 @@ test("every kind of skip is listed, and fails the run only with --fail-on-skip",
       test("unfinished", (t) => t.todo("later"));
       targets();`,
   });
-  for (const flags of [[], ["--fail-on-skip"]]) {
-    const { status, stdout } = await runScript(root, ...flags);
-    assert.equal(status, flags.length === 0 ? 0 : 1, stdout);
-    assert.deepEqual(stdout.split("what they require:")[1]?.trim().split("\n  "), [
-      "option: requires etcd, curl",
-      "suite: requires etcd",
-      "subtest: requires etcd",
-      "method: no reason given",
-      "unfinished: later",
-      "skips.test.js against etcd: requires etcd",
-    ]);
-  }
+  assert.equal((await runScript(root)).status, 0);
+  const { status, stdout } = await runScript(root, "--fail-on-skip");
+  assert.equal(status, 1, stdout);
+  assert.deepEqual(stdout.split("what they require:")[1]?.trim().split("\n  "), [
+    "option: requires etcd, curl",
+    "suite: requires etcd",
+    "subtest: requires etcd",
+    "method: no reason given",
+    "unfinished: later",
+    "skips.test.js against etcd: requires etcd",
+  ]);
 });
 
 test("--fail-on-skip accepts a test of the long suite, and does not hide a failure", async (t) => {

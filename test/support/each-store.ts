@@ -1,9 +1,10 @@
-// Runs a test that needs an empty store against our in-memory member and against a real etcd, if there is one.
+// Runs a test that needs an empty store against our in-memory member and against a real etcd.
 import { type TestContext, test } from "node:test";
 import { FaultProxy } from "../../server/testing/fault-proxy.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { fastArgs } from "../sdk/harness.ts";
-import { isEtcdOnly, type Target, targets } from "./server-under-test.ts";
+import { requires } from "./requirements.ts";
+import { etcdTarget, isEtcdOnly } from "./server-under-test.ts";
 
 export interface Store extends AsyncDisposable {
   readonly endpoint: string;
@@ -12,8 +13,8 @@ export interface Store extends AsyncDisposable {
   heal(): void;
 }
 
-async function startEtcd(target: Target): Promise<Store> {
-  const server = await target.start({ args: fastArgs });
+async function startEtcd(): Promise<Store> {
+  const server = await etcdTarget().start({ args: fastArgs });
   const gate = await FaultProxy.open();
   gate.setUpstream(server.endpoint);
   return {
@@ -30,10 +31,10 @@ async function startEtcd(target: Target): Promise<Store> {
 
 /** Defines one test per store. The store is stopped when `body` settles. */
 export function testEachStore(title: string, body: (store: Store, t: TestContext) => Promise<void>): void {
-  for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOnly)) {
-    test(`${title} (${target.name})`, async (t) => {
-      await using store = await (target.name === "etcd" ? startEtcd(target) : startTestServer());
-      await body(store, t);
-    });
-  }
+  const runOn = (start: () => Promise<Store>) => async (t: TestContext) => {
+    await using store = await start();
+    await body(store, t);
+  };
+  if (!isEtcdOnly) test(`${title} (quorate)`, runOn(startTestServer));
+  test(`${title} (etcd)`, requires("etcd"), runOn(startEtcd));
 }
