@@ -39,13 +39,13 @@ export function defineTimingTests(test: (title: string, body: (fixture: Fixture)
     assert.equal(addresses(resolver.endpoints), "a:1 b:1");
     await two!.close();
     await waitFor("it is too old", () => resolver.staleForMs() > 5_100);
+    const host = new URL(cut.proxy.endpoint).hostname.replaceAll(".", "\\.");
     assert.throws(
       () => resolver.pick(),
       (error: unknown) =>
         error instanceof QuorateError &&
         error.code === "STALE" &&
-        /ms old, .*: /.test(error.message) &&
-        error.message.includes(new URL(cut.proxy.endpoint).hostname),
+        new RegExp(`ms old, .*: .*${host}`).test(error.message),
     );
     assert.equal(addresses(resolver.endpoints), "a:1 b:1");
     await cut.proxy.accept();

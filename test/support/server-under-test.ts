@@ -38,9 +38,12 @@ const logLinesMax = 400;
 /** Set by `npm test -- --etcd 3.5,3.6,3.7`, so that the cases for our own member are not repeated for each etcd release. */
 export const isEtcdOnly = process.env["QUORATE_ETCD_ONLY"] === "yes";
 
-/** Returns Quorate, and etcd if it is installed. For benchmarks and tools; tests use {@link targets}. */
-export const installedTargets = (): readonly Target[] =>
-  requires("etcd").skip ? [quorateTarget()] : [quorateTarget(), etcdTarget()];
+/** Returns Quorate and etcd, and prints a notice if etcd is missing. For benchmarks and tools; tests use {@link targets}. */
+export function installedTargets(): readonly Target[] {
+  if (!requires("etcd").skip) return [quorateTarget(), etcdTarget()];
+  console.log("# no etcd on PATH or in QUORATE_ETCD_DIR: running against Quorate only");
+  return [quorateTarget()];
+}
 
 /**
  * Returns the servers to define tests for: Quorate and etcd. If etcd is missing, it defines one skipped test in place of
@@ -48,8 +51,9 @@ export const installedTargets = (): readonly Target[] =>
  */
 export function targets(): readonly Target[] {
   const { skip } = requires("etcd");
-  if (skip) test(`${basename(process.argv[1]!)} against etcd`, { skip });
-  return installedTargets();
+  if (!skip) return [quorateTarget(), etcdTarget()];
+  test(`${basename(process.argv[1]!)} against etcd`, { skip });
+  return [quorateTarget()];
 }
 
 /** Returns a target for this build, or for the `quorate` script of another installation. */
