@@ -53,11 +53,18 @@ export function programPath(name: ProgramName): string {
   return path;
 }
 
+/**
+ * Returns the version of the etcd under test, such as "3.7.5".
+ * @throws Error if etcd is not installed.
+ */
+export function etcdVersion(): string {
+  const output = execFileSync(programPath("etcd"), ["--version"], { encoding: "utf8" });
+  return /etcd Version: (\S+)/.exec(output)![1]!;
+}
+
 /** Whether the etcd under test is of a release series, such as "3.7". */
 export function hasEtcdSeries(series: string): boolean {
-  const etcd = findProgram("etcd");
-  if (etcd === undefined) return false;
-  return execFileSync(etcd, ["--version"], { encoding: "utf8" }).includes(`etcd Version: ${series}.`);
+  return findProgram("etcd") !== undefined && etcdVersion().startsWith(`${series}.`);
 }
 
 /** Skips a test except in `npm test -- --long`. This is the only reason for a skip that scripts/test.mjs accepts in CI. */

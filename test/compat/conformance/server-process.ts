@@ -1,6 +1,5 @@
 // Adapts the servers of test/support for the conformance runner.
-import { execFileSync } from "node:child_process";
-import { programPath } from "../../support/requirements.ts";
+import { etcdVersion } from "../../support/requirements.ts";
 import { etcdTarget, quorateTarget, type Target } from "../../support/server-under-test.ts";
 
 export interface Program {
@@ -19,10 +18,7 @@ export interface RunningServer {
 }
 
 /** @throws Error if etcd is not installed. */
-export function etcdServer(): Program {
-  const output = execFileSync(programPath("etcd"), ["--version"], { encoding: "utf8" });
-  return { name: "etcd", target: etcdTarget(), version: /etcd Version: (\S+)/.exec(output)![1] };
-}
+export const etcdServer = (): Program => ({ name: "etcd", target: etcdTarget(), version: etcdVersion() });
 
 export const quorateServer = (): Program => ({ name: "quorate", target: quorateTarget(), version: undefined });
 
