@@ -1,6 +1,5 @@
 // Public API of the recipes: coordination primitives built on the public SDK.
-export { Barrier } from "./barrier/barrier.ts";
-export { type BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
+
 export { clusterSource } from "./config/cluster-source.ts";
 export { Config } from "./config/config.ts";
 export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
@@ -15,10 +14,40 @@ export type { ConfigSlice } from "./config/config-slice.ts";
 export { type ConfigSource, defaultsSource, envSource, fileSource } from "./config/config-sources.ts";
 export type { ConfigTree, DeepReadonly } from "./config/config-tree.ts";
 export { loadConfig } from "./config/load-config.ts";
-export { ConfigReleases } from "./config/releases/config-releases.ts";
-export { listConfigs } from "./config/releases/list-configs.ts";
-export { generateEncryptionKey } from "./config/releases/release-secrets.ts";
-export { type ReleaseSourceOptions, releaseSource } from "./config/releases/release-source.ts";
+export type { RecipeDiagnostics } from "./diagnostics.ts";
+export { Election, type Leadership } from "./election/election.ts";
+export type { Leader, LeaderWatch } from "./election/leader-watch.ts";
+export { OwnershipLostError, SessionLostError } from "./errors.ts";
+export { Barrier } from "./experimental/barrier/barrier.ts";
+export { type BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./experimental/barrier/double-barrier.ts";
+export { Group, type GroupOptions } from "./experimental/group/group.ts";
+export type { GroupMember, GroupMemberList } from "./experimental/group/member-list.ts";
+export type { JoinOptions, Membership } from "./experimental/group/membership.ts";
+export { runOnce } from "./experimental/jobs/once.ts";
+export {
+  type Schedule,
+  type ScheduleContext,
+  type ScheduleOptions,
+  startSchedule,
+} from "./experimental/jobs/schedule.ts";
+export type { ScheduleRun } from "./experimental/jobs/schedule-record.ts";
+export {
+  type Singleton,
+  type SingletonContext,
+  type SingletonOptions,
+  type SingletonState,
+  startSingleton,
+} from "./experimental/jobs/singleton.ts";
+export type { CheckChange, HealthChecker, HealthCheckerOptions } from "./experimental/persistent/health-checker.ts";
+export type { PersistentInstanceOptions, PersistentInstances } from "./experimental/persistent/persistent-instances.ts";
+export type { Consumer, ConsumerOptions } from "./experimental/queue/consumer.ts";
+export type { DeadLetterQueue } from "./experimental/queue/dead-letter-queue.ts";
+export type { QueueItem } from "./experimental/queue/item.ts";
+export { type AddOptions, Queue, type QueueOptions } from "./experimental/queue/queue.ts";
+export { ConfigReleases } from "./experimental/releases/config-releases.ts";
+export { listConfigs } from "./experimental/releases/list-configs.ts";
+export { generateEncryptionKey } from "./experimental/releases/release-secrets.ts";
+export { type ReleaseSourceOptions, releaseSource } from "./experimental/releases/release-source.ts";
 export type {
   CanarySelector,
   ConfigReleasesOptions,
@@ -32,24 +61,13 @@ export type {
   ReleaseStatus,
   RollbackOptions,
   RolloutOptions,
-} from "./config/releases/release-types.ts";
-export type { RecipeDiagnostics } from "./diagnostics.ts";
-export { Election, type Leadership } from "./election/election.ts";
-export type { Leader, LeaderWatch } from "./election/leader-watch.ts";
-export { OwnershipLostError, SessionLostError } from "./errors.ts";
-export { Group, type GroupOptions } from "./group/group.ts";
-export type { GroupMember, GroupMemberList } from "./group/member-list.ts";
-export type { JoinOptions, Membership } from "./group/membership.ts";
-export { runOnce } from "./jobs/once.ts";
-export { type Schedule, type ScheduleContext, type ScheduleOptions, startSchedule } from "./jobs/schedule.ts";
-export type { ScheduleRun } from "./jobs/schedule-record.ts";
-export {
-  type Singleton,
-  type SingletonContext,
-  type SingletonOptions,
-  type SingletonState,
-  startSingleton,
-} from "./jobs/singleton.ts";
+} from "./experimental/releases/release-types.ts";
+export { collectMetrics } from "./experimental/telemetry/metrics.ts";
+export { traceSpans } from "./experimental/telemetry/tracing.ts";
+export { Topic, type TopicOptions } from "./experimental/topic/topic.ts";
+export type { TopicMessage, TopicReader, TopicReadOptions } from "./experimental/topic/topic-reader.ts";
+export { Counter } from "./experimental/values/counter.ts";
+export { SharedValue, type SharedValueOptions, type ValueSnapshot } from "./experimental/values/shared-value.ts";
 export type { HeldLock, Lockable } from "./lock/lockable.ts";
 export { acquireLocks, type HeldLocks } from "./lock/multi-lock.ts";
 export { type LockOptions, Mutex } from "./lock/mutex.ts";
@@ -58,10 +76,6 @@ export { Semaphore, type SemaphoreOptions } from "./lock/semaphore.ts";
 export type { RecipeOptions } from "./options.ts";
 export type { LockContender } from "./ownership/contenders.ts";
 export type { Ownership } from "./ownership/ownership.ts";
-export type { Consumer, ConsumerOptions } from "./queue/consumer.ts";
-export type { DeadLetterQueue } from "./queue/dead-letter-queue.ts";
-export type { QueueItem } from "./queue/item.ts";
-export { type AddOptions, Queue, type QueueOptions } from "./queue/queue.ts";
 export type { GrpcChannelOptions, GrpcModule } from "./registry/calls/grpc-channel.ts";
 export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";
@@ -73,8 +87,6 @@ export {
   type GrpcResolverOptions,
   registerGrpcResolver,
 } from "./registry/grpc-resolver/grpc-resolver.ts";
-export type { CheckChange, HealthChecker, HealthCheckerOptions } from "./registry/persistent/health-checker.ts";
-export type { PersistentInstanceOptions, PersistentInstances } from "./registry/persistent/persistent-instances.ts";
 export type { CheckStatus, PersistentCheck } from "./registry/records/check-options.ts";
 export type { PersistentRef } from "./registry/records/persistent-store.ts";
 export type { HealthCheck } from "./registry/registration/health-probe.ts";
@@ -88,9 +100,3 @@ export { connectService, QuorateService, type ServiceOptions, type ServiceState 
 export type { Stoppable } from "./service/stoppable.ts";
 export { openSession, type Session, type SessionState } from "./session/session.ts";
 export { defaultSession, type SessionInit } from "./session/session-source.ts";
-export { collectMetrics } from "./telemetry/metrics.ts";
-export { traceSpans } from "./telemetry/tracing.ts";
-export { Topic, type TopicOptions } from "./topic/topic.ts";
-export type { TopicMessage, TopicReader, TopicReadOptions } from "./topic/topic-reader.ts";
-export { Counter } from "./values/counter.ts";
-export { SharedValue, type SharedValueOptions, type ValueSnapshot } from "./values/shared-value.ts";

@@ -2,13 +2,13 @@
 export { requirePath } from "./config/check-paths.ts";
 export { parsePath, pathText } from "./config/config-path.ts";
 export { decodeText, parseConfigDocument, parseSetting } from "./config/config-value.ts";
-export { findQuotedPath } from "./config/releases/release-edits.ts";
-export { encryptionKeysVariable, splitKeys } from "./config/releases/release-secrets.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
+export { ProbeAllowList } from "./experimental/persistent/allow-list.ts";
+export { findQuotedPath } from "./experimental/releases/release-edits.ts";
+export { encryptionKeysVariable, splitKeys } from "./experimental/releases/release-secrets.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { waitForCluster } from "./internal/waiting.ts";
 export { decodeLimit, decodeSharedLimit, sharedLimitKey } from "./lock/permit-limit.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";
-export { ProbeAllowList } from "./registry/persistent/allow-list.ts";

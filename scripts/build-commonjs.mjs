@@ -166,7 +166,7 @@ async function buildClient() {
     banner: { js: `"use strict"; const bundleUrl = ${url};` },
   };
   await bundle(mainEntry, join(clientDir, "index.js"), { external, ...ownUrl });
-  await bundle("recipes/config/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
+  await bundle("recipes/experimental/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
   for (const [name, module] of Object.entries(frameworkEntries)) {
     await bundle(module, join(clientDir, `${name}.js`), { packages: "external", plugins: [frameworkPlugin] });
   }

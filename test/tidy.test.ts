@@ -346,23 +346,19 @@ const rules: readonly Rule[] = [
     prefix: "sdk/",
     may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
   },
-  // Examples import the package by name, as users do.
+  { prefix: "recipes/config/", may: ["sdk/index.ts", "sdk/internal/", "package:yaml", "node:"] },
   {
-    prefix: "recipes/config/",
-    may: [
-      "sdk/index.ts",
-      "sdk/internal/",
-      "recipes/",
-      "package:@cfworker/json-schema",
-      "package:jose",
-      "package:yaml",
-      "node:",
-    ],
+    prefix: "recipes/experimental/releases/",
+    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:jose", "node:"],
   },
+  // Examples import the package by name, as users do.
   { prefix: "recipes/examples/", may: ["package:", "node:"] },
   { prefix: "recipes/nestjs/", may: ["package:@nestjs/common", "package:@nestjs/core", "node:"] },
   { prefix: "recipes/fastify/", may: ["package:fastify"] },
-  { prefix: "recipes/jobs/", may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"] },
+  {
+    prefix: "recipes/experimental/jobs/",
+    may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"],
+  },
   { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
   { prefix: "proto/gen/", may: ["proto/gen/", "package:@bufbuild/protobuf", "package:nice-grpc-common"] },
   { prefix: "test/", may: ["server/", "sdk/", "recipes/", "proto/gen/", "package:", "node:"] },
@@ -371,7 +367,11 @@ const rules: readonly Rule[] = [
 /** Packages that only the listed files may import. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
-  jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/releases/release-secrets.ts"],
+  jose: [
+    "server/services/auth/jwt-tokens.ts",
+    "server/pki/recovery.ts",
+    "recipes/experimental/releases/release-secrets.ts",
+  ],
   lmdb: ["server/core/storage/lmdb-"],
   "prom-client": ["server/lib/metrics/prometheus-metrics.ts"],
   yargs: ["server/cli/"],
@@ -573,7 +573,7 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   const randomFiles = [
     "sdk/internal/backoff.ts",
     "sdk/internal/random.ts",
-    "recipes/config/releases/release-secrets.ts",
+    "recipes/experimental/releases/release-secrets.ts",
   ];
   assert.deepEqual(clientFilesWith(random), randomFiles);
 });
@@ -588,10 +588,10 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/service/shutdown.ts": "races the process manager's kill timeout",
   "recipes/service/signal-handler.ts": "times the signals of the real process",
   "recipes/service/stoppable.ts": "waits for the application's real connections",
-  "recipes/config/releases/schema-threads.ts": "limits the CPU time of a worker thread",
+  "recipes/experimental/releases/schema-threads.ts": "limits the CPU time of a worker thread",
   "recipes/config/last-good.ts": "dates a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
-  "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
+  "recipes/experimental/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
 };
 
 test("the SDK and the recipes take time and randomness from their client", () => {
@@ -614,13 +614,13 @@ const statePerCopy: { readonly [variable: string]: string } = {
   "sdk/connection/http2-session.ts hasWarned": "limits a warning",
   "sdk/internal/abort.ts abortCallbacks": "merges the listeners that this copy adds",
   "sdk/internal/random.ts pool": "a cache",
-  "recipes/config/releases/release-schema.ts exported": "a cache",
-  "recipes/config/releases/schema-threads.ts busy": "limits the threads that this copy starts",
-  "recipes/config/releases/schema-threads.ts idle": "a thread that this copy started",
+  "recipes/experimental/releases/release-schema.ts exported": "a cache",
+  "recipes/experimental/releases/schema-threads.ts busy": "limits the threads that this copy starts",
+  "recipes/experimental/releases/schema-threads.ts idle": "a thread that this copy started",
   "recipes/ownership/queue-entry.ts warned": "limits a warning",
   "recipes/registry/catalog/endpoint.ts known": "a cache",
   "recipes/registry/catalog/service-instance.ts addressSets": "a cache",
-  "recipes/registry/persistent/probes.ts lookups": "merges concurrent DNS queries",
+  "recipes/experimental/persistent/probes.ts lookups": "merges concurrent DNS queries",
   "recipes/session/session.ts lastStallWarningsMs": "limits a warning",
 };
 

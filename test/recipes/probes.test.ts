@@ -8,9 +8,9 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { createServer, ServerError, Status } from "nice-grpc";
 import { HealthDefinition } from "../../proto/gen/health/v1/health.ts";
+import { createProbe } from "../../recipes/experimental/persistent/probes.ts";
 import type { PersistentCheck } from "../../recipes/index.ts";
 import { ProbeAllowList } from "../../recipes/internal.ts";
-import { createProbe } from "../../recipes/registry/persistent/probes.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { startHttpTarget } from "./health-support.ts";
 

@@ -1,8 +1,8 @@
 // Priorities apply among all items that are due, however many there are.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { generateId, QueueLayout } from "../../recipes/experimental/queue/layout.ts";
 import { Queue } from "../../recipes/index.ts";
-import { generateId, QueueLayout } from "../../recipes/queue/layout.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
 import { systemRandom } from "../../sdk/internal/random.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { z } from "zod";
-import { ReleaseKeys } from "../../recipes/config/releases/release-layout.ts";
+import { ReleaseKeys } from "../../recipes/experimental/releases/release-layout.ts";
 import { ConfigReleases, type ConfigTree, generateEncryptionKey } from "../../recipes/index.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";

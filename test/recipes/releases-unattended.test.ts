@@ -1,6 +1,6 @@
 // Tests of what instances do on their own: rolling back without a publisher, and surviving a deletion.
 import assert from "node:assert/strict";
-import { ReleaseKeys } from "../../recipes/config/releases/release-layout.ts";
+import { ReleaseKeys } from "../../recipes/experimental/releases/release-layout.ts";
 import {
   ConfigReleases,
   type ConfigSource,

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Validator } from "@cfworker/json-schema";
 import { z } from "zod";
-import { checkSchemas } from "../../recipes/config/releases/schema-threads.ts";
+import { checkSchemas } from "../../recipes/experimental/releases/schema-threads.ts";
 import { ConfigReleases } from "../../recipes/index.ts";
 import { connect } from "../../sdk/index.ts";
 import { startTestServer } from "../../server/testing/index.ts";

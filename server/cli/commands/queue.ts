@@ -1,8 +1,8 @@
 // `queue retry`: requeues the dead letters of a queue.
 
+import { LayoutSelector } from "../../../recipes/experimental/queue/layout-selector.ts";
 import { Queue } from "../../../recipes/index.ts";
 import { retryRead, waitForCluster } from "../../../recipes/internal/waiting.ts";
-import { LayoutSelector } from "../../../recipes/queue/layout-selector.ts";
 import { type CallOptions, type Client, op } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -206,7 +206,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-run-not-fenced",
     description: "A run that has timed out can still commit during the next run.",
-    file: "recipes/jobs/schedule.ts",
+    file: "recipes/experimental/jobs/schedule.ts",
     line: "mustResign = ended?.timedOut === true;",
     broken: "",
     killedBy: ["jobs-progress", "runTimeout aborts a run"],
@@ -214,7 +214,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/handover-loses-slots",
     description: "Slots that pass during the handover of a schedule are skipped.",
-    file: "recipes/jobs/schedule.ts",
+    file: "recipes/experimental/jobs/schedule.ts",
     line: "{ ...record, handedOverAt: this.#now() }",
     broken: "record",
     killedBy: ["jobs-progress", "a handover to an instance that has just crashed"],
@@ -230,7 +230,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/counter-overwrites",
     description: "An addition overwrites a concurrent one.",
-    file: "recipes/values/atomic-value.ts",
+    file: "recipes/experimental/values/atomic-value.ts",
     line: '[compare(this.name).modRevision("==", stored?.modRevision ?? 0n)]',
     broken: "[]",
     killedBy: "counter",
@@ -366,7 +366,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/barrier-forgets-its-closer",
     description: "A client that retries hold() after a lost response is told that another client holds the barrier.",
-    file: "recipes/barrier/barrier.ts",
+    file: "recipes/experimental/barrier/barrier.ts",
     line: "return result.succeeded || result.responses[0]?.value === mark;",
     broken: "return result.succeeded;",
     killedBy: ["barrier", "hold returns true after a lost response"],
@@ -374,7 +374,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/old-round-counts",
     description: "Participants that are leaving one round count as having entered the next.",
-    file: "recipes/barrier/double-barrier.ts",
+    file: "recipes/experimental/barrier/double-barrier.ts",
     line: "if (readyRevision > entry.token) return readyRevision;",
     broken: "if (readyRevision > 0n) return readyRevision;",
     killedBy: ["barrier", "an extra participant is rejected"],
@@ -382,7 +382,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-write-not-barred",
     description: "A retried write is applied twice when the original request arrives late.",
-    file: "recipes/values/idempotent-writer.ts",
+    file: "recipes/experimental/values/idempotent-writer.ts",
     line: '...wanted.conditions, compare(key).modRevision("==", idempotencyKey.revision))',
     broken: "...wanted.conditions)",
     killedBy: "counter",
@@ -390,7 +390,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-write-finds-no-receipt",
     description: "An idempotency key is deleted too early, so a delayed request is applied again.",
-    file: "recipes/values/idempotency-keys.ts",
+    file: "recipes/experimental/values/idempotency-keys.ts",
     line: 'unanswered === "none" ? session',
     broken: 'unanswered !== "unknown" ? session',
     killedBy: ["made-per-use", "an idempotency key is kept"],
@@ -398,7 +398,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-worker-is-believed",
     description: "A consumer can settle an item that another consumer now owns.",
-    file: "recipes/queue/item.ts",
+    file: "recipes/experimental/queue/item.ts",
     line: "const settling = txn.if(this.ifOwner()).then(",
     broken: "const settling = txn.then(",
     killedBy: "queue",
@@ -406,7 +406,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/dead-worker-keeps-items",
     description: "The items of a failed consumer are never redelivered.",
-    file: "recipes/queue/isolation.ts",
+    file: "recipes/experimental/queue/isolation.ts",
     line: "if (owned.has(text) || record === undefined) return [];",
     broken: "if (record !== undefined) return [];",
     killedBy: "queue",
@@ -414,7 +414,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/duplicate-id-is-added",
     description: "A producer does not check whether a custom ID is in use.",
-    file: "recipes/queue/producer.ts",
+    file: "recipes/experimental/queue/producer.ts",
     line: "idKeys.map((key) => compare(key).missing());",
     broken: "[];",
     killedBy: "queue",
@@ -422,7 +422,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/id-is-free-in-flight",
     description: "The ID index is not updated when an item moves, so its ID appears to be free.",
-    file: "recipes/queue/layout.ts",
+    file: "recipes/experimental/queue/layout.ts",
     line: "...(record.hasCustomId ? [op.put(this.idKey(record.id), key)] : []),",
     broken: "...(record.hasCustomId && this.hasReadyForm(key) ? [op.put(this.idKey(record.id), key)] : []),",
     killedBy: ["queue-ids", "an ID is in use in every state"],
@@ -430,7 +430,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/crash-blames-every-item",
     description: "An item is dead-lettered after a crash that another item may have caused.",
-    file: "recipes/queue/isolation.ts",
+    file: "recipes/experimental/queue/isolation.ts",
     line: "const isDeadLetter = record.isSuspect && failures >= maxFailures;",
     broken: "const isDeadLetter = failures >= maxAttempts;",
     killedBy: ["queue-consumer", "suspects run one at a time"],
@@ -438,7 +438,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/suspect-is-blamed-for-any-crash",
     description: "A suspect is dead-lettered at once after a crash that an item beside it may have caused.",
-    file: "recipes/queue/isolation.ts",
+    file: "recipes/experimental/queue/isolation.ts",
     line: "abandoned.length === 1 ? maxAttempts : maxAttempts + maxExtraDeliveries;",
     broken: "maxAttempts;",
     killedBy: ["queue-progress", "a suspect that crashes beside other items"],
@@ -446,7 +446,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/timed-out-item-is-retried-at-once",
     description: "An item is redelivered while its aborted handler is still running, without a warning.",
-    file: "recipes/queue/consumer.ts",
+    file: "recipes/experimental/queue/consumer.ts",
     line: "abort: (error) => item.timeOut(error),",
     broken: "abort: (error) => { item.timeOut(error); void item.fail(error); },",
     killedBy: ["queue-progress", "runTimeout aborts a handler"],
@@ -454,7 +454,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/message-read-before-its-time",
     description: "A message is marked as read on delivery, so a crash loses it.",
-    file: "recipes/topic/topic-reader.ts",
+    file: "recipes/experimental/topic/topic-reader.ts",
     line: "this.#returned = cursor;",
     broken: "this.#returned = cursor; this.#read = cursor;",
     killedBy: ["topic", "a named reader resumes"],
@@ -462,7 +462,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/singleton-runs-everywhere",
     description: "A singleton job runs on every instance.",
-    file: "recipes/jobs/singleton.ts",
+    file: "recipes/experimental/jobs/singleton.ts",
     line: "new Election(client, name, {",
     broken: "new Election(client, `${name}/${Math.random()}`, {",
     killedBy: "jobs",
@@ -470,7 +470,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/slot-not-written-down",
     description: "A completed slot is not recorded, so the next instance runs it again.",
-    file: "recipes/jobs/schedule.ts",
+    file: "recipes/experimental/jobs/schedule.ts",
     line: "let isWritten = false;",
     broken: "let isWritten = true;",
     killedBy: ["jobs", "a schedule runs each slot once in the cluster"],
@@ -478,7 +478,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-record-is-stored",
     description: "A delayed write moves a schedule's record back to an earlier slot.",
-    file: "recipes/jobs/schedule.ts",
+    file: "recipes/experimental/jobs/schedule.ts",
     line: 'write.if(compare(this.name).modRevision("==", this.#revision));',
     broken: "write;",
     killedBy: ["jobs", "a delayed write of a schedule"],
@@ -486,7 +486,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-hold-stays",
     description: "A delayed request holds a barrier again after its release.",
-    file: "recipes/barrier/barrier.ts",
+    file: "recipes/experimental/barrier/barrier.ts",
     line: "if (attempts > 1) {",
     broken: "if (false) {",
     killedBy: "barrier",
@@ -494,7 +494,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/mark-apart-from-work",
     description: "The completion marker is written even if the lock was lost.",
-    file: "recipes/jobs/once.ts",
+    file: "recipes/experimental/jobs/once.ts",
     line: ".if(lock.ifOwner(), compare(name).missing())",
     broken: ".if(compare(name).missing())",
     killedBy: ["jobs", "once: a failed task is retried"],
@@ -526,7 +526,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/probe-ignores-allow-list",
     description: "A probe connects to every resolved address.",
-    file: "recipes/registry/persistent/probes.ts",
+    file: "recipes/experimental/persistent/probes.ts",
     line: 'allowList === "any" || allowList.allows(address, port)',
     broken: "address !== String(allowList)",
     killedBy: ["probes", "a probe connects only"],
@@ -566,7 +566,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/canary-is-merged-into-stable",
     description: "A canary is applied on top of the stable release, so an instance sees a mix of both.",
-    file: "recipes/config/releases/release-source.ts",
+    file: "recipes/experimental/releases/release-source.ts",
     line: "decode(own.version, own.values, revision)",
     broken: "decode(own.version, { ...current.stable?.values, ...own.values }, revision)",
     killedBy: "config",
@@ -574,7 +574,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/silent-canary-passes",
     description: "A canary is promoted on the first good report, before another instance has reported its rejection.",
-    file: "recipes/config/releases/release-status.ts",
+    file: "recipes/experimental/releases/release-status.ts",
     line: "if (waiting.length > 0) return",
     broken: "if (waiting.length === instances.length) return",
     killedBy: "config",
@@ -582,7 +582,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/canary-reaches-every-instance",
     description: "Instances that were not selected apply the canary.",
-    file: "recipes/config/releases/release-source.ts",
+    file: "recipes/experimental/releases/release-source.ts",
     line: "report ? releaseFor(current, id) : current.stable",
     broken: "current.canary?.release ?? current.stable",
     killedBy: "config",
@@ -590,7 +590,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/promotion-ignores-late-failure",
     description: "A failure that is reported between the verdict and the promotion is ignored.",
-    file: "recipes/config/releases/release-store.ts",
+    file: "recipes/experimental/releases/release-store.ts",
     line: "options.isForced ? [] : this.#verdictHolds(snapshot)",
     broken: "[]",
     killedBy: ["releases", "a failure that is reported during promotion"],
@@ -598,7 +598,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/promotion-ignores-late-join",
     description: "A canary is promoted although an instance has joined it since the verdict.",
-    file: "recipes/config/releases/release-store.ts",
+    file: "recipes/experimental/releases/release-store.ts",
     line: "[this.#hasNotFailed(version), hasNoNewJoin]",
     broken: "[this.#hasNotFailed(version)]",
     killedBy: ["releases-canary", "an instance that joins during"],
@@ -606,7 +606,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/widening-ignores-late-verdict",
     description: "A canary is widened although an instance has failed or joined since the verdict.",
-    file: "recipes/config/releases/release-store.ts",
+    file: "recipes/experimental/releases/release-store.ts",
     line: "canary }, this.#verdictHolds(snapshot), []",
     broken: "canary }, [], []",
     killedBy: ["releases-canary", "an instance that joins during"],
@@ -614,7 +614,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/joined-canary-is-not-awaited",
     description: "Publishers do not await the verdict of an instance that has joined the canary by its labels.",
-    file: "recipes/config/releases/release-snapshot.ts",
+    file: "recipes/experimental/releases/release-snapshot.ts",
     line: "joins.map(({ id }) => id)",
     broken: "[]",
     killedBy: ["releases-canary", "a joined instance that rejects"],
@@ -622,7 +622,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/rejected-canary-is-widened",
     description: "A canary is widened although one of its instances has not applied it.",
-    file: "recipes/config/releases/release-canary.ts",
+    file: "recipes/experimental/releases/release-canary.ts",
     line: 'await throwIfUnproven(publisher, "widen", store, snapshot);',
     broken: "",
     killedBy: "config",
@@ -630,7 +630,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/closed-instance-reappears",
     description: "A delayed write recreates the report of a closed instance, which then blocks every rollout.",
-    file: "recipes/config/releases/release-reporter.ts",
+    file: "recipes/experimental/releases/release-reporter.ts",
     line: ".then(...ops, ...fence)",
     broken: ".then(...ops)",
     killedBy: ["releases-canary", "a join or first report"],
@@ -638,7 +638,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/release-builds-on-rolled-back-one",
     description: "A release inherits the values of one that an instance has rolled back since the publisher's read.",
-    file: "recipes/config/releases/release-store.ts",
+    file: "recipes/experimental/releases/release-store.ts",
     line: "[] : [this.#hasNotFailed(revocable)]",
     broken: "[] : []",
     killedBy: ["releases-unattended", "set does not build on a release"],
@@ -646,7 +646,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/late-failure-rolls-back",
     description: "An outage or new code rolls back a release that has long passed.",
-    file: "recipes/config/releases/release-reporter.ts",
+    file: "recipes/experimental/releases/release-reporter.ts",
     line: " && this.#wasRegistered && !hasPassed",
     broken: "",
     killedBy: ["releases-unattended", "without a publisher, only a failure during"],
@@ -654,7 +654,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/abandoned-rollout-rolls-back",
     description: "An outage rolls back a release whose publisher gave up long ago.",
-    file: "recipes/config/releases/release-reporter.ts",
+    file: "recipes/experimental/releases/release-reporter.ts",
     line: "const key = isFinal ?",
     broken: "const key = true ?",
     killedBy: ["releases-unattended", "a rollout whose publisher gave up"],
@@ -662,7 +662,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/stale-secret-after-rollback",
     description: "After a rollback, a stale file makes an old password live again.",
-    file: "recipes/config/releases/old-secrets.ts",
+    file: "recipes/experimental/releases/old-secrets.ts",
     line: " && firstUseOf(uses) > presentSince",
     broken: "",
     killedBy: ["releases-secrets", "a rollback does not let a stale file"],
@@ -670,7 +670,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/unattended-rollback-revives-secret",
     description: "An application's failure report makes an old password live again, although no publisher waits.",
-    file: "recipes/config/releases/release-secrets.ts",
+    file: "recipes/experimental/releases/release-secrets.ts",
     line: "isAwaited ? earlier :",
     broken: "true ? earlier :",
     killedBy: ["releases-secrets", "an application cannot bring back a secret"],
@@ -678,7 +678,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/rollback-revives-secret",
     description: "A rollback makes an old password live again without a decision.",
-    file: "recipes/config/releases/old-secrets.ts",
+    file: "recipes/experimental/releases/old-secrets.ts",
     line: "if (restored.has(path)) continue;",
     broken: "continue;",
     killedBy: ["releases-secrets", "a rollback past a password change"],
@@ -686,7 +686,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/copy-takes-source-secret",
     description: "A copy replaces the target's secrets by those of the source.",
-    file: "recipes/config/releases/release-copy.ts",
+    file: "recipes/experimental/releases/release-copy.ts",
     line: "if (copied.has(path)) {",
     broken: "if (true) {",
     killedBy: ["releases-environments", "copy keeps the target's secrets"],

@@ -1,9 +1,9 @@
 // Finds the items of a queue that make no progress.
 
+import { longWaitMs, readWaitingItems } from "../../../../recipes/experimental/queue/backlog-monitor.ts";
+import { LayoutSelector, type Layouts } from "../../../../recipes/experimental/queue/layout-selector.ts";
 import { overdueAfterMs } from "../../../../recipes/internal/run-monitor.ts";
 import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
-import { longWaitMs, readWaitingItems } from "../../../../recipes/queue/backlog-monitor.ts";
-import { LayoutSelector, type Layouts } from "../../../../recipes/queue/layout-selector.ts";
 import { bytesCodec, type KeyValue, op } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { readAttributions } from "../attribution.ts";

@@ -1,13 +1,13 @@
 // Finds the schedules that do not make progress. The store has no index of schedules, so they are found through the leases
 // of their candidates.
 
-import { overdueAfterMs } from "../../../../recipes/internal/run-monitor.ts";
 import {
   decodeCandidate,
   decodeRecord,
   nextSlotOf,
   type ScheduleRecord,
-} from "../../../../recipes/jobs/schedule-record.ts";
+} from "../../../../recipes/experimental/jobs/schedule-record.ts";
+import { overdueAfterMs } from "../../../../recipes/internal/run-monitor.ts";
 import { contenderKey, lenientText, parseHolder } from "../../../../recipes/ownership/contenders.ts";
 import type { CallOptions, Client, KeyValue } from "../../../../sdk/index.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";

@@ -1,8 +1,9 @@
 // Explains a work queue: item counts, active consumers and dead letters.
+
+import { readDeadLetters } from "../../../../recipes/experimental/queue/dead-letter-queue.ts";
+import { LayoutSelector } from "../../../../recipes/experimental/queue/layout-selector.ts";
 import { Queue } from "../../../../recipes/index.ts";
 import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
-import { readDeadLetters } from "../../../../recipes/queue/dead-letter-queue.ts";
-import { LayoutSelector } from "../../../../recipes/queue/layout-selector.ts";
 import { bytesCodec, type KeyValue } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";

@@ -1,0 +1,113 @@
+// Spreads schedules over their instances. An election is FIFO, so the oldest instance would lead all of them.
+//
+// A client numbers its schedules, and each candidate stores that ordinal in its key. A schedule belongs to the candidate
+// at the position `ordinal mod count`, in the order of the lease IDs. Only the ordinal of the first candidate is used, so
+// all instances agree even if they run different schedules. Any other leader resigns between two runs and campaigns again,
+// until that candidate is at the head of the queue.
+
+import type { Client, WatchBatch } from "../../../sdk/index.ts";
+import type { Timer } from "../../../sdk/internal/clock.ts";
+import { sharedState } from "../../../sdk/internal/copies.ts";
+import type { Leadership } from "../../election/election.ts";
+import { ListWatch } from "../../internal/list-watch.ts";
+import { isContender, lenientText, queuePrefix } from "../../ownership/contenders.ts";
+import { type CandidateRecord, decodeCandidate } from "./schedule-record.ts";
+
+/** How long the candidates must be unchanged before the leader decides. The previous leader rejoins within this time. */
+const settleMs = 1000;
+
+interface Ordinals {
+  readonly byName: Map<string, { readonly ordinal: number; users: number }>;
+  /** Ordinals of closed schedules. Reusing them keeps the ordinals dense, and so the placement even. */
+  readonly free: number[];
+}
+
+/** Numbers a schedule among the open ones of its client. Call `release` once, when it has closed. */
+export function takeOrdinal(client: Client, name: string): { readonly ordinal: number; release(): void } {
+  const { byName, free } = sharedState(client, "schedule-ordinals", (): Ordinals => ({ byName: new Map(), free: [] }));
+  const entry = byName.get(name) ?? { ordinal: free.pop() ?? byName.size, users: 0 };
+  byName.set(name, entry);
+  entry.users += 1;
+  return {
+    ordinal: entry.ordinal,
+    release() {
+      entry.users -= 1;
+      if (entry.users > 0) return;
+      byName.delete(name);
+      free.push(entry.ordinal);
+    },
+  };
+}
+
+interface Candidate {
+  readonly leaseId: bigint;
+  /** `undefined` for an instance that does not take part in the placement. */
+  readonly record: CandidateRecord | undefined;
+}
+
+/** Watches the candidates of a schedule while this instance leads it. */
+export class Placement {
+  readonly #client: Client;
+  readonly #leadership: Leadership;
+  readonly #pattern: string;
+  readonly #candidates = new Map<string, Candidate>();
+  readonly #watch: ListWatch<string>;
+  #misplaced = new AbortController();
+  #timer: Timer | undefined;
+
+  /** `onError` receives each failure of the watch. The schedule stays on this instance until a retry succeeds. */
+  constructor(client: Client, leadership: Leadership, pattern: string, onError: (error: unknown) => void) {
+    this.#client = client;
+    this.#leadership = leadership;
+    this.#pattern = pattern;
+    this.#watch = new ListWatch(client, {
+      range: { prefix: queuePrefix(leadership.name) },
+      codec: lenientText,
+      onBatch: (batch) => this.#onBatch(batch),
+      onError,
+      onEnd: () => undefined,
+    });
+  }
+
+  /** Aborts when the schedule belongs to another instance. It is replaced if the candidates change afterwards. */
+  get misplaced(): AbortSignal {
+    return this.#misplaced.signal;
+  }
+
+  close(): void {
+    void this.#watch.close();
+    this.#timer?.cancel();
+  }
+
+  #onBatch({ events, isFullState }: WatchBatch<string>): void {
+    if (isFullState) this.#candidates.clear();
+    let hasChanged = false;
+    for (const event of events) {
+      if (event.type === "put" && isContender(this.#leadership.name, event.kv)) {
+        this.#candidates.set(event.key, { leaseId: event.kv.leaseId, record: decodeCandidate(event.kv.value) });
+        hasChanged = true;
+      } else if (this.#candidates.delete(event.key)) hasChanged = true;
+    }
+    if (hasChanged) this.#decideLater();
+  }
+
+  #decideLater(): void {
+    if (this.#misplaced.signal.aborted) this.#misplaced = new AbortController();
+    this.#timer?.cancel();
+    this.#timer = this.#client.clock.setTimer(settleMs, () => {
+      const owner = this.#owner();
+      if (owner !== undefined && owner.leaseId !== this.#leadership.session.id) this.#misplaced.abort();
+    });
+  }
+
+  /**
+   * Returns `undefined` while a candidate has another pattern or does not take part, as during a deploy. A handover to it
+   * could lose slots: a change of the pattern discards the missed ones, and an older SDK does not catch up.
+   */
+  #owner(): Candidate | undefined {
+    const candidates = [...this.#candidates.values()].sort((a, b) => (a.leaseId < b.leaseId ? -1 : 1));
+    const ordinal = candidates[0]?.record?.ordinal;
+    if (ordinal === undefined || candidates.some(({ record }) => record?.pattern !== this.#pattern)) return undefined;
+    return candidates[ordinal % candidates.length];
+  }
+}

@@ -1,0 +1,99 @@
+// Decides which slot of a schedule runs next, and reports the slots that are skipped or late.
+
+import type { Cron } from "croner";
+import { QuorateError } from "../../../sdk/index.ts";
+import type { Clock } from "../../../sdk/internal/clock.ts";
+import { publishJobEvent, slowRunMs } from "../../internal/run-monitor.ts";
+
+export type MissedPolicy = "latest" | "all" | "none";
+
+/** Evaluating a pattern is slow, and an outage can span millions of slots. */
+const maxCountedSlots = 100;
+/** A frequent job that always overruns would otherwise warn after every run. The metric counts every slot. */
+const minWarningIntervalMs = 60_000;
+
+export class SlotCursor {
+  readonly #clock: Clock;
+  readonly #name: string;
+  readonly #cron: Cron;
+  readonly #missed: MissedPolicy;
+  readonly #warn: (warning: QuorateError) => void;
+  #position = new Date(0);
+  #catchUpUntil: Date | undefined;
+  #warnedMs = Number.NEGATIVE_INFINITY;
+  /** The skipped slots that no warning has reported yet. */
+  #unreported: { readonly first: Date; count: number; isExact: boolean } | undefined;
+
+  constructor(clock: Clock, name: string, cron: Cron, missed: MissedPolicy, warn: (warning: QuorateError) => void) {
+    this.#clock = clock;
+    this.#name = name;
+    this.#cron = cron;
+    this.#missed = missed;
+    this.#warn = warn;
+  }
+
+  /** Every slot up to this time has been started or skipped. */
+  get position(): Date {
+    return this.#position;
+  }
+
+  /** Starts a term as the leader. No slot is skipped until the schedule has caught up, or until `catchUpUntil`. */
+  reset(position: Date, catchUpUntil: Date | undefined): void {
+    this.#position = position;
+    this.#catchUpUntil = catchUpUntil;
+  }
+
+  onStarted(slot: Date): void {
+    if (slot > this.#position) this.#position = slot;
+  }
+
+  /** Skips the slots that the policy no longer runs. Returns the next one, which may be due or in the future. */
+  next(): Date | undefined {
+    const now = new Date(this.#clock.wallMs());
+    let slot = this.#slotAfter(this.#position);
+    let count = 0;
+    while (slot !== undefined && this.#isSkipped(slot, now)) {
+      this.#unreported ??= { first: slot, count: 0, isExact: true };
+      this.#unreported.count += 1;
+      this.#position = slot;
+      count += 1;
+      if (count === maxCountedSlots) {
+        this.#unreported.isExact = false;
+        const recent = this.#cron.previousRuns(2, now).at(-1);
+        if (recent !== undefined && recent > slot) this.#position = recent;
+      }
+      slot = this.#slotAfter(this.#position);
+    }
+    if (slot === undefined || slot > now) this.#catchUpUntil = undefined;
+    if (count > 0) publishJobEvent({ kind: "schedule", name: this.#name, event: "skipped", count });
+    this.#warnIfBehind(slot, now);
+    return slot;
+  }
+
+  #slotAfter(time: Date): Date | undefined {
+    return this.#cron.nextRun(time) ?? undefined;
+  }
+
+  #isSkipped(slot: Date, now: Date): boolean {
+    if (slot > now || this.#missed === "all") return false;
+    if (this.#catchUpUntil !== undefined && now < this.#catchUpUntil) return false;
+    if (this.#missed === "none") return true;
+    const following = this.#slotAfter(slot);
+    return following !== undefined && following <= now;
+  }
+
+  #warnIfBehind(slot: Date | undefined, now: Date): void {
+    if (this.#clock.nowMs() - this.#warnedMs < minWarningIntervalMs) return;
+    let text: string;
+    if (this.#unreported !== undefined) {
+      const { first, count, isExact } = this.#unreported;
+      const slots = `${isExact ? "" : "at least "}${count} ${count === 1 ? "slot" : "slots"}`;
+      text = `job ${this.#name} skipped ${slots} since ${first.toISOString()}`;
+    } else if (this.#missed === "all" && slot !== undefined && now.getTime() - slot.getTime() > slowRunMs) {
+      text = `job ${this.#name} is behind schedule and has not started its slot ${slot.toISOString()}`;
+    } else return;
+    this.#unreported = undefined;
+    this.#warnedMs = this.#clock.nowMs();
+    this.#warn(new QuorateError("RUN_OVERDUE", `${text}: an earlier run took too long, or no instance was available`));
+  }
+}

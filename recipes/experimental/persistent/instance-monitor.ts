@@ -1,0 +1,174 @@
+// The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
+// key, and removes it after `deregisterAfter`.
+import { maxTimerMs, type Timer } from "../../../sdk/internal/clock.ts";
+import type { Leadership } from "../../election/election.ts";
+import { backoff } from "../../internal/waiting.ts";
+import type { CheckState, MergedInstance } from "../../registry/catalog/service-instance.ts";
+import { type Check, ttlOf } from "../../registry/records/check-options.ts";
+import {
+  changeState,
+  type PersistentRef,
+  type PersistentState,
+  type StoredState,
+} from "../../registry/records/persistent-store.ts";
+import {
+  missingOutput,
+  outputIntervalMs,
+  type PersistentRecord,
+  resultsOf,
+} from "../../registry/records/state-record.ts";
+import type { Limiter } from "../../registry/registration/health-probe.ts";
+import { CheckRunner, definitionOf, type RunnerContext } from "./check-runner.ts";
+import { isDenial } from "./probes.ts";
+
+export interface CheckerContext extends RunnerContext {
+  readonly limitWrites: Limiter;
+  readonly onError: (error: unknown) => void;
+}
+
+export interface MonitorContext extends CheckerContext {
+  readonly leadership: Leadership;
+}
+
+/** A repair must wait while the tombstone of another registration holds the key. The catalog does not report its delete. */
+const repairIntervalMs = 1000;
+
+/**
+ * How long the instances of a host that reports no results are kept. It is long because only the host's checker may
+ * have failed, and nothing would register the instances again.
+ */
+const silentHostGraceMs = 72 * 3_600_000;
+
+const generationOf = ({ instanceId, generation }: PersistentRecord): string => `${instanceId}/${generation}`;
+
+export class InstanceMonitor {
+  readonly #context: MonitorContext;
+  readonly #ref: PersistentRef;
+  readonly #closing = new AbortController();
+  /** By {@link definitionOf}. */
+  readonly #probes = new Map<string, CheckRunner>();
+  /** When this checker first saw a check critical, by check ID. A new checker starts over, and so errs on the late side. */
+  readonly #criticalSinceMs = new Map<string, number>();
+  #record: PersistentRecord;
+  #checks: readonly CheckState[] = [];
+  /** Whether the catalog shows an endpoint key that contradicts the checks. */
+  #needsRepair = false;
+  #writtenAtMs = Number.NEGATIVE_INFINITY;
+  #timer: Timer | undefined;
+  #isSyncing = false;
+  #isDirty = false;
+
+  constructor(context: MonitorContext, ref: PersistentRef, record: PersistentRecord) {
+    this.#context = context;
+    this.#ref = ref;
+    this.#record = record;
+  }
+
+  /** Applies the catalog's current view of the instance. */
+  update(record: PersistentRecord, { state, checks }: MergedInstance): void {
+    // An instance that is added again gets the full `deregisterAfter` to become healthy.
+    if (generationOf(record) !== generationOf(this.#record)) this.#criticalSinceMs.clear();
+    this.#record = record;
+    this.#checks = checks;
+    for (const { id, status } of checks) {
+      if (status !== "critical") this.#criticalSinceMs.delete(id);
+      else if (!this.#criticalSinceMs.has(id)) this.#criticalSinceMs.set(id, this.#context.client.clock.nowMs());
+    }
+    const isRoutable = !record.isDrained && checks.every(({ status }) => status !== "critical");
+    this.#needsRepair = isRoutable !== (state === "listed");
+    const probed = record.checks.filter(({ check }) => ttlOf(check) === undefined);
+    const wanted = new Map(probed.map((entry) => [definitionOf(record, entry.check), entry]));
+    for (const [definition, probe] of this.#probes) {
+      if (wanted.has(definition)) continue;
+      probe.close();
+      this.#probes.delete(definition);
+    }
+    for (const [definition, { check, result }] of wanted) {
+      if (this.#probes.has(definition)) continue;
+      this.#probes.set(definition, new CheckRunner(this.#context, check, result, () => void this.#sync()));
+    }
+    void this.#sync();
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#timer?.cancel();
+    for (const probe of this.#probes.values()) probe.close();
+  }
+
+  /** Writes what is pending. Calls during a write are combined into one more round. */
+  async #sync(): Promise<void> {
+    this.#isDirty = true;
+    if (this.#isSyncing) return;
+    this.#isSyncing = true;
+    const { client, leadership, limitWrites, onError } = this.#context;
+    const { signal } = this.#closing;
+    for (let failures = 0; this.#isDirty && !signal.aborted; ) {
+      this.#isDirty = false;
+      const isDue = this.#scheduleNext();
+      if (!isDue && !this.#needsRepair && this.#withResults(this.#record) === this.#record) continue;
+      try {
+        const change = (stored: StoredState): PersistentState => this.#change(stored);
+        await limitWrites(() => changeState(client, this.#ref, change, { signal, leadership }), signal);
+        failures = 0;
+      } catch (error) {
+        if (signal.aborted || leadership.lost !== undefined) break;
+        onError(error);
+        this.#isDirty = true;
+        await backoff(this.#context.client, ++failures + 4, signal, { maxMs: 10_000, ref: false });
+      }
+    }
+    this.#isSyncing = false;
+  }
+
+  #change({ record: stored, heartbeats }: StoredState): PersistentState {
+    if (stored === undefined) return { record: stored, heartbeats };
+    const record = this.#withResults(stored);
+    // The catalog may lag, so the stored state must confirm that the check is still critical.
+    const isExpired =
+      generationOf(record) === generationOf(this.#record) &&
+      resultsOf(record, (id) => heartbeats.get(id)).some(
+        ({ check, status }) => status === "critical" && this.#removalAtMs(check) <= this.#context.client.clock.nowMs(),
+      );
+    if (isExpired) return { record: undefined, heartbeats: new Map() };
+    if (record !== stored) this.#writtenAtMs = this.#context.client.clock.nowMs();
+    return { record, heartbeats };
+  }
+
+  /** Returns `record` itself unless a probe has a result that is worth a write. */
+  #withResults(record: PersistentRecord): PersistentRecord {
+    const mayWriteOutput = this.#context.client.clock.nowMs() - this.#writtenAtMs >= outputIntervalMs;
+    const checks = record.checks.map((entry) => {
+      const result = this.#probes.get(definitionOf(record, entry.check))?.result;
+      if (result === undefined) return entry;
+      const isNew = result.status !== entry.result?.status || (mayWriteOutput && result.output !== entry.result.output);
+      return isNew ? { check: entry.check, result } : entry;
+    });
+    return checks.every((entry, index) => entry === record.checks[index]) ? record : { ...record, checks };
+  }
+
+  #removalAtMs(check: Check): number {
+    const running = this.#probes.get(definitionOf(this.#record, check));
+    // Only a probe that has run and failed shows that the instance is gone. A wrong allow list must not remove it.
+    const output = (running === undefined ? this.#checks.find(({ id }) => id === check.id) : running.result)?.output;
+    const isUnproven = check.ttl === undefined && (output === undefined || isDenial(output));
+    const sinceMs = isUnproven ? undefined : this.#criticalSinceMs.get(check.id);
+    const minDelayMs = check.runOn !== undefined && output === missingOutput(check) ? silentHostGraceMs : 0;
+    const delayMs = Math.max(minDelayMs, check.deregisterAfter ?? Number.POSITIVE_INFINITY);
+    return (sinceMs ?? Number.POSITIVE_INFINITY) + delayMs;
+  }
+
+  /** Sets the timer for the next repair or for `deregisterAfter`. Returns `true` if the latter has elapsed. */
+  #scheduleNext(): boolean {
+    this.#timer?.cancel();
+    const leftMs =
+      Math.min(...this.#record.checks.map(({ check }) => this.#removalAtMs(check))) -
+      this.#context.client.clock.nowMs();
+    const delayMs = Math.min(
+      leftMs > 0 ? Math.ceil(leftMs) : maxTimerMs,
+      this.#needsRepair ? repairIntervalMs : maxTimerMs,
+    );
+    this.#timer = this.#context.client.clock.setTimer(delayMs, () => void this.#sync());
+    return leftMs <= 0;
+  }
+}

@@ -1,0 +1,143 @@
+// Reports items that wait for long, because the workers are gone, hung or too slow, or a higher priority keeps them busy.
+//
+// Ready items carry no time, and Go's producers could not write one. A monitor therefore notes the store's revision at
+// each check: an item was stored no later than the first check that saw its create revision.
+
+import { type Client, ClosedError, type KeyInfo, op, QuorateError } from "../../../sdk/index.ts";
+import { sharedState } from "../../../sdk/internal/copies.ts";
+import { reasonOf } from "../../errors.ts";
+import { publishJobEvent } from "../../internal/run-monitor.ts";
+import { anySignal, isRetryable, WaitDeadline } from "../../internal/waiting.ts";
+import type { QueueContext, Warn } from "./context.ts";
+import { readAbandoned } from "./isolation.ts";
+import { dueImmediately } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+
+/** How long an item may wait for a worker before it is reported. */
+export const longWaitMs = 5 * 60_000;
+export const checkIntervalMs = 60_000;
+/** The interval between warnings doubles up to this. */
+const maxWarningIntervalMs = 60 * 60_000;
+/** The number of priorities whose first item is read. */
+const maxPriorities = 20;
+/** A day of checks. */
+const maxSamples = 1440;
+const maxSharedMonitors = 1000;
+
+export interface WaitingItems {
+  readonly revision: bigint;
+  /** The earliest of the items that have been available since they were stored, or whose worker has crashed. */
+  readonly oldest: KeyInfo | undefined;
+  /** The earliest due time of the other items, in Unix milliseconds. It may be in the future. */
+  readonly dueMs: number;
+}
+
+/** Reads the first items of the queue's ranges, without values. */
+export async function readWaitingItems(
+  client: Client,
+  { own, all }: Layouts,
+  signal: AbortSignal | undefined,
+): Promise<WaitingItems> {
+  const firstDelayed = all.flatMap(({ delayed, delayedStart }) => [
+    op.keys({ prefix: delayedStart(dueImmediately) }, { limit: 1 }),
+    // "0" is the byte after "/".
+    op.keys({ from: delayedStart(dueImmediately + 1), to: `${delayed.slice(0, -1)}0` }, { limit: 1 }),
+  ]);
+  const { responses, revision } = await client
+    .txn()
+    .then(...firstDelayed)
+    .commit({ signal });
+  const available = all.flatMap((_, index) => responses[2 * index]!);
+  const dueTimes = all.flatMap((layout, index) => responses[2 * index + 1]!.map(({ key }) => layout.dueMsOf(key)));
+  // Only a worker that asks for an item requeues these, and there may be none.
+  for (const layout of all) available.push(...(await readAbandoned(client, layout, signal)).slice(0, 1));
+  let { from } = own.ready;
+  for (let reads = 0; reads < maxPriorities && from < own.ready.to; reads++) {
+    const [first] = await client.kv.keys({ from, to: own.ready.to }, { limit: 1, signal });
+    if (first === undefined) break;
+    const record = own.recordOf(first);
+    if (record !== undefined) available.push(first);
+    from = record === undefined ? own.afterReady(first.key) : own.readyFrom(record.priority, 0n).to;
+  }
+  const [oldest] = available.sort((a, b) => Number(a.createRevision - b.createRevision));
+  return { revision, oldest, dueMs: Math.min(...dueTimes) };
+}
+
+export class BacklogMonitor {
+  readonly #context: QueueContext;
+  readonly #warn: Warn;
+  /** The checks since the oldest item was stored, with their monotonic times. */
+  #samples: { readonly revision: bigint; readonly atMs: number }[] = [];
+  #checkedAtMs: number;
+  #warning: { readonly nextAtMs: number; readonly intervalMs: number } | undefined;
+
+  constructor(context: QueueContext, warn: Warn) {
+    this.#context = context;
+    this.#warn = warn;
+    this.#checkedAtMs = context.client.clock.nowMs();
+  }
+
+  /** Returns the monitor that the `Queue` objects of a client share, because they may be created per request. */
+  static shared(context: QueueContext, warn: Warn): BacklogMonitor {
+    const monitors = sharedState(context.client, "queue-monitors", () => new Map<string, BacklogMonitor>());
+    const monitor = monitors.get(context.name) ?? new BacklogMonitor(context, warn);
+    monitors.delete(context.name);
+    monitors.set(context.name, monitor);
+    if (monitors.size > maxSharedMonitors) monitors.delete(monitors.keys().next().value!);
+    return monitor;
+  }
+
+  /** Starts a check in the background, unless there was one recently. */
+  checkIfDue(): void {
+    if (this.#context.client.clock.nowMs() - this.#checkedAtMs >= checkIntervalMs) void this.check();
+  }
+
+  /** Never rejects. */
+  async check(signal?: AbortSignal): Promise<void> {
+    const { client, name, layouts } = this.#context;
+    this.#checkedAtMs = client.clock.nowMs();
+    // Unlike a deadline's own timer, this one does not keep the process alive.
+    const expiry = new AbortController();
+    const timer = client.clock.setTimer(checkIntervalMs / 2, () => expiry.abort());
+    const limit = anySignal(signal, expiry.signal);
+    const deadline = new WaitDeadline(client, `queue ${name}`, { signal: limit.signal });
+    try {
+      const waiting = await layouts.run("read", deadline, (found) => readWaitingItems(client, found, deadline.signal));
+      this.#report(this.#longestWaitMs(waiting));
+    } catch (error) {
+      // The calls of the queue report an outage, and the next check follows soon.
+      if (limit.signal.aborted || isRetryable(error) || error instanceof ClosedError) return;
+      this.#warn(error, `failed to check the backlog of queue ${name}: ${reasonOf(error)}`);
+    } finally {
+      timer.cancel();
+      limit.stop();
+      deadline.dispose();
+    }
+  }
+
+  /** Returns a lower bound. */
+  #longestWaitMs({ revision, oldest, dueMs }: WaitingItems): number {
+    const { clock } = this.#context.client;
+    const nowMs = clock.nowMs();
+    this.#samples = this.#samples.filter((sample) => oldest !== undefined && sample.revision >= oldest.createRevision);
+    if (this.#samples.length < maxSamples) this.#samples.push({ revision, atMs: nowMs });
+    return Math.max(nowMs - this.#samples[0]!.atMs, clock.wallMs() - dueMs);
+  }
+
+  #report(waitMs: number): void {
+    const { client, name } = this.#context;
+    if (waitMs < longWaitMs) {
+      this.#warning = undefined;
+      return;
+    }
+    publishJobEvent({ kind: "queue", name, event: "waiting", count: 1 });
+    const nowMs = client.clock.nowMs();
+    if (this.#warning !== undefined && nowMs < this.#warning.nextAtMs) return;
+    const intervalMs = Math.min(2 * (this.#warning?.intervalMs ?? longWaitMs), maxWarningIntervalMs);
+    this.#warning = { nextAtMs: nowMs + intervalMs, intervalMs };
+    const text =
+      `an item of queue ${name} has waited for a worker for at least ${Math.floor(waitMs / 1000)} s. ` +
+      "Check that the consumers are running and that their handlers return, or add workers";
+    this.#warn(new QuorateError("RUN_OVERDUE", text), text);
+  }
+}

@@ -1,0 +1,40 @@
+// The settings that the parts of a queue share.
+import type { Client } from "../../../sdk/index.ts";
+import { connectionError, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import type { Sessions } from "../../session/session-source.ts";
+import type { RetentionLeases } from "../topic/retention-leases.ts";
+import { IdempotentWriter } from "../values/idempotent-writer.ts";
+import type { QueueLayout } from "./layout.ts";
+import type { LayoutSelector } from "./layout-selector.ts";
+
+export interface QueueContext {
+  readonly name: string;
+  readonly client: Client;
+  readonly sessions: Sessions;
+  readonly layouts: LayoutSelector;
+  /** Number of deliveries after which an item is dead-lettered. */
+  readonly maxAttempts: number;
+  /** Returns the redelivery delay in milliseconds after `failures` failures. */
+  readonly retryMs: (failures: number) => number;
+  /** The leases that keep the custom IDs of acknowledged items; `undefined` without `idRetention`. */
+  readonly idLeases: RetentionLeases | undefined;
+}
+
+/** Reports a background failure: as `error` to a consumer's listeners, or else as a process warning with `text`. */
+export type Warn = (error: unknown, text: string) => void;
+
+export const warnProcess: Warn = (_error, text) => process.emitWarning(text, "QuorateJobWarning");
+
+/**
+ * Returns a writer once there is a connection and a session. A deadline that expires during an outage therefore ends
+ * the call at once, and with the certainty that nothing was written.
+ */
+export async function connectedWriter(
+  { client, sessions, name }: QueueContext,
+  layout: QueueLayout,
+  deadline: WaitDeadline,
+): Promise<IdempotentWriter> {
+  if (connectionError(client) !== undefined) await retryRead(deadline, (signal) => client.waitForReady({ signal }));
+  await sessions.get(deadline.signal, deadline.onError);
+  return new IdempotentWriter(client, sessions, name, layout.writers);
+}

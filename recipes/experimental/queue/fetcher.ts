@@ -1,0 +1,399 @@
+// Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
+// has crashed.
+
+import { type Client, ClosedError, compare, op, QuorateError } from "../../../sdk/index.ts";
+import { createDeferred, onAbort } from "../../../sdk/internal/abort.ts";
+import { sleep, type Timer } from "../../../sdk/internal/clock.ts";
+import { RunMonitor } from "../../internal/run-monitor.ts";
+import {
+  connectionError,
+  isRetryable,
+  pendingWriteError,
+  retry,
+  retryDelayMs,
+  WaitDeadline,
+} from "../../internal/waiting.ts";
+import { type ChangedKey, follow } from "../../internal/watch-changes.ts";
+import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
+import { retryInSession } from "../../ownership/session-retry.ts";
+import type { Session } from "../../session/session.ts";
+import { type QueueContext, warnProcess } from "./context.ts";
+import { type Candidate, Finder } from "./finder.ts";
+import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
+import { type Claim, QueueItem } from "./item.ts";
+import { type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+
+interface Taker {
+  readonly deadline: WaitDeadline;
+  readonly resolve: (claim: Claim) => void;
+  readonly reject: (error: unknown) => void;
+  /**
+   * Set once a read found no item. Until then the taker does not time out, so `timeout: 0` still gets an available
+   * item.
+   */
+  hasSeenAll: boolean;
+}
+
+interface FetcherOptions {
+  /** Whether an item that is held for long is reported. A consumer monitors its handlers instead. */
+  readonly reportsSlowItems: boolean;
+  /** The time limit of a consumer's handler. It is stored in each claim, so that the doctor knows what is normal. */
+  readonly runTimeoutMs?: number;
+}
+
+/** Maximum number of items claimed per read. */
+const maxClaims = 16;
+/** How long the watches stay open after the last taker has left, unless an item is held. */
+const idleMs = 5000;
+/** Maximum random delay before requeuing. All consumers see an expired claim at once, and one of them is enough. */
+const maxSweepDelayMs = 100;
+
+export class Fetcher {
+  readonly #context: QueueContext;
+  readonly #client: Client;
+  readonly #reportsSlowItems: boolean;
+  readonly #runTimeoutMs: number | undefined;
+  readonly #finder: Finder;
+  readonly #suspectSlot: SuspectSlot;
+  readonly #takers = new Set<Taker>();
+  /** Claims in flight, until their items are delivered or released. */
+  readonly #claiming = new Set<Promise<unknown>>();
+  /** Set while takers are being served. */
+  #serving: AbortController | undefined;
+  /** The watches of {@link #serving}, and the number of layouts that they cover. */
+  #watches: { readonly layouts: number; readonly stop: () => void } | undefined;
+  #idleTimer: Timer | undefined;
+  #sweepTimer: Timer | undefined;
+  #wake: (() => void) | undefined;
+  /** Number of items that are being claimed or are not settled yet. */
+  #held = 0;
+  #isChanged = true;
+  #isSweepDue = true;
+  #isClosed = false;
+
+  constructor(context: QueueContext, { reportsSlowItems, runTimeoutMs }: FetcherOptions) {
+    this.#reportsSlowItems = reportsSlowItems;
+    this.#runTimeoutMs = Number.isFinite(runTimeoutMs) ? runTimeoutMs : undefined;
+    this.#context = context;
+    this.#client = context.client;
+    this.#finder = new Finder(context.client);
+    this.#suspectSlot = SuspectSlot.of(context.client);
+  }
+
+  /** Resolves with the next item. If `deadline` expires first, an item that is claimed afterwards is released. */
+  async take(deadline: WaitDeadline): Promise<Claim> {
+    if (this.#isClosed) throw this.#closedError();
+    if (deadline.isCanceled) throw deadline.error;
+    const { promise, resolve, reject } = createDeferred<Claim>();
+    const taker: Taker = { deadline, resolve, reject, hasSeenAll: false };
+    // A claim in flight may have been stored. If the session ends before it is released, the item has used an attempt.
+    const leave = (): void =>
+      this.#reject(taker, this.#claiming.size > 0 ? pendingWriteError(deadline.error) : deadline.error);
+    const onExpiry = (): void => {
+      if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
+      // Otherwise wait for the result of the first read.
+    };
+    this.#takers.add(taker);
+    this.#idleTimer?.cancel();
+    if (this.#serving === undefined) {
+      this.#serving = new AbortController();
+      void this.#run(this.#serving.signal);
+    }
+    this.#notify();
+    const listeners = [onAbort(deadline.signal, onExpiry), onAbort(deadline.cleanupSignal, leave)];
+    try {
+      return await promise;
+    } finally {
+      // The deadline outlives this call if the item cannot be decoded, and each listener would retain the item.
+      for (const stopListening of listeners) stopListening();
+    }
+  }
+
+  /** Rejects all pending takers. Resolves once the items that were being claimed for them are released. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const taker of this.#takers) this.#reject(taker, this.#closedError());
+    this.#stop();
+    await Promise.allSettled(this.#claiming);
+  }
+
+  #closedError(): ClosedError {
+    return new ClosedError(`queue ${this.#context.name} is closed`);
+  }
+
+  #stop(): void {
+    this.#idleTimer?.cancel();
+    this.#serving?.abort();
+    this.#serving = undefined;
+    this.#watches?.stop();
+    this.#watches = undefined;
+    this.#finder.forgetDelayed();
+    this.#notify();
+  }
+
+  #reject(taker: Taker, error: unknown): void {
+    if (this.#remove(taker)) taker.reject(error);
+  }
+
+  /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
+  #remove(taker: Taker): boolean {
+    if (!this.#takers.delete(taker)) return false;
+    if (this.#takers.size === 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
+    return true;
+  }
+
+  /** A worker that holds an item will ask for the next. Without the watches, it would scan all due items again. */
+  #onIdle(): void {
+    if (this.#held > 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
+    else this.#stop();
+  }
+
+  readonly #notify = (): void => {
+    this.#isChanged = true;
+    this.#wake?.();
+  };
+
+  // --- watches ---
+
+  #watch({ own, all }: Layouts): void {
+    if (this.#watches?.layouts === all.length) return;
+    this.#watches?.stop();
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#watches = { layouts: all.length, stop: () => controller.abort() };
+    // Claims may have expired while nothing was watched.
+    this.#isSweepDue = true;
+    // Ignore unrelated keys in the range.
+    const onReady = (changed: readonly ChangedKey[] | undefined): void => {
+      if (changed === undefined || changed.some(({ key }) => own.hasReadyForm(key))) this.#notify();
+    };
+    const watching = follow(this.#client, own.ready, { signal, only: "put", onChange: onReady });
+    // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
+    void watching.then(() => (signal.aborted ? undefined : this.close()));
+    for (const layout of all) {
+      const onWork = (changed: readonly ChangedKey[] | undefined): void => {
+        if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
+      };
+      const onDelayed = (changed: readonly ChangedKey[] | undefined): void => {
+        this.#finder.onDelayed(layout, changed);
+        this.#notify();
+      };
+      void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
+      void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
+    }
+  }
+
+  #sweepSoon(): void {
+    this.#sweepTimer ??= this.#client.clock.setTimer(this.#client.random.next() * maxSweepDelayMs, () => {
+      this.#sweepTimer = undefined;
+      this.#isSweepDue = true;
+      this.#notify();
+    });
+  }
+
+  // --- delivery ---
+
+  async #run(signal: AbortSignal): Promise<void> {
+    for (let attempt = 1; !signal.aborted; ) {
+      this.#isChanged = false;
+      let sleepMs = Number.POSITIVE_INFINITY;
+      try {
+        if (this.#takers.size > 0) sleepMs = await this.#serve(signal);
+        attempt = 1;
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!isRetryable(error)) for (const taker of this.#takers) this.#reject(taker, error);
+        sleepMs = retryDelayMs(this.#client.random, attempt++);
+      }
+      await this.#untilChanged(sleepMs, signal);
+    }
+  }
+
+  /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
+  async #serve(serving: AbortSignal): Promise<number> {
+    const { name, sessions, layouts } = this.#context;
+    const deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
+    try {
+      while (this.#takers.size > 0) {
+        // A lost session is replaced here; the takers do not need to know.
+        const session = await sessions.get(deadline.signal, deadline.onError);
+        const present = [...this.#takers];
+        const sleepMs = await layouts.run("write", deadline, (selected) =>
+          this.#fetch(selected, session, deadline).catch((error) => this.#freeQuota(error, selected.own, deadline)),
+        );
+        if (sleepMs === undefined) continue;
+        for (const taker of present) {
+          taker.hasSeenAll = true;
+          if (taker.deadline.signal.aborted) this.#reject(taker, taker.deadline.error);
+        }
+        return sleepMs;
+      }
+      return Number.POSITIVE_INFINITY;
+    } finally {
+      deadline.dispose();
+    }
+  }
+
+  /** Tries to claim an item for each taker. If there is nothing to claim, returns the milliseconds to sleep. */
+  async #fetch(layouts: Layouts, session: Session, deadline: WaitDeadline): Promise<number | undefined> {
+    deadline.signal.throwIfAborted();
+    this.#watch(layouts);
+    if (this.#isSweepDue) await this.#sweep(layouts, deadline);
+    const count = Math.min(maxClaims, this.#takers.size);
+    if (count === 0) return undefined;
+    const includeSuspects = this.#suspectSlot.isFree(this.#notify);
+    const { candidates, sleepMs } = await this.#finder.find({ layouts, count, includeSuspects, deadline });
+    deadline.signal.throwIfAborted();
+    if (candidates.length === 0) return sleepMs;
+    // The takers that left during the read were told that nothing was written.
+    if (this.#takers.size === 0) return undefined;
+    // Another queue may have taken the slot during the read.
+    const isSlotFree = this.#suspectSlot.isFree(this.#notify);
+    const suspect = isSlotFree ? candidates.find(({ record }) => record.isSuspect) : undefined;
+    const selected = candidates.filter((candidate) => candidate === suspect || !candidate.record.isSuspect);
+    const claiming = this.#claimAll(selected, layouts.own, session);
+    this.#claiming.add(claiming);
+    await claiming.finally(() => this.#claiming.delete(claiming));
+    return undefined;
+  }
+
+  /**
+   * Deletes some failure reasons if `error` is a quota rejection. They can use up the quota's reserve for claims, and
+   * only a claim leads to their removal. Rethrows `error` if it is another one, or if there are no reasons.
+   */
+  async #freeQuota(error: unknown, layout: QueueLayout, { signal }: WaitDeadline): Promise<undefined> {
+    if (!(error instanceof QuorateError) || error.code !== "QUOTA_EXCEEDED") throw error;
+    const reasons = await this.#client.kv.keys({ prefix: layout.reasons }, { limit: maxClaims, signal });
+    if (reasons.length === 0) throw error;
+    const deletes = reasons.map(({ keyBytes }) => op.delete(keyBytes));
+    await this.#client
+      .txn()
+      .then(...deletes)
+      .commit({ signal });
+    const text = `deleted ${reasons.length} failure reasons of queue ${this.#context.name} to claim an item: ${error.message}`;
+    process.emitWarning(text, "QuorateJobWarning");
+    return undefined;
+  }
+
+  async #sweep({ all }: Layouts, deadline: WaitDeadline): Promise<void> {
+    this.#isSweepDue = false;
+    const sweep = (layout: QueueLayout) =>
+      retry(deadline, (signal) => requeueAbandoned(this.#context, layout, signal), { limit: deadline.signal });
+    try {
+      await Promise.all(all.map(sweep));
+    } catch (error) {
+      this.#isSweepDue = true;
+      throw error;
+    }
+  }
+
+  async #claimAll(candidates: readonly Candidate[], layout: QueueLayout, session: Session): Promise<void> {
+    const results = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, layout, session)));
+    // Deliver the successful claims before handling any errors.
+    const claims = results.flatMap((result) => (result.status === "fulfilled" && result.value ? [result.value] : []));
+    await Promise.all(claims.map((claim) => this.#deliver(claim)));
+    if (session.lost !== undefined) return;
+    for (const [index, result] of results.entries()) {
+      if (result.status === "rejected") this.#skip(candidates[index]!, result.reason);
+    }
+  }
+
+  /** Skips an item that can never be claimed, so that it does not block the queue. Rethrows all other errors. */
+  #skip({ kv }: Candidate, error: unknown): void {
+    if (!(error instanceof QuorateError) || error.code !== "INVALID_ARGUMENT") throw error;
+    this.#finder.skip(kv);
+    const text = `skipping item ${kv.key} of queue ${this.#context.name}: ${error.message}`;
+    process.emitWarning(text, "QuorateJobWarning");
+  }
+
+  /**
+   * Claims an item. Returns `undefined` if another consumer claimed it first. Waits for the outcome as long as the
+   * session lives, even if the queue is closed, so that no claimed item goes unnoticed.
+   */
+  async #claim(candidate: Candidate, layout: QueueLayout, session: Session): Promise<Claim | undefined> {
+    const { kv, record } = candidate;
+    const text = recordText(record);
+    // Identifies the consumer, and identifies our own claim after a lost response.
+    const mark = describeHolder(session.client, uniquePart(session.client, session.id), {
+      runTimeoutMs: this.#runTimeoutMs,
+    });
+    const claiming = this.#client
+      .txn()
+      .if(compare(kv.key).modRevision("==", kv.modRevision))
+      .then(
+        op.delete(kv.key),
+        ...(candidate.layout.kind === layout.kind ? [] : candidate.layout.forget(record)),
+        ...layout.store(layout.claimed + text, record, kv.value),
+        op.put(layout.claims + text, mark, { leaseId: session.id }),
+      )
+      .else(op.get(layout.claims + text));
+    const deadline = new WaitDeadline(this.#client, `queue ${this.#context.name}`, { signal: session.signal });
+    const end = this.#hold(record, session);
+    let token: bigint | undefined;
+    try {
+      const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
+      if (result.succeeded) token = result.revision;
+      else if (result.responses[0]?.value === mark) token = result.responses[0].createRevision;
+      return token === undefined ? undefined : { record, value: kv.value, layout, session, token, end };
+    } finally {
+      deadline.dispose();
+      if (token === undefined) end();
+    }
+  }
+
+  /** Counts an item as held until the returned function is called or the session is lost. */
+  #hold({ id, isSuspect }: ItemRecord, session: Session): () => void {
+    const monitor = this.#reportsSlowItems ? this.#monitor(id) : undefined;
+    this.#held += 1;
+    if (isSuspect) this.#suspectSlot.take();
+    let isHeld = true;
+    const end = (): void => {
+      if (!isHeld) return;
+      isHeld = false;
+      monitor?.[Symbol.dispose]();
+      session.signal.removeEventListener("abort", end);
+      this.#held -= 1;
+      if (isSuspect) this.#suspectSlot.release();
+    };
+    session.signal.addEventListener("abort", end);
+    return end;
+  }
+
+  #monitor(id: string): RunMonitor {
+    const { name } = this.#context;
+    return new RunMonitor({
+      clock: this.#client.clock,
+      kind: "queue",
+      name,
+      subject: `the processing of item ${id} of queue ${name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      remedy: "No other worker gets the item until done(), fail() or release() is called",
+      warn: (warning) => warnProcess(warning, warning.message),
+    });
+  }
+
+  /** Passes a claim to the first taker, or releases the item if all takers have left. */
+  async #deliver(claim: Claim): Promise<void> {
+    const [taker] = this.#takers;
+    if (taker === undefined) return new QueueItem(this.#context, claim, undefined).abandon();
+    this.#remove(taker);
+    taker.resolve(claim);
+  }
+
+  async #untilChanged(sleepMs: number, serving: AbortSignal): Promise<void> {
+    if (this.#isChanged || serving.aborted) return;
+    const woken = new AbortController();
+    this.#wake = () => woken.abort();
+    await sleep(this.#client.clock, sleepMs, woken.signal, { ref: false });
+    if (!serving.aborted) this.#wake = undefined;
+  }
+}
+
+/** Returns whether a claim was deleted without its item. Settling deletes both, so this means that a session expired. */
+function hasExpiredClaim(deleted: readonly ChangedKey[], { claimed, claims }: QueueLayout): boolean {
+  const settled = new Set(
+    deleted.filter(({ key }) => key.startsWith(claimed)).map(({ key }) => key.slice(claimed.length)),
+  );
+  return deleted.some(({ key }) => key.startsWith(claims) && !settled.has(key.slice(claims.length)));
+}

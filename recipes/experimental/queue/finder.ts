@@ -1,0 +1,182 @@
+// Reads the items that are next in a queue. The server counts every key of a range, even with a limit, so consecutive
+// reads of a backlog are confined to a window at its head. Otherwise draining it would take quadratic time.
+import { bytesCodec, type Client, type KeyInfo, type KeyValue, op } from "../../../sdk/index.ts";
+import { retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import type { ChangedKey } from "../../internal/watch-changes.ts";
+import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
+import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+
+/** An item that can be claimed. */
+export interface Candidate extends Omit<Entry, "key"> {
+  readonly kv: KeyValue<Uint8Array>;
+}
+
+export interface Search extends DueSearch {
+  readonly layouts: Layouts;
+}
+
+export interface SearchResult {
+  /** In delivery order. */
+  readonly candidates: readonly Candidate[];
+  /** Milliseconds after which to search again, even if no key changes. */
+  readonly sleepMs: number;
+}
+
+/** The number of ready items that are read at once, which form the window. */
+const pageSize = 500;
+/** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
+const maxSleepMs = 10_000;
+
+export class Finder {
+  readonly #client: Client;
+  /** The end of the window, while there is a backlog of ready items. */
+  #windowEnd: string | undefined;
+  /** By the prefix of the delayed items. */
+  readonly #dueIndexes = new Map<string, DueIndex>();
+  /** Items to ignore, as `key@modRevision`. */
+  readonly #skipped = new Set<string>();
+
+  constructor(client: Client) {
+    this.#client = client;
+  }
+
+  /** Ignores this version of an item from now on. */
+  skip({ key, modRevision }: KeyInfo): void {
+    this.#skipped.add(`${key}@${modRevision}`);
+  }
+
+  /** Receives the events of the watch on the delayed items of `layout`. */
+  onDelayed(layout: QueueLayout, changed: readonly ChangedKey[] | undefined): void {
+    this.#dueIndexOf(layout).onChange(changed);
+  }
+
+  /** Drops what is known about the delayed items, because they are no longer watched. */
+  forgetDelayed(): void {
+    this.#dueIndexes.clear();
+  }
+
+  async find(search: Search): Promise<SearchResult> {
+    const { layouts, count, deadline } = search;
+    const { own, all } = layouts;
+    const startMs = this.#client.clock.wallMs();
+    const horizonMs = startMs + maxSleepMs;
+    const indexes = all.map((layout) => this.#dueIndexOf(layout));
+    const tails = indexes.map((index) => index.begin(horizonMs));
+    const read = this.#client
+      .txn()
+      .then(
+        op.list({ from: own.ready.from, to: this.#windowEnd ?? own.ready.to }, { limit: count, codec: bytesCodec }),
+        ...tails.map((range) => op.keys(range, { limit: segmentSize })),
+      );
+    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    const [head = { items: [], more: false, count: 0 }, ...pages] = responses;
+    const ready = this.#toCandidates(head.items, own);
+
+    // The window has too few items left, but more may follow it, so read the next one.
+    if (ready.length < count && this.#windowEnd !== undefined) {
+      this.#windowEnd = undefined;
+      return this.find(search);
+    }
+    const last = ready[count - 1];
+    if (last !== undefined && head.count > 2 * pageSize) {
+      this.#windowEnd = own.readyStart(last.record.priority, own.numberOf(last.kv.key) + BigInt(pageSize));
+    }
+    const due = [];
+    for (const [at, index] of indexes.entries()) {
+      due.push(await index.find({ keys: pages[at] ?? [], to: tails[at]!.to, startMs }, search));
+    }
+
+    if (ready.length < count && head.more) {
+      ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
+    }
+    // Sorting is stable, so the items of a priority stay in key order.
+    const urgent = due
+      .flatMap(({ entries }) => entries)
+      .sort((a, b) => a.record.priority - b.record.priority)
+      .slice(0, count);
+    const candidates = merge(await this.#withValues(urgent, deadline), ready).slice(0, count);
+    const nextMs = Math.min(horizonMs, ...due.map(({ nextMs }) => nextMs));
+    // If other consumers took all the due items that were read, more may follow, and no event would announce them.
+    if (candidates.length === 0 && urgent.length > 0) return this.find(search);
+    return { candidates, sleepMs: Math.max(0, nextMs - this.#client.clock.wallMs()) + 1 };
+  }
+
+  #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
+    return items.flatMap((kv) => {
+      const record = layout.isReady(kv) ? this.#recordOf(kv, layout) : undefined;
+      return record === undefined ? [] : [{ kv, record, layout }];
+    });
+  }
+
+  #dueIndexOf(layout: QueueLayout): DueIndex {
+    const index =
+      this.#dueIndexes.get(layout.delayed) ??
+      new DueIndex(this.#client, layout, (info) => this.#recordOf(info, layout));
+    this.#dueIndexes.set(layout.delayed, index);
+    return index;
+  }
+
+  #toEntries(keys: readonly KeyInfo[], layout: QueueLayout): Entry[] {
+    return keys.flatMap((info) => {
+      const record = this.#recordOf(info, layout);
+      return record === undefined ? [] : [{ key: info.key, record, layout }];
+    });
+  }
+
+  #recordOf(info: KeyInfo, layout: QueueLayout): ItemRecord | undefined {
+    return this.#skipped.has(`${info.key}@${info.modRevision}`) ? undefined : layout.recordOf(info);
+  }
+
+  /** Scans for ready items after `key`, skipping unrelated keys. */
+  async #readyAfter(key: string, count: number, { layouts, deadline }: Search): Promise<readonly Candidate[]> {
+    const { own } = layouts;
+    const found: Candidate[] = [];
+    for (let last: string | undefined = key; last !== undefined && found.length < count; ) {
+      const range = { ...own.ready, from: own.afterReady(last) };
+      const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
+        this.#client.kv.keys(range, { limit: pageSize, signal }),
+      );
+      const entries = this.#toEntries(keys, own);
+      // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
+      while (entries.length > 0 && found.length < count) {
+        const read = await this.#withValues(entries.splice(0, count - found.length), deadline);
+        const items = read.map(({ kv }) => kv);
+        found.push(...this.#toCandidates(items, own));
+      }
+      last = keys.length < pageSize ? undefined : keys.at(-1)?.key;
+    }
+    return found;
+  }
+
+  async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
+    if (entries.length === 0) return [];
+    const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytesCodec })));
+    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    // A missing key was claimed by another consumer in the meantime.
+    return entries.flatMap(({ record, layout }, index) => {
+      const kv = responses[index];
+      return kv === undefined ? [] : [{ kv, record, layout }];
+    });
+  }
+}
+
+/** Merges due and ready items, each in delivery order. */
+function merge(due: readonly Candidate[], ready: readonly Candidate[]): Candidate[] {
+  const merged: Candidate[] = [];
+  let next = 0;
+  for (const item of due) {
+    while (next < ready.length && precedes(ready[next]!, item)) merged.push(ready[next++]!);
+    merged.push(item);
+  }
+  return [...merged, ...ready.slice(next)];
+}
+
+/**
+ * Within a priority, the item that was stored first is delivered first. An item that is postponed again and again thus
+ * goes to the back each time, and neither kind can starve the other.
+ */
+function precedes(ready: Candidate, due: Candidate): boolean {
+  if (ready.record.priority !== due.record.priority) return ready.record.priority < due.record.priority;
+  return due.layout.dueMsOf(due.kv.key) !== dueImmediately && ready.kv.createRevision < due.kv.createRevision;
+}

@@ -1,0 +1,190 @@
+// The source that follows releases.
+
+import { hostname } from "node:os";
+import { type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
+import {
+  asConfigSource,
+  type ConfigSource,
+  type ConfigSourceState,
+  type FollowOptions,
+  type LiveConfigSource,
+  type LiveFeed,
+} from "../../config/config-sources.ts";
+import { type ConfigTree, isTree, valueAt } from "../../config/config-tree.ts";
+import { checkClient } from "../../internal/check-client.ts";
+import { connectionError } from "../../internal/waiting.ts";
+import type { HealthCheck } from "../../registry/registration/health-probe.ts";
+import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
+import { ReleaseFeed } from "./release-feed.ts";
+import {
+  type Current,
+  codecs,
+  type EarlierRelease,
+  earlierOf,
+  isUnreleased,
+  ReleaseKeys,
+  releaseFor,
+  versionKey,
+} from "./release-layout.ts";
+import { Reporter } from "./release-reporter.ts";
+import { encryptedPaths, isEncrypted, Keyring } from "./release-secrets.ts";
+
+/**
+ * Options of {@link releaseSource}.
+ *
+ * @experimental
+ */
+export interface ReleaseSourceOptions {
+  /** Identifies this instance in the status and in canary selectors. Default: `<hostname>-<pid>`. */
+  readonly instance?: string | undefined;
+  /**
+   * Labels by which canaries can be selected, such as `{ zone: "a" }`. An instance that starts during such a canary
+   * receives it too. Default: none.
+   */
+  readonly labels?: { readonly [name: string]: string } | undefined;
+  /**
+   * Decrypt the secrets of a release, which is rejected if they cannot. Default: the comma-separated keys in the
+   * environment variable `QUORATECTL_ENCRYPTION_KEYS`, or none.
+   */
+  readonly encryptionKeys?: readonly string[] | undefined;
+  /**
+   * A periodic health check. A rollout waits until it passes with the new release, and is rolled back if the instance
+   * turns unhealthy. The first check runs once the instance has registered. Default: none.
+   */
+  readonly check?: HealthCheck | undefined;
+  /**
+   * The JSON Schema (2020-12) that publishers validate releases against. Default: exported from the `schema` of
+   * `loadConfig`, if it implements Standard JSON Schema.
+   */
+  readonly jsonSchema?: object | undefined;
+  /**
+   * If `false`, the instance writes nothing: publishers do not see it, and it is never a canary. Of `<name>/reports/`, it
+   * then only reads `verdicts/`. Default: `true`.
+   */
+  readonly report?: boolean | undefined;
+  /**
+   * If the instance rejects the stable release at startup, it starts from the last earlier release that it accepts. With
+   * `false`, it fails to start, unless it has a `lastGood` file. Default: `true`.
+   */
+  readonly allowEarlierRelease?: boolean | undefined;
+  /** The session of the instance's report. Default: the client's default session. */
+  readonly session?: SessionInit | undefined;
+}
+
+/**
+ * A source that follows the releases that {@link ConfigReleases} publishes under `name`. It has no values until the
+ * first release. The instance registers its schema, and reports whether it has applied each release. If the
+ * configuration is deleted, the instance warns and keeps its values.
+ *
+ * Its role needs read permission on `<name>/current`, and read and write permission on `<name>/reports/`.
+ *
+ * @throws {InvalidArgumentError} The name or an option is invalid.
+ *
+ * @experimental
+ *
+ * @example
+ * const schema = z.object({ port: z.number() });
+ * const config = await loadConfig({ schema, sources: [defaultsSource({ port: 8080 }), releaseSource(client, "releases/shop")] });
+ */
+export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): ConfigSource {
+  checkClient(client);
+  checkOptions(
+    options,
+    ["instance", "labels", "encryptionKeys", "check", "jsonSchema", "report", "allowEarlierRelease", "session"],
+    "releaseSource",
+  );
+  const { instance: id = `${hostname()}-${process.pid}`, labels = {}, check, jsonSchema, report = true } = options;
+  if (typeof id !== "string" || id === "")
+    throw new InvalidArgumentError("invalid instance: expected a non-empty string");
+  if (!isTree(labels) || Object.values(labels).some((value) => typeof value !== "string")) {
+    throw new InvalidArgumentError("invalid labels: expected an object of strings");
+  }
+  const sessions = sessionsOf(client, options.session);
+  const keys = new ReleaseKeys(name);
+  const keyring = new Keyring(client, name, options.encryptionKeys);
+
+  const decode = async (version: number, values: ConfigTree, revision: bigint): Promise<ConfigSourceState> => {
+    const secrets = encryptedPaths(values);
+    const state = { tree: values, problems: [], revision, release: { name, version }, cached: { version, values } };
+    if (secrets.length === 0) return state;
+    const { tree, locked, problems } = await keyring.decrypt(values);
+    return { ...state, tree, secrets, problems: [...locked, ...problems] };
+  };
+
+  const releaseOf = (current: Current) => (report ? releaseFor(current, id) : current.stable);
+
+  const stateOf = async (current: Current, revision: bigint): Promise<ConfigSourceState> => {
+    const decoded = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
+    async function* earlier(signal: AbortSignal | undefined): AsyncIterable<ConfigSourceState> {
+      // No later release repairs a missing key, so an instance that publishers cannot see would stay behind unnoticed.
+      if (options.allowEarlierRelease === false || (!report && decoded.problems.length > 0)) return;
+      for await (const { version, values } of earlierReleases(client, keys, current, signal)) {
+        yield await decode(version, values, revision);
+      }
+    }
+    const stable: ConfigSourceState = {
+      ...decoded,
+      earlier,
+      absence: isUnreleased(current) ? "unreleased" : undefined,
+    };
+    const own = releaseOf(current);
+    if (own === undefined || own === current.stable) return stable;
+    return { ...(await decode(own.version, own.values, revision)), fallback: stable, earlier };
+  };
+
+  const identity = report ? { id, labels, keyIds: keyring.ids, check, jsonSchema } : undefined;
+  const watch = (listener: FollowOptions): LiveFeed => {
+    const reporter = identity && new Reporter(client, keys, sessions, identity);
+    return new ReleaseFeed({ client, keys, reporter, releaseOf, stateOf }, listener);
+  };
+
+  const source: LiveConfigSource = {
+    kind: "live",
+    timing: client,
+    name: `releases ${name}`,
+    clusterId: () => client.clusterId,
+    lastError: () => connectionError(client),
+    watch,
+    restore: ({ version, values }, revision) => decode(Number(version), isTree(values) ? values : {}, revision),
+    reserved: { client, prefix: keys.prefix },
+    namespace: client.namespace,
+  };
+  return asConfigSource(source);
+}
+
+/** Each one is validated and may be applied, which delays the startup. */
+const maxEarlierAttempts = 20;
+
+/**
+ * Yields the releases that successive rollbacks would restore. `current` holds the last few, and the others are read
+ * from the history if the role permits that.
+ */
+async function* earlierReleases(
+  client: Client,
+  keys: ReleaseKeys,
+  current: Current,
+  signal: AbortSignal | undefined,
+): AsyncIterable<EarlierRelease> {
+  const held = earlierOf(current);
+  const secrets = encryptedPaths(current.stable?.values);
+  const read = async (version: number): Promise<EarlierRelease | undefined> => {
+    try {
+      return (await client.kv.get(versionKey(keys.releases, version), { codec: codecs.release, signal }))?.value;
+    } catch (error) {
+      // The caller reports why the stable release was rejected, which matters more than a history that is out of reach.
+      if (error instanceof QuorateError && !signal?.aborted) return undefined;
+      throw error;
+    }
+  };
+  let wanted = current.stable?.previous ?? 0;
+  for (let attempt = 0; wanted > 0 && attempt < maxEarlierAttempts; attempt++) {
+    const nearest = held.find(({ version }) => version <= wanted);
+    const release = nearest?.version === wanted ? nearest : ((await read(wanted)) ?? nearest);
+    if (release === undefined) return;
+    // A release from before a secret was encrypted would put it into the `lastGood` file in plain text.
+    const found = secrets.map((path) => valueAt(release.values, path));
+    if (found.every((value) => value === undefined || isEncrypted(value))) yield release;
+    wanted = release.previous;
+  }
+}

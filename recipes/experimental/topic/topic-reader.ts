@@ -1,0 +1,509 @@
+// Reads a topic in order, without gaps within the retention period: lists the messages after its position, then
+// watches, and lists again whenever the watch may have missed events.
+// It counts the messages that it has passed. Those that were published but are neither passed nor retained have expired.
+// It does not use internal/list-watch.ts, which loads a whole range into memory in key order.
+
+import {
+  bytesCodec,
+  type CallOptions,
+  type Client,
+  ClosedError,
+  type Codec,
+  type Duration,
+  type KeyInfo,
+  type KeyValue,
+  op,
+  QuorateError,
+  type Watch,
+} from "../../../sdk/index.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { keepAliveDuring } from "../../../sdk/internal/clock.ts";
+import { isPromiseLike } from "../../../sdk/internal.ts";
+import { reasonOf } from "../../errors.ts";
+import { rollingDeployMs } from "../../internal/rolling-deploy.ts";
+import { RunMonitor } from "../../internal/run-monitor.ts";
+import {
+  backoff,
+  isRetryable,
+  retry,
+  retryRead,
+  WaitDeadline,
+  waitForCluster,
+  waitForOthers,
+} from "../../internal/waiting.ts";
+import { isChildKey, lenientText } from "../../ownership/contenders.ts";
+
+/**
+ * Options of {@link Topic.read}.
+ *
+ * @experimental
+ */
+export interface TopicReadOptions {
+  /**
+   * Makes the reader durable: its position is stored under this name, and reading resumes from there. Use a name in one
+   * process at a time; concurrent readers would each receive every message. Default: the position is not stored.
+   */
+  readonly name?: string;
+  /**
+   * Where to start if there is no stored position: with new messages (`now`, the default) or the oldest retained one.
+   */
+  readonly from?: "now" | "oldest";
+  /** Ends the iteration when aborted. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Maximum time to wait for the start position, after which `ready` and `next` reject with `TimeoutError`. Later
+   * outages only pause the reader. Default: `"30s"`.
+   */
+  readonly timeout?: Duration | undefined;
+  /**
+   * Called for messages that the codec cannot decode, which are skipped. Until such a message is 30 minutes old, a named
+   * reader does not save a position beyond it, so that a newer version that replaces the reader receives the message.
+   * Default: a process warning.
+   */
+  readonly onInvalid?: (error: unknown, position: bigint) => void;
+  /**
+   * Called with the number of messages that expired before this reader got them, for example to rebuild a cache. The
+   * next message waits for it. If it throws, `next` rejects, and calls it again when it is retried. Default: a process
+   * warning.
+   */
+  readonly onMissed?: (count: number) => unknown;
+}
+
+/**
+ * A message read from a {@link Topic}.
+ *
+ * @experimental
+ */
+export interface TopicMessage<T = string> {
+  /** The message's create revision, greater than that of every earlier message. */
+  readonly position: bigint;
+  readonly value: T;
+}
+
+export const messageKeyPrefix = (name: string): string => `${name}/messages/n-`;
+export const publishedKey = (name: string): string => `${name}/published/count`;
+
+/** Returns when a message was published, in Unix milliseconds, or 0 if its key has no time. */
+const publishedMsOf = (key: string): number => Number(/@(\d+)$/.exec(key)?.[1] ?? 0);
+
+/** How far a reader has come. */
+interface Cursor {
+  /** Position of the last message. */
+  readonly position: bigint;
+  /** Number of messages that were delivered, reported as missed, or published before the reader started. */
+  readonly count: number;
+}
+
+/** A message, or a run of missed ones, and the cursor after it. */
+interface Step {
+  readonly cursor: Cursor;
+  readonly kv?: KeyValue<Uint8Array>;
+  readonly missed?: number;
+}
+
+/** Keeps the saved position before messages that could not be decoded. */
+interface Hold {
+  readonly cursor: Cursor;
+  /** Monotonic time. */
+  readonly untilMs: number;
+}
+
+/** Messages that fail within this time share a hold, which limits the number of holds. */
+const holdSpacingMs = 60_000;
+/** Keys per list request. The server sorts all retained messages for each one, so a backlog needs large pages. */
+const maxListedKeys = 20_000;
+/** Messages per read, within the server's default of 128 operations per transaction. */
+const maxReadMessages = 100;
+/** How long a reader that stops without an explicit `timeout` tries to save its position. */
+const defaultSaveTimeoutMs = 3000;
+
+/**
+ * An async iterator of messages, returned by {@link Topic.read}. A message is acknowledged when the next one is
+ * requested, so a named reader receives the last message again after a crash or after leaving the loop.
+ *
+ * @experimental
+ */
+export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessage<T>>, AsyncDisposable {
+  readonly #client: Client;
+  readonly #name: string;
+  readonly #codec: Codec<T>;
+  readonly #options: TopicReadOptions;
+  readonly #ending = new AbortController();
+  readonly #deadline: WaitDeadline;
+  /** Aborts once the reader no longer tries to save its position. */
+  readonly #closed = new AbortController();
+  /** Messages that were received but not returned yet. */
+  readonly #waiting: Step[] = [];
+  /** Messages that were listed but not read yet. They precede the events of the watch. */
+  #listed: KeyInfo[] = [];
+  /** The result of `next()`, which is kept for the next call if the caller stops waiting. */
+  #pending: Promise<IteratorResult<TopicMessage<T>, undefined>> | undefined;
+  /**
+   * The start position. Requested in the constructor, so that messages published before the first `next()` are
+   * included.
+   */
+  readonly #beginning: Promise<Cursor>;
+  #watch: Watch<Uint8Array> | undefined;
+  /** The position after the last message that was returned to the application, or the start position. */
+  #returned: Cursor | undefined;
+  /** The position after the last acknowledged message. */
+  #read: Cursor | undefined;
+  /** The position after the last message that was received from the server. */
+  #received: Cursor = { position: 0n, count: 0 };
+  #saved: Cursor | undefined;
+  /** In the order of their positions. */
+  #holds: Hold[] = [];
+  /** Reports a loop body that hangs. Set from the return of a message until the next one is requested. */
+  #monitor: RunMonitor | undefined;
+  #hasSaveFailed = false;
+  #saving: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(client: Client, name: string, codec: Codec<T>, options: TopicReadOptions) {
+    this.#client = client;
+    this.#name = name;
+    this.#codec = codec;
+    this.#options = options;
+    const { signal } = options;
+    this.#deadline = new WaitDeadline(this.#client, `topic ${name}`, { signal: this.#ending.signal });
+    const onAbort = (): void => void this.close();
+    signal?.addEventListener("abort", onAbort, { once: true });
+    this.#ending.signal.addEventListener("abort", () => signal?.removeEventListener("abort", onAbort), { once: true });
+    if (signal?.aborted) this.#ending.abort();
+    const waitOptions = { timeout: options.timeout, signal: this.#ending.signal };
+    this.#beginning = waitForCluster(client, `topic ${name}`, waitOptions, (deadline) => this.#begin(deadline));
+    // `ready` and `next` report the error.
+    this.#beginning.catch(() => this.#deadline.dispose());
+  }
+
+  /**
+   * Resolves once the start position is known; every message published afterwards is delivered. Awaiting it is
+   * optional, because reading starts with {@link Topic.read}.
+   */
+  get ready(): Promise<void> {
+    return this.#beginning.then(() => undefined);
+  }
+
+  /**
+   * Returns the next message, or `done` after {@link close}. Calls must not overlap.
+   *
+   * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted. The reader stays
+   *   usable and no message is skipped.
+   * @throws {QuorateError} `FUTURE_REVISION` if the position is ahead of the store, which happens after a snapshot restore.
+   */
+  async next(options?: CallOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
+    this.#monitor?.[Symbol.dispose]();
+    this.#pending ??= this.#next().catch((error) => {
+      if (this.#ending.signal.aborted) return this.return();
+      this.#pending = undefined;
+      throw error;
+    });
+    const pending = this.#pending;
+    const subject = `a message in topic ${this.#name}`;
+    const result = await (options === undefined
+      ? keepAliveDuring(pending)
+      : waitForOthers(this.#client, subject, options, ({ signal }) => raceAbort(pending, signal)));
+    this.#pending = undefined;
+    if (result.done !== true) this.#monitorProcessing(result.value.position);
+    return result;
+  }
+
+  /** Calls {@link close} when a `for await` loop ends. */
+  async return(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
+    await this.close();
+    return { done: true, value: undefined };
+  }
+
+  /**
+   * Stops reading and saves the position of a named reader. If `timeout` (default: 3 s) elapses or `signal` aborts
+   * first, it emits a process warning and resolves; the next reader then receives some messages again. Idempotent.
+   */
+  async close(options: CallOptions = {}): Promise<void> {
+    const waitOptions = { ...options, timeout: options.timeout ?? defaultSaveTimeoutMs };
+    await waitForCluster(this.#client, `topic ${this.#name}`, waitOptions, async ({ signal }) => {
+      this.#ending.abort();
+      this.#monitor?.[Symbol.dispose]();
+      this.#deadline.dispose();
+      this.#saveSoon();
+      if (this.#saving !== undefined) await raceAbort(this.#saving, signal).catch((error) => this.#warnUnsaved(error));
+    });
+    this.#closed.abort();
+    await this.#watch?.close();
+  }
+
+  /** Iterates over the messages with `for await`. */
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  /** Calls `return()` at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.return();
+  }
+
+  async #next(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
+    this.#returned ??= await this.#beginning;
+    for (;;) {
+      this.#ending.signal.throwIfAborted();
+      this.#read = this.#returned;
+      this.#saveSoon();
+      const [step] = this.#waiting;
+      if (step === undefined) {
+        await this.#receive();
+        continue;
+      }
+      const { cursor, kv, missed = 0 } = step;
+      if (missed > 0) await this.#reportMissed(missed);
+      this.#waiting.shift();
+      const before: Cursor = this.#returned;
+      this.#returned = cursor;
+      if (kv === undefined) continue;
+      try {
+        const position = kv.createRevision;
+        const value = await this.#awaitCallback(`the decoding of message ${position}`, this.#codec.decode(kv.value));
+        return { done: false, value: { position, value } };
+      } catch (error) {
+        this.#ending.signal.throwIfAborted();
+        this.#hold(before, publishedMsOf(kv.key));
+        this.#reportInvalid(error, kv.createRevision);
+      }
+    }
+  }
+
+  #monitorProcessing(position: bigint): void {
+    this.#monitor?.[Symbol.dispose]();
+    if (this.#ending.signal.aborted) return;
+    this.#monitor = this.#createMonitor(
+      `the processing of message ${position}`,
+      "request the next one, or close the reader",
+    );
+  }
+
+  /** Waits for the result of the application's callback, unless the reader is closed first, and reports a hang. */
+  async #awaitCallback<R>(subject: string, result: R | PromiseLike<R>): Promise<R> {
+    if (!isPromiseLike(result)) return result;
+    using _monitor = this.#createMonitor(subject, "give the callback a time limit");
+    return await raceAbort(Promise.resolve(result), this.#ending.signal);
+  }
+
+  #createMonitor(subject: string, remedy: string): RunMonitor {
+    return new RunMonitor({
+      clock: this.#client.clock,
+      kind: "topic",
+      name: this.#name,
+      subject: `${subject} of topic ${this.#name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      remedy: `Later messages may expire meanwhile; ${remedy}`,
+      warn: ({ message }) => warn(message),
+    });
+  }
+
+  async #reportMissed(count: number): Promise<void> {
+    const { onMissed, name } = this.#options;
+    if (onMissed !== undefined) return void (await this.#awaitCallback("onMissed", onMissed(count)));
+    const reader = name === undefined ? "a reader" : `reader ${name}`;
+    warn(
+      `${reader} of topic ${this.#name} missed ${count} expired message(s); increase the retention, or handle onMissed`,
+    );
+  }
+
+  /** A hold counts from the publication. If it started again in each process, a reader that restarts often would never advance. */
+  #hold(cursor: Cursor, publishedMs: number): void {
+    const { clock } = this.#client;
+    const ageMs = Math.max(0, clock.wallMs() - publishedMs);
+    if (this.#options.name === undefined || ageMs >= rollingDeployMs) return;
+    const untilMs = clock.nowMs() + rollingDeployMs - ageMs;
+    const last = this.#holds.at(-1);
+    if (last === undefined || untilMs - last.untilMs >= holdSpacingMs) this.#holds.push({ cursor, untilMs });
+  }
+
+  #reportInvalid(error: unknown, position: bigint): void {
+    const { onInvalid } = this.#options;
+    if (onInvalid !== undefined) onInvalid(error, position);
+    else warn(`failed to decode message ${position} of topic ${this.#name}: ${reasonOf(error)}`);
+  }
+
+  #keyOf(kind: "readers" | "counts"): string {
+    return `${this.#name}/${kind}/${this.#options.name ?? ""}`;
+  }
+
+  async #begin(deadline: WaitDeadline): Promise<Cursor> {
+    const { name, from } = this.#options;
+    const read = this.#client
+      .txn()
+      .then(
+        op.get(this.#keyOf("readers"), { codec: lenientText }),
+        op.get(this.#keyOf("counts"), { codec: lenientText }),
+        op.get(publishedKey(this.#name), { codec: bytesCodec }),
+        op.count({ prefix: messageKeyPrefix(this.#name) }),
+      );
+    const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    const [stored, storedCount, published, retained = 0] = responses;
+    const total = Number(published?.version ?? 0);
+    let cursor: Cursor;
+    if (name !== undefined && stored !== undefined && /^\d+$/.test(stored.value)) {
+      const [, position, count] = /^(\d+) (\d+)$/.exec(storedCount?.value ?? "") ?? [];
+      // If the position was edited, its count is unknown. The total cannot report a false loss, and `#list` corrects it.
+      cursor = { position: BigInt(stored.value), count: position === stored.value ? Number(count) : total };
+    } else {
+      cursor =
+        from === "oldest"
+          ? { position: 0n, count: Math.max(0, total - retained) }
+          : { position: revision, count: total };
+      // Otherwise a reader that is restarted before its first message would skip those published in between. This also
+      // rejects a role that cannot save positions.
+      if (name !== undefined)
+        await retry(deadline, (signal) => this.#store(cursor, signal), { limit: deadline.signal });
+    }
+    this.#received = cursor;
+    this.#saved = cursor;
+    return cursor;
+  }
+
+  #store({ position, count }: Cursor, signal: AbortSignal): Promise<unknown> {
+    return this.#client
+      .txn()
+      .then(op.put(this.#keyOf("readers"), String(position)), op.put(this.#keyOf("counts"), `${position} ${count}`))
+      .commit({ signal });
+  }
+
+  /** Receives the next page or watch batch. After a watch error, the next call lists again. */
+  async #receive(): Promise<void> {
+    if (this.#listed.length > 0) return this.#readListed();
+    if (this.#watch === undefined) return this.#list();
+    try {
+      const { done, value: batch } = await this.#watch.next();
+      if (done !== true) {
+        for (const event of batch.events) if (event.type === "put" && event.isCreate) this.#take(event.kv, event.kv);
+        return;
+      }
+      this.#ending.abort();
+    } catch (error) {
+      if (this.#ending.signal.aborted) throw error;
+      // A watch that has failed reports its end next, which would close the reader.
+      await this.#watch.close();
+      this.#watch = undefined;
+      if (!isRetryable(error)) throw error;
+      await backoff(this.#client, 1, this.#ending.signal);
+    }
+    await this.#watch?.close();
+    this.#watch = undefined;
+  }
+
+  /** Tells a message from a key of a topic whose name is nested under this one. */
+  #isMessage({ key }: Pick<KeyInfo, "key">): boolean {
+    return isChildKey(messageKeyPrefix(this.#name), key);
+  }
+
+  /** Queues a message. Without `kv`, it has expired since it was listed. */
+  #take(info: Pick<KeyInfo, "key" | "createRevision">, kv: KeyValue<Uint8Array> | undefined): void {
+    const { position, count } = this.#received;
+    if (info.createRevision <= position) return;
+    const cursor = { position: info.createRevision, count: count + Number(this.#isMessage(info)) };
+    this.#received = cursor;
+    if (!this.#isMessage(info)) return;
+    if (kv !== undefined) this.#waiting.push({ cursor, kv });
+    else this.#queueMissed(1);
+  }
+
+  #queueMissed(count: number): void {
+    const earlier = this.#waiting.at(-1)?.missed === undefined ? 0 : this.#waiting.pop()!.missed!;
+    this.#waiting.push({ cursor: this.#received, missed: earlier + count });
+  }
+
+  /** Lists a page of the keys after the last message received. After the last page, starts watching. */
+  async #list(): Promise<void> {
+    const range = { prefix: messageKeyPrefix(this.#name) };
+    const { position, count } = this.#received;
+    const filter = { createRevision: { min: position + 1n }, sort: { by: "createRevision" } } as const;
+    const list = this.#client
+      .txn()
+      .then(
+        op.keys(range, { ...filter, limit: maxListedKeys }),
+        op.get(publishedKey(this.#name), { codec: bytesCodec }),
+        op.count({ prefix: messageKeyPrefix(this.#name) }),
+      );
+    const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
+    if (revision < position) {
+      throw new QuorateError(
+        "FUTURE_REVISION",
+        `failed to read topic ${this.#name}: position ${position} is ahead of store revision ${revision}, ` +
+          "so the store was restored or copied. Delete the saved position, if any, and start a new reader",
+      );
+    }
+    const [keys = [], published, retained = 0] = responses;
+    this.#listed = [...keys];
+    const isLastPage = keys.length < maxListedKeys;
+    // Before the last page, `retained` may include messages that were already read, so further losses can follow.
+    const ahead = isLastPage ? keys.filter((info) => this.#isMessage(info)).length : retained;
+    const missed = Number(published?.version ?? 0) - count - ahead;
+    // A negative result corrects an estimated count, or follows a deletion of the counter.
+    if (missed > 0 || (missed < 0 && isLastPage)) {
+      this.#received = { position, count: count + missed };
+      this.#queueMissed(Math.max(0, missed));
+    }
+    if (!isLastPage) return;
+    const watching = {
+      startRevision: revision + 1n,
+      only: "put",
+      resync: "error",
+      codec: bytesCodec,
+      ref: false,
+    } as const;
+    this.#watch = this.#client.watch(range, { ...watching, signal: this.#ending.signal });
+  }
+
+  async #readListed(): Promise<void> {
+    const gets = this.#listed.slice(0, maxReadMessages).map(({ keyBytes }) => op.get(keyBytes, { codec: bytesCodec }));
+    const read = this.#client.txn().then(...gets);
+    const { responses } = await retryRead(this.#deadline, (signal) => read.commit({ signal }));
+    for (const [index, info] of this.#listed.splice(0, gets.length).entries()) this.#take(info, responses[index]);
+  }
+
+  /** Saves the position in the background, one write at a time, until it is up to date. */
+  #saveSoon(): void {
+    if (this.#options.name === undefined || this.#isSaved || this.#closed.signal.aborted) return;
+    this.#saving ??= this.#save();
+  }
+
+  get #isSaved(): boolean {
+    return this.#read === undefined || this.#cursorToSave() === this.#saved;
+  }
+
+  #cursorToSave(): Cursor | undefined {
+    const nowMs = this.#client.clock.nowMs();
+    this.#holds = this.#holds.filter(({ untilMs }) => untilMs > nowMs);
+    return this.#holds[0]?.cursor ?? this.#read;
+  }
+
+  async #save(): Promise<void> {
+    const { signal } = this.#closed;
+    for (let attempt = 1; !this.#isSaved && !signal.aborted; ) {
+      const cursor = this.#cursorToSave()!;
+      try {
+        await this.#store(cursor, signal);
+        this.#saved = cursor;
+        this.#hasSaveFailed = false;
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) break;
+        if (!isRetryable(error)) {
+          // Retried with the next message.
+          this.#warnUnsaved(error);
+          break;
+        }
+        await backoff(this.#client, attempt++, signal, { ref: false });
+      }
+    }
+    this.#saving = undefined;
+  }
+
+  /** Warns once per series of failures. */
+  #warnUnsaved(error: unknown): void {
+    if (this.#hasSaveFailed) return;
+    this.#hasSaveFailed = true;
+    const text = `failed to save the position of reader ${this.#options.name} of topic ${this.#name}: ${reasonOf(error)}`;
+    warn(`${text}; messages will be redelivered after a restart`);
+  }
+}
+
+const warn = (text: string): void => process.emitWarning(text, "QuorateTopicWarning");
