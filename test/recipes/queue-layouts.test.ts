@@ -1,8 +1,9 @@
-// Tests of the two key layouts of a queue: least-privilege roles, existing data, and switching between them.
+// Tests of the two key layouts of a queue: least-privilege roles, existing data, and mismatches.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Queue, Topic } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
+import { checkQueueProgress } from "../../server/tools/diagnostics/doctor/queues.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
@@ -63,7 +64,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, `__${name}`), [`__${name}/00100`]);
   });
 
-  for (const keyLayout of [undefined, "prefix"] as const) {
+  for (const keyLayout of [undefined, "go"] as const) {
     test(`every item in the go layout is delivered once with keyLayout ${keyLayout}`, async () => {
       const client = await world.connect();
       const name = `${world.prefix()}mails`;
@@ -83,56 +84,84 @@ eachTarget((world) => {
       await assertDelivers(queue, ["dead"]);
       assert.equal(await queue.cancel(delayedId), "canceled");
       assert.deepEqual(await queue.inspect(), emptyCounts);
-      // By default the queue stays usable for Go consumers, which take any key under the name.
-      assert.deepEqual(await keysBelow(client, keyLayout === undefined ? `${name}/` : `__${name}//`), []);
+      // The queue stays usable for Go consumers, which take any key under the name.
+      assert.deepEqual(await keysBelow(client, `${name}/`), []);
     });
   }
 
-  for (const layouts of [
+  for (const [keyLayout, other] of [
     ["go", "prefix"],
     ["prefix", "go"],
   ] as const) {
-    test(`items stay reachable after a switch from ${layouts.join(" to ")}`, async () => {
-      for (const keyLayout of [undefined, "prefix", "go"] as const) {
+    const stateOf = (name: string, layout: string): string => (layout === "go" ? `__${name}//` : `${name}//`);
+
+    test(`a queue that was created in the ${keyLayout} layout rejects the other one`, async () => {
+      const client = await world.connect();
+      const name = `${world.prefix()}mails`;
+      const follower = new Queue(await world.connect(), name);
+      const wrong = new Queue(client, name, { keyLayout: other });
+      // A read does not fix the layout.
+      for (const queue of [follower, wrong]) assert.deepEqual(await queue.inspect(), emptyCounts);
+      await new Queue(client, name, { keyLayout }).add("a", { delay: "1h" });
+      const error = { code: "FAILED_PRECONDITION", message: new RegExp(`layout is "${keyLayout}", not "${other}"`) };
+      await assert.rejects(wrong.add("b"), error);
+      await assert.rejects(wrong.take(), error);
+      await assert.rejects(wrong.inspect(), error);
+      assert.deepEqual(await keysBelow(client, stateOf(name, other)), []);
+      assert.deepEqual(await follower.inspect(), { ...emptyCounts, delayed: 1 });
+    });
+
+    test(`items outside the ${keyLayout} layout of a queue are reported, and delivered once they are moved`, async () => {
+      const client = await world.connect();
+      for (const state of ["delayed/000000000000001", "claimed", "poison"]) {
         const name = `${world.prefix()}mails`;
-        for (const layout of layouts) {
-          const writer = new Queue(await world.connect(), name, { keyLayout: layout });
-          await writer.add(`dead ${layout}`, { priority: 0 });
-          await (await writer.take()).deadLetter("no");
-          await writer.add(`due ${layout}`, { delay: 1, priority: layout === "go" ? 1 : 2 });
+        const item = `${state}/00100-1-5.0a1b2c3d`;
+        // A switch of the layout used to leave the marker of the `go` layout in both directions.
+        for (const layout of ["go", keyLayout]) await client.kv.put(`${stateOf(name, layout)}queue`, "");
+        await client.kv.put(stateOf(name, other) + item, "left");
+        for (const option of [undefined, keyLayout, other]) {
+          await assert.rejects(new Queue(client, name, { keyLayout: option }).take(), { code: "FAILED_PRECONDITION" });
         }
-        const queue = new Queue(await world.connect(), name, { keyLayout });
-        assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 2, claimed: 0, deadLetters: 2 });
-        for (const { id } of await queue.deadLetters.list()) assert.equal(await queue.deadLetters.retry(id), true);
-        const values: string[] = [];
-        while (values.length < 4) {
-          const item = await queue.take();
-          values.push(item.value);
-          await item.done();
-        }
-        assert.deepEqual(values.sort(), ["dead go", "dead prefix", "due go", "due prefix"]);
-        assert.deepEqual(await queue.inspect(), emptyCounts);
+        const findings = await checkQueueProgress({ client, name, signal: undefined, nowMs: 0 });
+        assert.match(
+          JSON.stringify(findings),
+          new RegExp(`from ${stateOf(name, other)} to ${stateOf(name, keyLayout)}`),
+        );
+        await client.kv.put(stateOf(name, keyLayout) + item, "left");
+        await client.kv.delete(stateOf(name, other) + item);
+        const queue = new Queue(client, name);
+        await queue.deadLetters.retryAll();
+        await assertDelivers(queue, ["left"]);
       }
+    });
+
+    test(`a process that loses the race to create a queue in the ${keyLayout} layout adds nothing`, async () => {
+      const name = `${world.prefix()}mails`;
+      const winner = new Queue(await world.connect(), name, { keyLayout: other });
+      const client = await world.connect({
+        middleware: [
+          async function* (call, options) {
+            const { success = [] } = call.request as { success?: { request?: { $case: string } }[] };
+            if (success.some(({ request }) => request?.$case === "requestPut")) await winner.add("first");
+            return yield* call.next(call.request, options);
+          },
+        ],
+      });
+      await assert.rejects(new Queue(client, name, { keyLayout }).add("second"), { code: "FAILED_PRECONDITION" });
+      assert.deepEqual(await winner.inspect(), { ...emptyCounts, ready: 1 });
     });
   }
 
-  test("processes with different layouts share items and IDs", async () => {
-    const name = `${world.prefix()}mails`;
-    const go = new Queue(await world.connect(), name, { keyLayout: "go" });
-    const prefix = new Queue(await world.connect(), name, { keyLayout: "prefix" });
-    for (const [producer, consumer] of [
-      [go, prefix],
-      [prefix, go],
-    ] as const) {
-      for (const delay of [0, 1]) {
-        assert.equal((await producer.add("a", { id: "a", delay })).isDuplicate, false);
-        assert.equal((await consumer.add("b", { id: "a" })).isDuplicate, true);
-        const item = await consumer.take();
-        assert.equal((await producer.add("c", { id: "a" })).isDuplicate, true);
-        await item.done();
-      }
-    }
-    assert.deepEqual(await go.inspect(), emptyCounts);
+  test("a running process notices items that appear in the other layout", async (t) => {
+    const client = await world.connect();
+    const queue = new Queue(client, `${world.prefix()}mails`);
+    await queue.add("a");
+    await client.kv.put(`__${queue.name}//poison/00100-1-5.0a1b2c3d`, "left");
+    const laterMs = client.clock.nowMs() + 60_000;
+    const clock = t.mock.method(client.clock, "nowMs", () => laterMs);
+    const inspecting = queue.inspect();
+    clock.mock.restore();
+    await assert.rejects(inspecting, /has items in the other layout/);
   });
 });
 
@@ -176,7 +205,7 @@ eachTarget(
       }
     });
 
-    test("a switched queue keeps running when its role loses the second prefix", async () => {
+    test("a queue in the prefix layout keeps running when its role loses the second prefix", async () => {
       const { root, client } = await connectAs("old", ["old/", "__old/"]);
       await root.kv.put("__old/q/00100", "");
       const queue = new Queue(client, "old/q", { keyLayout: "prefix" });
@@ -186,7 +215,7 @@ eachTarget(
       await waitFor("the first item is delivered", () => seen.length === 1);
       await root.auth.roles.revokePermission("old", { prefix: "__old/" });
       await queue.add("after", { id: "a" });
-      // A producer that may write anywhere follows the switch.
+      // A producer that may write anywhere uses the same layout.
       await new Queue(root, "old/q").add("from root", { delay: 1 });
       await waitFor("all items are delivered", () => seen.length === 3);
       assert.deepEqual(warnings, []);

@@ -417,7 +417,8 @@ simulate("a partitioned consumer's items are redelivered, and its late acknowled
 
 simulate("take() claims nothing after it was aborted during one of its reads", async (world) => {
   const direct = await world.connect();
-  for (const earlierReads of [0, 1, 2]) {
+  // It reads the abandoned items, and then the next ones.
+  for (const earlierReads of [0, 1]) {
     const { client, faults } = await world.start();
     const queue = new Queue(client, `jobs-${earlierReads}`);
     await queue.add("a");

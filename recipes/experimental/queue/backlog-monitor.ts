@@ -10,8 +10,7 @@ import { publishJobEvent } from "../../internal/run-monitor.ts";
 import { anySignal, isRetryable, WaitDeadline } from "../../internal/waiting.ts";
 import type { QueueContext, Warn } from "./context.ts";
 import { readAbandoned } from "./isolation.ts";
-import { dueImmediately } from "./layout.ts";
-import type { Layouts } from "./layout-selector.ts";
+import { dueImmediately, type QueueLayout } from "./layout.ts";
 
 /** How long an item may wait for a worker before it is reported. */
 export const longWaitMs = 5 * 60_000;
@@ -35,32 +34,29 @@ export interface WaitingItems {
 /** Reads the first items of the queue's ranges, without values. */
 export async function readWaitingItems(
   client: Client,
-  { own, all }: Layouts,
+  layout: QueueLayout,
   signal: AbortSignal | undefined,
 ): Promise<WaitingItems> {
-  const firstDelayed = all.flatMap(({ delayed, delayedStart }) => [
+  const { delayed, delayedStart } = layout;
+  const read = client.txn().then(
     op.keys({ prefix: delayedStart(dueImmediately) }, { limit: 1 }),
     // "0" is the byte after "/".
     op.keys({ from: delayedStart(dueImmediately + 1), to: `${delayed.slice(0, -1)}0` }, { limit: 1 }),
-  ]);
-  const { responses, revision } = await client
-    .txn()
-    .then(...firstDelayed)
-    .commit({ signal });
-  const available = all.flatMap((_, index) => responses[2 * index]!);
-  const dueTimes = all.flatMap((layout, index) => responses[2 * index + 1]!.map(({ key }) => layout.dueMsOf(key)));
+  );
+  const { responses, revision } = await read.commit({ signal });
+  const [immediate = [], later = []] = responses;
   // Only a worker that asks for an item requeues these, and there may be none.
-  for (const layout of all) available.push(...(await readAbandoned(client, layout, signal)).slice(0, 1));
-  let { from } = own.ready;
-  for (let reads = 0; reads < maxPriorities && from < own.ready.to; reads++) {
-    const [first] = await client.kv.keys({ from, to: own.ready.to }, { limit: 1, signal });
+  const available = [...immediate, ...(await readAbandoned(client, layout, signal)).slice(0, 1)];
+  let { from } = layout.ready;
+  for (let reads = 0; reads < maxPriorities && from < layout.ready.to; reads++) {
+    const [first] = await client.kv.keys({ from, to: layout.ready.to }, { limit: 1, signal });
     if (first === undefined) break;
-    const record = own.recordOf(first);
+    const record = layout.recordOf(first);
     if (record !== undefined) available.push(first);
-    from = record === undefined ? own.afterReady(first.key) : own.readyFrom(record.priority, 0n).to;
+    from = record === undefined ? layout.afterReady(first.key) : layout.readyFrom(record.priority, 0n).to;
   }
   const [oldest] = available.sort((a, b) => Number(a.createRevision - b.createRevision));
-  return { revision, oldest, dueMs: Math.min(...dueTimes) };
+  return { revision, oldest, dueMs: Math.min(...later.map(({ key }) => layout.dueMsOf(key))) };
 }
 
 export class BacklogMonitor {
@@ -94,7 +90,7 @@ export class BacklogMonitor {
 
   /** Never rejects. */
   async check(signal?: AbortSignal): Promise<void> {
-    const { client, name, layouts } = this.#context;
+    const { client, name, layout } = this.#context;
     this.#checkedAtMs = client.clock.nowMs();
     // Unlike a deadline's own timer, this one does not keep the process alive.
     const expiry = new AbortController();
@@ -102,7 +98,7 @@ export class BacklogMonitor {
     const limit = anySignal(signal, expiry.signal);
     const deadline = new WaitDeadline(client, `queue ${name}`, { signal: limit.signal });
     try {
-      const waiting = await layouts.run("read", deadline, (found) => readWaitingItems(client, found, deadline.signal));
+      const waiting = await readWaitingItems(client, await layout.get("read", deadline), deadline.signal);
       this.#report(this.#longestWaitMs(waiting));
     } catch (error) {
       // The calls of the queue report an outage, and the next check follows soon.

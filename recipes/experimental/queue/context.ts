@@ -5,13 +5,13 @@ import type { Sessions } from "../../session/session-source.ts";
 import type { RetentionLeases } from "../topic/retention-leases.ts";
 import { IdempotentWriter } from "../values/idempotent-writer.ts";
 import type { QueueLayout } from "./layout.ts";
-import type { LayoutSelector } from "./layout-selector.ts";
+import type { StoredLayout } from "./stored-layout.ts";
 
 export interface QueueContext {
   readonly name: string;
   readonly client: Client;
   readonly sessions: Sessions;
-  readonly layouts: LayoutSelector;
+  readonly layout: StoredLayout;
   /** Number of deliveries after which an item is dead-lettered. */
   readonly maxAttempts: number;
   /** Returns the redelivery delay in milliseconds after `failures` failures. */

@@ -6,8 +6,7 @@ import { checkCallOptions } from "../../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../../internal/waiting.ts";
 import { lenientText } from "../../ownership/contenders.ts";
 import type { QueueContext } from "./context.ts";
-import type { ItemRecord } from "./layout.ts";
-import type { Layouts } from "./layout-selector.ts";
+import type { ItemRecord, QueueLayout } from "./layout.ts";
 import { removeItem, type StoredItem } from "./lookup.ts";
 import { RetryAll, requeueOps } from "./retry-all.ts";
 
@@ -24,23 +23,15 @@ const maxReads = 100;
 /** Reads up to `limit` dead letters with their reasons. */
 export async function readDeadLetters(
   client: Client,
-  { all }: Layouts,
+  layout: QueueLayout,
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly StoredDeadLetter[]> {
-  const list = all.map(({ deadLetters }) => op.list({ prefix: deadLetters }, { limit, codec: bytesCodec }));
-  const { responses } = await client
-    .txn()
-    .then(...list)
-    .commit({ signal });
-  const found = all
-    .flatMap((layout, index) =>
-      responses[index]!.items.flatMap((kv) => {
-        const record = layout.recordOf(kv);
-        return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];
-      }),
-    )
-    .slice(0, limit);
+  const { items } = await client.kv.list({ prefix: layout.deadLetters }, { limit, codec: bytesCodec, signal });
+  const found = items.flatMap((kv) => {
+    const record = layout.recordOf(kv);
+    return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];
+  });
   const letters: StoredDeadLetter[] = [];
   while (found.length > 0) {
     const page = found.splice(0, maxReads);
@@ -97,11 +88,10 @@ export class DeadLetterQueue<T> {
     if (!Number.isInteger(limit) || limit < 1) {
       throw new InvalidArgumentError(`invalid limit: expected a positive integer, got ${limit}`);
     }
-    const { client, name, layouts } = this.#context;
+    const { client, name } = this.#context;
     return waitForCluster(client, `queue ${name}`, waitOptions, async (deadline) => {
-      const letters = await layouts.run("read", deadline, (selected) =>
-        retryRead(deadline, (signal) => readDeadLetters(client, selected, limit, signal)),
-      );
+      const layout = await this.#context.layout.get("read", deadline);
+      const letters = await retryRead(deadline, (signal) => readDeadLetters(client, layout, limit, signal));
       deadline.onError(new Error("the codec has not finished decoding a dead letter"));
       const decoding = letters.map(async ({ record: { id, priority, failures }, value, reason }) => {
         return { id, value: await this.#decode(value), priority, failures, reason };

@@ -10,8 +10,6 @@ import type { ItemRecord, QueueLayout } from "./layout.ts";
 export interface Entry {
   readonly key: string;
   readonly record: ItemRecord;
-  /** The layout in which the item was found. */
-  readonly layout: QueueLayout;
 }
 
 /**
@@ -98,7 +96,7 @@ export class DueIndex {
         const [record, dueMs] = [this.#recordOf(info), layout.dueMsOf(info.key)];
         lower(segment, record);
         if (dueMs > nowMs) nextMs = Math.min(nextMs, dueMs);
-        else if (record && (includeSuspects || !record.isSuspect)) entries.push({ key: info.key, record, layout });
+        else if (record && (includeSuspects || !record.isSuspect)) entries.push({ key: info.key, record });
       }
       entries = entries.sort(byUrgency).slice(0, count);
       read.add(segment);

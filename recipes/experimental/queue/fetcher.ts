@@ -22,7 +22,6 @@ import { type Candidate, Finder } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
 import { type Claim, QueueItem } from "./item.ts";
 import { type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
-import type { Layouts } from "./layout-selector.ts";
 
 interface Taker {
   readonly deadline: WaitDeadline;
@@ -61,8 +60,8 @@ export class Fetcher {
   readonly #claiming = new Set<Promise<unknown>>();
   /** Set while takers are being served. */
   #serving: AbortController | undefined;
-  /** The watches of {@link #serving}, and the number of layouts that they cover. */
-  #watches: { readonly layouts: number; readonly stop: () => void } | undefined;
+  /** Stops the watches of {@link #serving}. */
+  #watches: AbortController | undefined;
   #idleTimer: Timer | undefined;
   #sweepTimer: Timer | undefined;
   #wake: (() => void) | undefined;
@@ -126,7 +125,7 @@ export class Fetcher {
     this.#idleTimer?.cancel();
     this.#serving?.abort();
     this.#serving = undefined;
-    this.#watches?.stop();
+    this.#watches?.abort();
     this.#watches = undefined;
     this.#finder.forgetDelayed();
     this.#notify();
@@ -156,32 +155,28 @@ export class Fetcher {
 
   // --- watches ---
 
-  #watch({ own, all }: Layouts): void {
-    if (this.#watches?.layouts === all.length) return;
-    this.#watches?.stop();
-    const controller = new AbortController();
-    const { signal } = controller;
-    this.#watches = { layouts: all.length, stop: () => controller.abort() };
+  #watch(layout: QueueLayout): void {
+    if (this.#watches !== undefined) return;
+    this.#watches = new AbortController();
+    const { signal } = this.#watches;
     // Claims may have expired while nothing was watched.
     this.#isSweepDue = true;
     // Ignore unrelated keys in the range.
     const onReady = (changed: readonly ChangedKey[] | undefined): void => {
-      if (changed === undefined || changed.some(({ key }) => own.hasReadyForm(key))) this.#notify();
+      if (changed === undefined || changed.some(({ key }) => layout.hasReadyForm(key))) this.#notify();
     };
-    const watching = follow(this.#client, own.ready, { signal, only: "put", onChange: onReady });
+    const watching = follow(this.#client, layout.ready, { signal, only: "put", onChange: onReady });
     // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
     void watching.then(() => (signal.aborted ? undefined : this.close()));
-    for (const layout of all) {
-      const onWork = (changed: readonly ChangedKey[] | undefined): void => {
-        if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
-      };
-      const onDelayed = (changed: readonly ChangedKey[] | undefined): void => {
-        this.#finder.onDelayed(layout, changed);
-        this.#notify();
-      };
-      void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
-      void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
-    }
+    const onWork = (changed: readonly ChangedKey[] | undefined): void => {
+      if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
+    };
+    const onDelayed = (changed: readonly ChangedKey[] | undefined): void => {
+      this.#finder.onDelayed(layout, changed);
+      this.#notify();
+    };
+    void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
+    void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
   }
 
   #sweepSoon(): void {
@@ -212,15 +207,16 @@ export class Fetcher {
 
   /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
   async #serve(serving: AbortSignal): Promise<number> {
-    const { name, sessions, layouts } = this.#context;
+    const { name, sessions } = this.#context;
     const deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
     try {
       while (this.#takers.size > 0) {
         // A lost session is replaced here; the takers do not need to know.
         const session = await sessions.get(deadline.signal, deadline.onError);
         const present = [...this.#takers];
-        const sleepMs = await layouts.run("write", deadline, (selected) =>
-          this.#fetch(selected, session, deadline).catch((error) => this.#freeQuota(error, selected.own, deadline)),
+        const layout = await this.#context.layout.get("write", deadline);
+        const sleepMs = await this.#fetch(layout, session, deadline).catch((error) =>
+          this.#freeQuota(error, layout, deadline),
         );
         if (sleepMs === undefined) continue;
         for (const taker of present) {
@@ -236,14 +232,14 @@ export class Fetcher {
   }
 
   /** Tries to claim an item for each taker. If there is nothing to claim, returns the milliseconds to sleep. */
-  async #fetch(layouts: Layouts, session: Session, deadline: WaitDeadline): Promise<number | undefined> {
+  async #fetch(layout: QueueLayout, session: Session, deadline: WaitDeadline): Promise<number | undefined> {
     deadline.signal.throwIfAborted();
-    this.#watch(layouts);
-    if (this.#isSweepDue) await this.#sweep(layouts, deadline);
+    this.#watch(layout);
+    if (this.#isSweepDue) await this.#sweep(layout, deadline);
     const count = Math.min(maxClaims, this.#takers.size);
     if (count === 0) return undefined;
     const includeSuspects = this.#suspectSlot.isFree(this.#notify);
-    const { candidates, sleepMs } = await this.#finder.find({ layouts, count, includeSuspects, deadline });
+    const { candidates, sleepMs } = await this.#finder.find({ layout, count, includeSuspects, deadline });
     deadline.signal.throwIfAborted();
     if (candidates.length === 0) return sleepMs;
     // The takers that left during the read were told that nothing was written.
@@ -252,7 +248,7 @@ export class Fetcher {
     const isSlotFree = this.#suspectSlot.isFree(this.#notify);
     const suspect = isSlotFree ? candidates.find(({ record }) => record.isSuspect) : undefined;
     const selected = candidates.filter((candidate) => candidate === suspect || !candidate.record.isSuspect);
-    const claiming = this.#claimAll(selected, layouts.own, session);
+    const claiming = this.#claimAll(selected, layout, session);
     this.#claiming.add(claiming);
     await claiming.finally(() => this.#claiming.delete(claiming));
     return undefined;
@@ -276,12 +272,10 @@ export class Fetcher {
     return undefined;
   }
 
-  async #sweep({ all }: Layouts, deadline: WaitDeadline): Promise<void> {
+  async #sweep(layout: QueueLayout, deadline: WaitDeadline): Promise<void> {
     this.#isSweepDue = false;
-    const sweep = (layout: QueueLayout) =>
-      retry(deadline, (signal) => requeueAbandoned(this.#context, layout, signal), { limit: deadline.signal });
     try {
-      await Promise.all(all.map(sweep));
+      await retry(deadline, (signal) => requeueAbandoned(this.#context, layout, signal), { limit: deadline.signal });
     } catch (error) {
       this.#isSweepDue = true;
       throw error;
@@ -311,8 +305,7 @@ export class Fetcher {
    * Claims an item. Returns `undefined` if another consumer claimed it first. Waits for the outcome as long as the
    * session lives, even if the queue is closed, so that no claimed item goes unnoticed.
    */
-  async #claim(candidate: Candidate, layout: QueueLayout, session: Session): Promise<Claim | undefined> {
-    const { kv, record } = candidate;
+  async #claim({ kv, record }: Candidate, layout: QueueLayout, session: Session): Promise<Claim | undefined> {
     const text = recordText(record);
     // Identifies the consumer, and identifies our own claim after a lost response.
     const mark = describeHolder(session.client, uniquePart(session.client, session.id), {
@@ -323,7 +316,6 @@ export class Fetcher {
       .if(compare(kv.key).modRevision("==", kv.modRevision))
       .then(
         op.delete(kv.key),
-        ...(candidate.layout.kind === layout.kind ? [] : candidate.layout.forget(record)),
         ...layout.store(layout.claimed + text, record, kv.value),
         op.put(layout.claims + text, mark, { leaseId: session.id }),
       )

@@ -5,7 +5,6 @@ import { retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import type { ChangedKey } from "../../internal/watch-changes.ts";
 import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
-import type { Layouts } from "./layout-selector.ts";
 
 /** An item that can be claimed. */
 export interface Candidate extends Omit<Entry, "key"> {
@@ -13,7 +12,7 @@ export interface Candidate extends Omit<Entry, "key"> {
 }
 
 export interface Search extends DueSearch {
-  readonly layouts: Layouts;
+  readonly layout: QueueLayout;
 }
 
 export interface SearchResult {
@@ -32,8 +31,7 @@ export class Finder {
   readonly #client: Client;
   /** The end of the window, while there is a backlog of ready items. */
   #windowEnd: string | undefined;
-  /** By the prefix of the delayed items. */
-  readonly #dueIndexes = new Map<string, DueIndex>();
+  #dueIndex: DueIndex | undefined;
   /** Items to ignore, as `key@modRevision`. */
   readonly #skipped = new Set<string>();
 
@@ -53,25 +51,27 @@ export class Finder {
 
   /** Drops what is known about the delayed items, because they are no longer watched. */
   forgetDelayed(): void {
-    this.#dueIndexes.clear();
+    this.#dueIndex = undefined;
   }
 
   async find(search: Search): Promise<SearchResult> {
-    const { layouts, count, deadline } = search;
-    const { own, all } = layouts;
+    const { layout, count, deadline } = search;
     const startMs = this.#client.clock.wallMs();
     const horizonMs = startMs + maxSleepMs;
-    const indexes = all.map((layout) => this.#dueIndexOf(layout));
-    const tails = indexes.map((index) => index.begin(horizonMs));
+    const dueIndex = this.#dueIndexOf(layout);
+    const tail = dueIndex.begin(horizonMs);
     const read = this.#client
       .txn()
       .then(
-        op.list({ from: own.ready.from, to: this.#windowEnd ?? own.ready.to }, { limit: count, codec: bytesCodec }),
-        ...tails.map((range) => op.keys(range, { limit: segmentSize })),
+        op.list(
+          { from: layout.ready.from, to: this.#windowEnd ?? layout.ready.to },
+          { limit: count, codec: bytesCodec },
+        ),
+        op.keys(tail, { limit: segmentSize }),
       );
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    const [head = { items: [], more: false, count: 0 }, ...pages] = responses;
-    const ready = this.#toCandidates(head.items, own);
+    const [head = { items: [], more: false, count: 0 }, keys = []] = responses;
+    const ready = this.#toCandidates(head.items, layout);
 
     // The window has too few items left, but more may follow it, so read the next one.
     if (ready.length < count && this.#windowEnd !== undefined) {
@@ -80,47 +80,36 @@ export class Finder {
     }
     const last = ready[count - 1];
     if (last !== undefined && head.count > 2 * pageSize) {
-      this.#windowEnd = own.readyStart(last.record.priority, own.numberOf(last.kv.key) + BigInt(pageSize));
+      this.#windowEnd = layout.readyStart(last.record.priority, layout.numberOf(last.kv.key) + BigInt(pageSize));
     }
-    const due = [];
-    for (const [at, index] of indexes.entries()) {
-      due.push(await index.find({ keys: pages[at] ?? [], to: tails[at]!.to, startMs }, search));
-    }
+    const due = await dueIndex.find({ keys, to: tail.to, startMs }, search);
 
     if (ready.length < count && head.more) {
       ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
     }
-    // Sorting is stable, so the items of a priority stay in key order.
-    const urgent = due
-      .flatMap(({ entries }) => entries)
-      .sort((a, b) => a.record.priority - b.record.priority)
-      .slice(0, count);
-    const candidates = merge(await this.#withValues(urgent, deadline), ready).slice(0, count);
-    const nextMs = Math.min(horizonMs, ...due.map(({ nextMs }) => nextMs));
+    const candidates = merge(await this.#withValues(due.entries, deadline), ready, layout).slice(0, count);
+    const nextMs = Math.min(horizonMs, due.nextMs);
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
-    if (candidates.length === 0 && urgent.length > 0) return this.find(search);
+    if (candidates.length === 0 && due.entries.length > 0) return this.find(search);
     return { candidates, sleepMs: Math.max(0, nextMs - this.#client.clock.wallMs()) + 1 };
   }
 
   #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
     return items.flatMap((kv) => {
       const record = layout.isReady(kv) ? this.#recordOf(kv, layout) : undefined;
-      return record === undefined ? [] : [{ kv, record, layout }];
+      return record === undefined ? [] : [{ kv, record }];
     });
   }
 
   #dueIndexOf(layout: QueueLayout): DueIndex {
-    const index =
-      this.#dueIndexes.get(layout.delayed) ??
-      new DueIndex(this.#client, layout, (info) => this.#recordOf(info, layout));
-    this.#dueIndexes.set(layout.delayed, index);
-    return index;
+    this.#dueIndex ??= new DueIndex(this.#client, layout, (info) => this.#recordOf(info, layout));
+    return this.#dueIndex;
   }
 
   #toEntries(keys: readonly KeyInfo[], layout: QueueLayout): Entry[] {
     return keys.flatMap((info) => {
       const record = this.#recordOf(info, layout);
-      return record === undefined ? [] : [{ key: info.key, record, layout }];
+      return record === undefined ? [] : [{ key: info.key, record }];
     });
   }
 
@@ -129,20 +118,19 @@ export class Finder {
   }
 
   /** Scans for ready items after `key`, skipping unrelated keys. */
-  async #readyAfter(key: string, count: number, { layouts, deadline }: Search): Promise<readonly Candidate[]> {
-    const { own } = layouts;
+  async #readyAfter(key: string, count: number, { layout, deadline }: Search): Promise<readonly Candidate[]> {
     const found: Candidate[] = [];
     for (let last: string | undefined = key; last !== undefined && found.length < count; ) {
-      const range = { ...own.ready, from: own.afterReady(last) };
+      const range = { ...layout.ready, from: layout.afterReady(last) };
       const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
         this.#client.kv.keys(range, { limit: pageSize, signal }),
       );
-      const entries = this.#toEntries(keys, own);
+      const entries = this.#toEntries(keys, layout);
       // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
       while (entries.length > 0 && found.length < count) {
         const read = await this.#withValues(entries.splice(0, count - found.length), deadline);
         const items = read.map(({ kv }) => kv);
-        found.push(...this.#toCandidates(items, own));
+        found.push(...this.#toCandidates(items, layout));
       }
       last = keys.length < pageSize ? undefined : keys.at(-1)?.key;
     }
@@ -154,19 +142,19 @@ export class Finder {
     const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytesCodec })));
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
     // A missing key was claimed by another consumer in the meantime.
-    return entries.flatMap(({ record, layout }, index) => {
+    return entries.flatMap(({ record }, index) => {
       const kv = responses[index];
-      return kv === undefined ? [] : [{ kv, record, layout }];
+      return kv === undefined ? [] : [{ kv, record }];
     });
   }
 }
 
 /** Merges due and ready items, each in delivery order. */
-function merge(due: readonly Candidate[], ready: readonly Candidate[]): Candidate[] {
+function merge(due: readonly Candidate[], ready: readonly Candidate[], layout: QueueLayout): Candidate[] {
   const merged: Candidate[] = [];
   let next = 0;
   for (const item of due) {
-    while (next < ready.length && precedes(ready[next]!, item)) merged.push(ready[next++]!);
+    while (next < ready.length && precedes(ready[next]!, item, layout)) merged.push(ready[next++]!);
     merged.push(item);
   }
   return [...merged, ...ready.slice(next)];
@@ -176,7 +164,7 @@ function merge(due: readonly Candidate[], ready: readonly Candidate[]): Candidat
  * Within a priority, the item that was stored first is delivered first. An item that is postponed again and again thus
  * goes to the back each time, and neither kind can starve the other.
  */
-function precedes(ready: Candidate, due: Candidate): boolean {
+function precedes(ready: Candidate, due: Candidate, layout: QueueLayout): boolean {
   if (ready.record.priority !== due.record.priority) return ready.record.priority < due.record.priority;
-  return due.layout.dueMsOf(due.kv.key) !== dueImmediately && ready.kv.createRevision < due.kv.createRevision;
+  return layout.dueMsOf(due.kv.key) !== dueImmediately && ready.kv.createRevision < due.kv.createRevision;
 }

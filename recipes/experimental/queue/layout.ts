@@ -1,7 +1,7 @@
 // Key layout of a queue. Ready items are ordered like those of the priority queue in etcd's Go recipes. All other keys
 // are under a state prefix, which is `<name>//` in the `prefix` layout and `__<name>//` in the `go` layout.
 //   <name>/<priority>/<number>[<tag>]        a ready item; the first key is delivered next
-//   <state>queue                             marks the layout in use, see layout-selector.ts
+//   <state>queue                             marks the layout of the queue, see stored-layout.ts
 //   <state>tail/<priority>                   the last sequence number; `__<name>/<priority>` in the `go` layout
 //   <state>delayed/<due>/[<order>/]<record>  an item that becomes due at <due>, in Unix milliseconds
 //   <state>claimed/<record>                  an item that is being processed

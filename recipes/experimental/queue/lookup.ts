@@ -21,7 +21,6 @@ import {
 } from "../../internal/waiting.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
 import { generatedIdForm, type ItemRecord, type ItemState, type QueueLayout, recordText } from "./layout.ts";
-import type { Layouts } from "./layout-selector.ts";
 
 export interface StoredItem {
   readonly layout: QueueLayout;
@@ -34,7 +33,7 @@ export interface IndexEntry {
   readonly entry: KeyValue<string>;
   /**
    * `undefined` if the item is done and its ID is retained, or if the entry is stale: a Go consumer or an operator
-   * deleted the item, or a consumer moved it to the other layout.
+   * deleted the item.
    */
   readonly item: StoredItem | undefined;
   readonly isStale: boolean;
@@ -47,42 +46,36 @@ function toStoredItem(layout: QueueLayout, info: KeyInfo | undefined): StoredIte
   return info && record && { layout, info, record, state: layout.stateOf(info.key) };
 }
 
-/** Reads the index entries of a custom ID, at most one per layout, and their items at the same revision. */
+/** Reads the index entry of a custom ID, and its item at the same revision. */
 export async function readIndex(
   client: Client,
-  { all }: Layouts,
+  layout: QueueLayout,
   id: string,
   signal: AbortSignal,
-): Promise<readonly IndexEntry[]> {
-  const read = client.txn().then(...all.map((layout) => op.get(layout.idKey(id))));
-  const { responses, revision } = await read.commit({ signal });
-  const entries: IndexEntry[] = [];
-  for (const [index, entry] of responses.entries()) {
-    if (entry === undefined) continue;
-    const isRetained = entry.value === "";
-    const [info] = isRetained ? [] : await client.kv.keys(entry.value, { revision, signal });
-    entries.push({ entry, item: toStoredItem(all[index]!, info), isStale: !isRetained && info === undefined });
-  }
-  return entries;
+): Promise<IndexEntry | undefined> {
+  const { items, revision } = await client.kv.list(layout.idKey(id), { signal });
+  const [entry] = items;
+  if (entry === undefined) return undefined;
+  const isRetained = entry.value === "";
+  const [info] = isRetained ? [] : await client.kv.keys(entry.value, { revision, signal });
+  return { entry, item: toStoredItem(layout, info), isStale: !isRetained && info === undefined };
 }
 
 /** Scans for a generated ID. All pages are read at one revision, so an item cannot be missed while it moves. */
 async function scan(
   client: Client,
-  { own, all }: Layouts,
+  layout: QueueLayout,
   { id, states }: ItemQuery,
   signal: AbortSignal,
 ): Promise<StoredItem | undefined> {
   if (!generatedIdForm.test(id)) return undefined;
-  const ranges = all.flatMap((layout) =>
-    [layout.claimed, layout.delayed, layout.deadLetters]
-      .filter((prefix) => states.includes(layout.stateOf(prefix)))
-      // "0" is the byte after "/".
-      .map((prefix) => ({ layout, from: prefix, to: `${prefix.slice(0, -1)}0` })),
-  );
-  if (states.includes("ready")) ranges.push({ layout: own, ...own.ready });
-  const { revision } = await client.txn().then(op.keys(own.marker)).commit({ signal });
-  for (const { layout, from: start, to } of ranges) {
+  const ranges = [layout.claimed, layout.delayed, layout.deadLetters]
+    .filter((prefix) => states.includes(layout.stateOf(prefix)))
+    // "0" is the byte after "/".
+    .map((prefix) => ({ from: prefix, to: `${prefix.slice(0, -1)}0` }));
+  if (states.includes("ready")) ranges.push(layout.ready);
+  const { revision } = await client.txn().then(op.keys(layout.marker)).commit({ signal });
+  for (const { from: start, to } of ranges) {
     for (let from: string | undefined = start; from !== undefined; ) {
       const page: readonly KeyInfo[] = await client.kv.keys({ from, to }, { limit: pageSize, revision, signal });
       const found = page.find((info) => layout.recordOf(info)?.id === id);
@@ -99,10 +92,9 @@ export interface ItemQuery {
   readonly states: readonly ItemState[];
 }
 
-async function find(client: Client, layouts: Layouts, query: ItemQuery, signal: AbortSignal) {
-  const entries = await readIndex(client, layouts, query.id, signal);
-  const indexed = entries.find(({ item }) => item !== undefined)?.item;
-  if (indexed === undefined) return scan(client, layouts, query, signal);
+async function find(client: Client, layout: QueueLayout, query: ItemQuery, signal: AbortSignal) {
+  const indexed = (await readIndex(client, layout, query.id, signal))?.item;
+  if (indexed === undefined) return scan(client, layout, query, signal);
   return query.states.includes(indexed.state) ? indexed : undefined;
 }
 
@@ -143,9 +135,9 @@ export function removeItem(
 ): Promise<"removed" | "inFlight" | "notFound"> {
   const { client, name } = context;
   return waitForCluster(client, `queue ${name}`, options, async (deadline) => {
-    const remove = async (layouts: Layouts, commit: (removal: Removal) => Promise<boolean>) => {
+    const remove = async (layout: QueueLayout, commit: (removal: Removal) => Promise<boolean>) => {
       for (let attempt = 1; ; attempt++) {
-        const item = await retryRead(deadline, (signal) => find(client, layouts, query, signal));
+        const item = await retryRead(deadline, (signal) => find(client, layout, query, signal));
         if (item === undefined) return "notFound";
         if (await retryRead(deadline, (signal) => isHeld(client, item, signal))) return "inFlight";
         const { key, modRevision } = item.info;
@@ -155,18 +147,16 @@ export function removeItem(
       }
     };
     try {
-      return await context.layouts.run("write", deadline, (layouts) =>
-        remove(layouts, async (removal) => {
-          const writer = await connectedWriter(context, layouts.own, deadline);
-          return (await writer.write({ ...removal, otherwise: [] }, deadline)).kind === "written";
-        }),
-      );
+      const layout = await context.layout.get("write", deadline);
+      return await remove(layout, async (removal) => {
+        const writer = await connectedWriter(context, layout, deadline);
+        return (await writer.write({ ...removal, otherwise: [] }, deadline)).kind === "written";
+      });
     } catch (error) {
       if (!isFull(error)) throw error;
       // A full store or prefix rejects the layout marker, the session and the idempotency key, but accepts deletes.
-      return context.layouts.run("read", deadline, (layouts) =>
-        remove(layouts, (removal) => commitDirectly(client, removal, deadline)),
-      );
+      const layout = await context.layout.get("read", deadline);
+      return remove(layout, (removal) => commitDirectly(client, removal, deadline));
     }
   });
 }

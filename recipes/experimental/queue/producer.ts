@@ -16,7 +16,6 @@ import { lenientText } from "../../ownership/contenders.ts";
 import type { IdempotentWriter } from "../values/idempotent-writer.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
 import type { ItemRecord, QueueLayout } from "./layout.ts";
-import type { Layouts } from "./layout-selector.ts";
 import { readIndex } from "./lookup.ts";
 
 /** The result of adding an item to a {@link Queue}. */
@@ -66,9 +65,7 @@ export class Producer {
 
   constructor(context: QueueContext) {
     this.#context = context;
-    this.#batcher = new Batcher(context.client, `queue ${context.name}`, (batch) =>
-      context.layouts.run("write", batch.deadline, (layouts) => this.#writeBatch(batch, layouts)),
-    );
+    this.#batcher = new Batcher(context.client, `queue ${context.name}`, (batch) => this.#writeBatch(batch));
   }
 
   /** Resolves once all items are stored. They must have the same priority and due time. */
@@ -94,8 +91,9 @@ export class Producer {
   }
 
   /** Writes the leading chunks that have one priority and are either all ready or all delayed. */
-  async #writeBatch(batch: Batch<Chunk>, layouts: Layouts): Promise<readonly (readonly AddResult[])[]> {
+  async #writeBatch(batch: Batch<Chunk>): Promise<readonly (readonly AddResult[])[]> {
     const { deadline } = batch;
+    const layout = await this.#context.layout.get("write", deadline);
     const first = batch.peek()?.[0];
     if (first === undefined) return [];
     const { priority } = first.record;
@@ -109,16 +107,16 @@ export class Producer {
       if (attempt > 1)
         await backoff(this.#context.client, attempt - 1, deadline.signal, { maxMs: maxConflictBackoffMs });
       const tail = isReady
-        ? (this.#tails.get(priority) ?? (await this.#readTail(layouts.own, priority, deadline)))
+        ? (this.#tails.get(priority) ?? (await this.#readTail(layout, priority, deadline)))
         : undefined;
-      const writer = await connectedWriter(this.#context, layouts.own, deadline);
+      const writer = await connectedWriter(this.#context, layout, deadline);
       const fits = sizeLimit();
       const chunks = batch.take((chunk) => (members?.has(chunk) ?? true) && isSameKind(chunk[0]!) && fits(chunk));
       const candidates = chunks.flat().filter((item) => !duplicates.has(item));
       // Of several items with one ID, the first is added.
       const byId = new Map<string, NewItem>();
       for (const item of candidates) if (!byId.has(item.record.id)) byId.set(item.record.id, item);
-      const { stored, conflicts } = await this.#write([...byId.values()], tail, writer, layouts, deadline);
+      const { stored, conflicts } = await this.#write([...byId.values()], tail, writer, layout, deadline);
       if (stored !== undefined) {
         const toResult = (item: NewItem) => ({
           id: stored.get(item) ?? item.record.id,
@@ -129,7 +127,7 @@ export class Producer {
       batch.putBack();
       if (conflicts.length > 0) members = new Set(chunks);
       const checks = conflicts.map(async (id) => {
-        if (!(await this.#isInUse(id, layouts, deadline))) return;
+        if (!(await this.#isInUse(id, layout, deadline))) return;
         for (const item of candidates) if (item.record.id === id) duplicates.add(item);
       });
       await Promise.all(checks);
@@ -144,46 +142,50 @@ export class Producer {
     items: readonly NewItem[],
     tail: Tail | undefined,
     writer: IdempotentWriter,
-    { own, all }: Layouts,
+    layout: QueueLayout,
     deadline: WaitDeadline,
   ): Promise<{ readonly stored?: ReadonlyMap<NewItem, string>; readonly conflicts: readonly string[] }> {
     if (items.length === 0) return { stored: new Map(), conflicts: [] };
     const { priority } = items[0]!.record;
     const keys = items.map(({ record, dueMs }, index) =>
-      tail === undefined ? own.delayedKey(dueMs!, record) : own.readyKey(tail.number + BigInt(index) + 1n, record),
+      tail === undefined
+        ? layout.delayedKey(dueMs!, record)
+        : layout.readyKey(tail.number + BigInt(index) + 1n, record),
     );
     const customIds = items.filter(({ record }) => record.hasCustomId).map(({ record }) => record.id);
-    const idKeys = customIds.flatMap((id) => all.map((layout) => layout.idKey(id)));
+    const idKeys = customIds.map(layout.idKey);
     const conditions: Compare[] = idKeys.map((key) => compare(key).missing());
-    const writes: Op<unknown>[] = items.flatMap(({ record, value }, index) => own.store(keys[index]!, record, value));
+    const writes: Op<unknown>[] = items.flatMap(({ record, value }, index) =>
+      layout.store(keys[index]!, record, value),
+    );
     const number = (tail?.number ?? 0n) + BigInt(items.length);
     if (tail !== undefined) {
       // No other producer has written at or behind our keys, so they are free and last.
-      conditions.push(compare(own.readyFrom(priority, tail.number + 1n)).modRevision("<", tail.revision + 1n));
-      writes.push(op.put(own.tailKey(priority), String(number)));
+      conditions.push(compare(layout.readyFrom(priority, tail.number + 1n)).modRevision("<", tail.revision + 1n));
+      writes.push(op.put(layout.tailKey(priority), String(number)));
       this.#tails.delete(priority);
     }
     const result = await writer.write({ conditions, writes, otherwise: idKeys.map((key) => op.keys(key)) }, deadline);
     if (result.kind !== "written") {
       const existing = new Set(result.kind === "rejected" ? result.responses.flat().map(({ key }) => key) : []);
-      return { conflicts: customIds.filter((id) => all.some((layout) => existing.has(layout.idKey(id)))) };
+      return { conflicts: customIds.filter((id) => existing.has(layout.idKey(id))) };
     }
     const { revision } = result;
     if (tail !== undefined) this.#tails.set(priority, { number, revision });
     // An untagged key does not hold the generated ID.
-    const idOf = (key: string): string => own.recordOf({ key, createRevision: revision })!.id;
+    const idOf = (key: string): string => layout.recordOf({ key, createRevision: revision })!.id;
     return { stored: new Map(items.map((item, index) => [item, idOf(keys[index]!)])), conflicts: [] };
   }
 
-  /** Returns whether a custom ID is in use. If not, deletes its stale index entries. */
-  async #isInUse(id: string, layouts: Layouts, deadline: WaitDeadline): Promise<boolean> {
+  /** Returns whether a custom ID is in use. If not, deletes its stale index entry. */
+  async #isInUse(id: string, layout: QueueLayout, deadline: WaitDeadline): Promise<boolean> {
     const { client } = this.#context;
-    const found = await retryRead(deadline, (signal) => readIndex(client, layouts, id, signal));
-    if (found.some(({ isStale }) => !isStale)) return true;
-    for (const { key, modRevision } of found.map(({ entry }) => entry)) {
-      const remove = client.txn().if(compare(key).modRevision("==", modRevision)).then(op.delete(key));
-      await retry(deadline, (signal) => remove.commit({ signal }));
-    }
+    const found = await retryRead(deadline, (signal) => readIndex(client, layout, id, signal));
+    if (found === undefined) return false;
+    if (!found.isStale) return true;
+    const { key, modRevision } = found.entry;
+    const remove = client.txn().if(compare(key).modRevision("==", modRevision)).then(op.delete(key));
+    await retry(deadline, (signal) => remove.commit({ signal }));
     return false;
   }
 

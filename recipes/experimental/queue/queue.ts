@@ -31,9 +31,9 @@ import { Decoder } from "./decoder.ts";
 import { Fetcher } from "./fetcher.ts";
 import { type QueueItem, toDelayMs } from "./item.ts";
 import { defaultPriority, generateId, maxPriority } from "./layout.ts";
-import { LayoutSelector, type Layouts } from "./layout-selector.ts";
 import { removeItem } from "./lookup.ts";
 import { Producer } from "./producer.ts";
+import { StoredLayout } from "./stored-layout.ts";
 
 const producers = new SharedWriters<Producer>("queue-producers");
 
@@ -67,7 +67,8 @@ export interface QueueOptions<T> {
    */
   readonly idRetention?: DurationString | undefined;
   /**
-   * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. Default: the layout that
+   * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. The layout is fixed when the
+   * queue is created, and calls with another one fail with `FAILED_PRECONDITION`. Default: the layout that
    * the queue already has, and `"prefix"` for a new queue.
    */
   readonly keyLayout?: "prefix" | "go" | undefined;
@@ -154,10 +155,10 @@ export class Queue<T = string> {
     const retryMs = (failures: number): number =>
       backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
     const sessions = sessionsOf(client, options.session);
-    const layouts = new LayoutSelector(client, name, options.keyLayout);
+    const layout = new StoredLayout(client, name, options.keyLayout);
     const idLeases =
       idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));
-    this.#context = { name, client, sessions, layouts, maxAttempts, retryMs, idLeases };
+    this.#context = { name, client, sessions, layout, maxAttempts, retryMs, idLeases };
     this.#producer = new Producer(this.#context);
     this.#producerName = `${options.keyLayout} ${name}`;
     this.#fetcher = new Fetcher(this.#context, { reportsSlowItems: true });
@@ -278,17 +279,15 @@ export class Queue<T = string> {
     /** Items in the dead-letter queue. */
     readonly deadLetters: number;
   }> {
-    const { client, layouts } = this.#context;
-    const count = async ({ own, all }: Layouts, deadline: WaitDeadline) => {
-      const prefixes = all.flatMap(({ delayed, claimed, deadLetters }) => [delayed, claimed, deadLetters]);
-      const read = client.txn().then(op.count(own.ready), ...prefixes.map((prefix) => op.count({ prefix })));
-      const [ready = 0, ...counts] = (await retryRead(deadline, (signal) => read.commit({ signal }))).responses;
-      const total = (offset: number): number => all.reduce((sum, _, index) => sum + counts[3 * index + offset]!, 0);
-      return { ready, delayed: total(0), claimed: total(1), deadLetters: total(2) };
-    };
-    return waitForCluster(client, `queue ${this.name}`, options, (deadline) =>
-      layouts.run("read", deadline, (selected) => count(selected, deadline)),
-    );
+    const { client } = this.#context;
+    return waitForCluster(client, `queue ${this.name}`, options, async (deadline) => {
+      const layout = await this.#context.layout.get("read", deadline);
+      const counts = [layout.delayed, layout.claimed, layout.deadLetters].map((prefix) => op.count({ prefix }));
+      const read = client.txn().then(op.count(layout.ready), ...counts);
+      const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+      const [ready = 0, delayed = 0, claimed = 0, deadLetters = 0] = responses;
+      return { ready, delayed, claimed, deadLetters };
+    });
   }
 
   #take(fetcher: Fetcher, options: CallOptions, warn: Warn, runTimeoutMs: number): Promise<QueueItem<T>> {

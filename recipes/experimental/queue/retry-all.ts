@@ -38,15 +38,13 @@ export class RetryAll {
 
   /** Returns the number of items that were requeued. */
   async run(onProgress: ((progress: RetryProgress) => void) | undefined): Promise<number> {
-    const { layouts, total, revision } = await this.#step((deadline) => this.#count(deadline));
+    const { layout, total, revision } = await this.#step((deadline) => this.#count(deadline));
     try {
-      for (const layout of layouts) {
-        for await (const page of this.#pages(layout, revision)) {
-          while (page.length > 0) {
-            const batch = page.slice(0, maxBatch.items);
-            page.splice(0, await this.#step((deadline) => this.#requeue(layout, batch, deadline)));
-            onProgress?.({ retried: this.#retried, total });
-          }
+      for await (const page of this.#pages(layout, revision)) {
+        while (page.length > 0) {
+          const batch = page.slice(0, maxBatch.items);
+          page.splice(0, await this.#step((deadline) => this.#requeue(layout, batch, deadline)));
+          onProgress?.({ retried: this.#retried, total });
         }
       }
       return this.#retried;
@@ -64,13 +62,11 @@ export class RetryAll {
     return waitForCluster(client, `queue ${name}`, { signal: this.#signal, timeout }, work);
   }
 
-  #count(deadline: WaitDeadline) {
-    const { client, layouts } = this.#context;
-    return layouts.run("read", deadline, async ({ all }) => {
-      const read = client.txn().then(...all.map(({ deadLetters }) => op.count({ prefix: deadLetters })));
-      const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
-      return { layouts: all, total: responses.reduce((sum, count) => sum + count, 0), revision };
-    });
+  async #count(deadline: WaitDeadline) {
+    const layout = await this.#context.layout.get("read", deadline);
+    const read = this.#context.client.txn().then(op.count({ prefix: layout.deadLetters }));
+    const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    return { layout, total: responses[0] ?? 0, revision };
   }
 
   /** Yields the dead letters that were stored up to `revision`. An item that fails again is thus not retried twice. */

@@ -1,9 +1,9 @@
 // `queue retry`: requeues the dead letters of a queue.
 
-import { LayoutSelector } from "../../../recipes/experimental/queue/layout-selector.ts";
+import { StoredLayout } from "../../../recipes/experimental/queue/stored-layout.ts";
 import { Queue } from "../../../recipes/index.ts";
 import { retryRead, waitForCluster } from "../../../recipes/internal/waiting.ts";
-import { type CallOptions, type Client, op } from "../../../sdk/index.ts";
+import type { CallOptions, Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -47,11 +47,8 @@ async function run(context: CommandContext): Promise<void> {
 
 /** The first write to a queue stores the marker of its key layout, which stays after the last item is done. */
 function hasMarker(client: Client, name: string, options: CallOptions): Promise<boolean> {
-  return waitForCluster(client, `queue ${name}`, options, (deadline) =>
-    new LayoutSelector(client, name).run("read", deadline, async ({ all }) => {
-      const read = client.txn().then(...all.map(({ marker }) => op.keys(marker)));
-      const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
-      return responses.some((keys) => keys.length > 0);
-    }),
-  );
+  return waitForCluster(client, `queue ${name}`, options, async (deadline) => {
+    const { marker } = await new StoredLayout(client, name).get("read", deadline);
+    return (await retryRead(deadline, (signal) => client.kv.keys(marker, { signal }))).length > 0;
+  });
 }

@@ -41,6 +41,7 @@ export const messagesZh = {
   "queue.worker": "{who} 正在处理一个任务，已用时 {workedSeconds}。",
   "queue.anonymousWorker": "{who} 正在处理一个任务。",
   "queue.idle": "队列 {name} 有任务待处理，却没有任何消费者在处理。消费者是否在运行？",
+  "queue.unusable": "队列 {name} 无法使用：{reason}。",
   "queue.slow":
     "{who} 处理队列 {name} 的一个任务已用时 {workedSeconds}。如果处理函数已挂起，请重启该进程并设置 runTimeout。",
   "queue.waiting": "队列 {name} 的一个任务已等待 {waitedSeconds}。请检查消费者是否在运行，或增加消费者。",

@@ -43,6 +43,7 @@ export const texts = {
   "queue.worker": "{who} has been processing an item for {workedSeconds}.",
   "queue.anonymousWorker": "{who} is processing an item.",
   "queue.idle": "Queue {name} has ready items, but none is being processed. Check that a consumer is running.",
+  "queue.unusable": "Queue {name} cannot be used: {reason}.",
   "queue.slow":
     "{who} has been processing an item of queue {name} for {workedSeconds}. If the handler hangs, restart that process and set runTimeout.",
   "queue.waiting":

@@ -24,7 +24,9 @@ export async function scanQueues(client: Client, user: string, signal: AbortSign
     for (const prefix of user === "" ? [] : await readablePrefixes(client, user, signal)) await scan.read(prefix);
   }
   const read = async (name: string): Promise<readonly QueueRow[]> => {
-    const counts = await new Queue(client, name).inspect({ signal }).catch(ignoreCodes("PERMISSION_DENIED"));
+    // The doctor reports a queue that cannot be opened. It must not hide the other queues.
+    const skip = ignoreCodes("PERMISSION_DENIED", "FAILED_PRECONDITION");
+    const counts = await new Queue(client, name).inspect({ signal }).catch(skip);
     return counts === undefined ? [] : [{ name, ...counts }];
   };
   const names = [...scan.names].sort();

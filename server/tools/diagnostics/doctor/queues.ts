@@ -1,10 +1,11 @@
 // Finds the items of a queue that make no progress.
 
 import { longWaitMs, readWaitingItems } from "../../../../recipes/experimental/queue/backlog-monitor.ts";
-import { LayoutSelector, type Layouts } from "../../../../recipes/experimental/queue/layout-selector.ts";
+import type { QueueLayout } from "../../../../recipes/experimental/queue/layout.ts";
+import { StoredLayout } from "../../../../recipes/experimental/queue/stored-layout.ts";
 import { overdueAfterMs } from "../../../../recipes/internal/run-monitor.ts";
 import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
-import { bytesCodec, type KeyValue, op } from "../../../../sdk/index.ts";
+import { bytesCodec, type KeyValue, QuorateError } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { readAttributions } from "../attribution.ts";
 import { describeHolder, type ExplainContext, holderOf, textOf } from "../explain/explanation.ts";
@@ -13,23 +14,24 @@ import { type Finding, finding } from "../finding.ts";
 /** Reports the item that has been processed for longest, the one that has waited for longest, and dead letters. */
 export function checkQueueProgress(context: ExplainContext): Promise<readonly Finding[]> {
   const { client, name, signal } = context;
-  return waitForCluster(client, `queue ${name}`, { signal }, (deadline) =>
-    new LayoutSelector(client, name).run("read", deadline, async (layouts) => {
-      const limited = { ...context, signal: deadline.signal };
-      const claims = await readOldestClaims(limited, layouts);
-      return [
-        ...slowFindings(context, claims),
-        ...(await waitingFindings(limited, layouts, claims.length > 0)),
-        ...(await deadLetterFindings(limited, layouts)),
-      ];
-    }),
-  );
+  return waitForCluster(client, `queue ${name}`, { signal }, async (deadline) => {
+    const layout = await new StoredLayout(client, name).get("read", deadline);
+    const limited = { ...context, signal: deadline.signal };
+    const claims = await readOldestClaims(limited, layout);
+    return [
+      ...slowFindings(context, claims),
+      ...(await waitingFindings(limited, layout, claims.length > 0)),
+      ...(await deadLetterFindings(limited, layout)),
+    ];
+  }).catch((error) => {
+    if (!(error instanceof QuorateError) || error.code !== "FAILED_PRECONDITION") throw error;
+    return [finding("warning", "queue.unusable", { name, reason: error.message })];
+  });
 }
 
-async function readOldestClaims({ client, signal }: ExplainContext, { all }: Layouts) {
+async function readOldestClaims({ client, signal }: ExplainContext, layout: QueueLayout) {
   const first = { sort: { by: "createRevision" }, limit: 1, codec: bytesCodec } as const;
-  const read = client.txn().then(...all.map(({ claims }) => op.list({ prefix: claims }, first)));
-  return (await read.commit({ signal })).responses.flatMap(({ items }) => items);
+  return (await client.kv.list({ prefix: layout.claims }, { ...first, signal })).items;
 }
 
 function slowFindings({ name, nowMs }: ExplainContext, claims: readonly KeyValue<Uint8Array>[]): readonly Finding[] {
@@ -53,10 +55,10 @@ function runTimeoutMsOf(claim: Uint8Array): number | undefined {
 
 async function waitingFindings(
   { client, name, signal, nowMs }: ExplainContext,
-  layouts: Layouts,
+  layout: QueueLayout,
   hasWorkers: boolean,
 ): Promise<readonly Finding[]> {
-  const { oldest, dueMs } = await readWaitingItems(client, layouts, signal);
+  const { oldest, dueMs } = await readWaitingItems(client, layout, signal);
   const changes = oldest === undefined ? [] : [{ key: oldest.keyBytes, revision: Number(oldest.createRevision) }];
   const [stored] = (await readAttributions(client, changes, signal)).values();
   const waitedMs = nowMs - Math.min(dueMs, stored === undefined ? nowMs : Date.parse(stored.time));
@@ -66,9 +68,8 @@ async function waitingFindings(
   return isAgeUnknown && !hasWorkers ? [finding("warning", "queue.idle", { name })] : [];
 }
 
-async function deadLetterFindings({ client, name, signal }: ExplainContext, { all }: Layouts) {
-  const read = client.txn().then(...all.map(({ deadLetters }) => op.count({ prefix: deadLetters })));
-  const count = (await read.commit({ signal })).responses.reduce((sum, each) => sum + each, 0);
+async function deadLetterFindings({ client, name, signal }: ExplainContext, layout: QueueLayout) {
+  const count = await client.kv.count({ prefix: layout.deadLetters }, { signal });
   const advice = `quorate explain queue ${shellQuotePositional(name)}`;
   return count === 0 ? [] : [finding("warning", "queue.deadLetters", { name, count }, advice)];
 }

@@ -1,10 +1,10 @@
 // Explains a work queue: item counts, active consumers and dead letters.
 
 import { readDeadLetters } from "../../../../recipes/experimental/queue/dead-letter-queue.ts";
-import { LayoutSelector } from "../../../../recipes/experimental/queue/layout-selector.ts";
+import { StoredLayout } from "../../../../recipes/experimental/queue/stored-layout.ts";
 import { Queue } from "../../../../recipes/index.ts";
 import { waitForCluster } from "../../../../recipes/internal/waiting.ts";
-import { bytesCodec, type KeyValue } from "../../../../sdk/index.ts";
+import { bytesCodec } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
@@ -26,13 +26,13 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
   const items = await queue.inspect({ signal, timeout: waitMs });
   const { ready, claimed, delayed, deadLetters } = items;
   if (ready + claimed + delayed + deadLetters === 0) return undefined;
-  const { claims, failed, dueTimes } = await readState(context);
+  const { claims, failed, dueMs } = await readState(context);
   const workers = claims.map(({ key, leaseId, createRevision: token, value }) => {
     // A claim's label is only a unique ID, so it is not displayed.
     const { label: _, ...info } = holderOf(value) ?? { host: undefined };
     return participantOf("present", { key, leaseId, token, info: info.host === undefined ? undefined : info });
   });
-  const dueSeconds = dueTimes.length === 0 ? undefined : Math.max(0, Math.min(...dueTimes) - nowMs) / 1000;
+  const dueSeconds = dueMs === undefined ? undefined : Math.max(0, dueMs - nowMs) / 1000;
   const findings = [
     finding("good", "queue.items", { name, ready, claimed, delayed, deadLetters }),
     ...workers.map((worker) => workerFinding(worker, nowMs)),
@@ -45,26 +45,16 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
   return { kind: "queue", name, isThere: true, findings, parties: workers, items };
 }
 
-/** Reads the claims, the dead letters and the first due time of each key layout. */
+/** Reads the claims, the dead letters and the first due time. */
 function readState({ client, name, signal }: ExplainContext) {
-  return waitForCluster(client, `queue ${name}`, { signal, timeout: waitMs }, (deadline) =>
-    new LayoutSelector(client, name).run("read", deadline, async (layouts) => {
-      const call = { signal: deadline.signal };
-      const claims: KeyValue<Uint8Array>[] = [];
-      const dueTimes: number[] = [];
-      for (const layout of layouts.all) {
-        const { items } = await client.kv.list(
-          { prefix: layout.claims },
-          { limit: maxListed, codec: bytesCodec, ...call },
-        );
-        claims.push(...items);
-        const next = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, ...call });
-        dueTimes.push(...next.map(({ key }) => layout.dueMsOf(key)));
-      }
-      const failed = await readDeadLetters(client, layouts, maxListed, deadline.signal);
-      return { claims: claims.slice(0, maxListed), failed, dueTimes };
-    }),
-  );
+  return waitForCluster(client, `queue ${name}`, { signal, timeout: waitMs }, async (deadline) => {
+    const layout = await new StoredLayout(client, name).get("read", deadline);
+    const call = { signal: deadline.signal };
+    const claims = await client.kv.list({ prefix: layout.claims }, { limit: maxListed, codec: bytesCodec, ...call });
+    const [next] = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, ...call });
+    const failed = await readDeadLetters(client, layout, maxListed, deadline.signal);
+    return { claims: claims.items, failed, dueMs: next && layout.dueMsOf(next.key) };
+  });
 }
 
 function workerFinding({ who, since }: Participant, nowMs: number): Finding {

@@ -40,13 +40,13 @@ export const queue: Workload = (cluster) => {
   const { note, scheduler } = cluster.world;
   const outcomes = new Outcomes();
   const delivered = new Set<string>();
-  // Hosts disagree about the key layout, as in a rolling deploy.
+  let keyLayout: "prefix" | "go" | undefined;
   const open = (app: App) =>
     new Queue(app.client, "queue", {
       ...app.options,
       retry: { maxAttempts: 1000, backoff: 10 },
       idRetention: "1h",
-      keyLayout: app.pick(["prefix", "go"]),
+      keyLayout: (keyLayout ??= app.pick(["prefix", "go"] as const)),
     });
 
   async function handle(app: App, item: QueueItem<string>): Promise<void> {

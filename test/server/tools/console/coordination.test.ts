@@ -53,16 +53,16 @@ testEachStore("finds queues of both layouts behind bulk data and backlogs", asyn
   await new Queue(client, "app/mails").addAll(Array.from({ length: 600 }, String));
   await new Queue(client, "app/mails/urgent").add("a", { delay: "1h" });
   await new Queue(client, "go", { keyLayout: "go" }).add("a");
-  for (const keyLayout of ["go", "prefix"] as const)
-    await new Queue(client, "mixed", { keyLayout }).add("a", { delay: "1h" });
-  const { queues, isTruncated } = await scanQueues(client, "", new AbortController().signal);
+  await new Queue(client, "mixed", { keyLayout: "go" }).add("a", { delay: "1h" });
+  await client.kv.put("mixed//queue", "");
+  await using viewer = await connect(member.endpoint);
+  const { queues, isTruncated } = await scanQueues(viewer, "", new AbortController().signal);
   assert.deepEqual(
     queues.map(({ name, ready, delayed }) => [name, ready, delayed]),
     [
       ["app/mails", 600, 0],
       ["app/mails/urgent", 0, 1],
       ["go", 1, 0],
-      ["mixed", 0, 2],
     ],
   );
   assert.equal(isTruncated, true);
