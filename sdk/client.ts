@@ -29,8 +29,10 @@ import { brand } from "./internal/copies.ts";
 import { callbackTimeoutMs, GuardedWork, type Registered } from "./internal/guarded-work.ts";
 import { callOptionNames, checkChoice, checkOptions, sessionOptionNames } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
+import { redactUrl } from "./internal/redact-url.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { defaultElectionTimeoutMs, ttlToMs } from "./internal/ttl.ts";
+import { adaptLogger, warn } from "./internal/warn.ts";
 import type { WithCodec } from "./keys/codec.ts";
 import { type KeyOrRange, type KeyRange, keyBytes, keyText } from "./keys/keys.ts";
 import { Kv } from "./keys/kv.ts";
@@ -38,7 +40,7 @@ import { Txn } from "./keys/txn.ts";
 import { WireNamespace } from "./keys/wire-namespace.ts";
 import { Leases } from "./lease/lease.ts";
 import { formatLeaseId } from "./lease/lease-handle.ts";
-import { childLogger, type Logger, silentLogger } from "./logger.ts";
+import type { Logger } from "./logger.ts";
 import type { CallOptions, ClientOptions, SessionOptions } from "./options.ts";
 import { RetryBudget } from "./retry.ts";
 import { Collection } from "./watch/collection.ts";
@@ -117,6 +119,8 @@ export class Client
   readonly work: GuardedWork;
   /** @internal See {@link ClientOptions.session}. */
   readonly sessionOptions: SessionOptions;
+  /** @internal See {@link ClientOptions.logger}. */
+  readonly logger: Logger | undefined;
   readonly #options: ClientOptions;
   readonly #namespace: Uint8Array;
   readonly #pool: EndpointPool;
@@ -127,8 +131,7 @@ export class Client
   readonly #renewer: CertificateRenewer | undefined;
   readonly #mux: WatchMux;
   readonly #watches = new Set<Watch<unknown>>();
-  readonly #logger: Logger;
-  readonly #watchLogger: Logger;
+  readonly #watchLogger: Logger | undefined;
   readonly #connectTimeoutMs: number;
   #state: ClientState = "connecting";
   /** Set between `ref()` and `unref()`. */
@@ -150,7 +153,7 @@ export class Client
     this.work = new GuardedWork(this.clock);
     this.sessionOptions = options.session ?? {};
     this.#connectTimeoutMs = settings.connectTimeoutMs;
-    this.#logger = childLogger(options.logger ?? silentLogger, { component: "quorate-sdk" });
+    this.logger = settings.connection.logger;
     this.#budget = new RetryBudget(settings.retryShare);
     this.#pool = new EndpointPool({
       endpoints: settings.endpoints,
@@ -184,29 +187,27 @@ export class Client
       throw new InvalidArgumentError("invalid client options: `credentials` and `token` are mutually exclusive");
     }
     if (credentials !== undefined)
-      this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
+      this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.logger));
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
     this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs);
-    this.#watchLogger = childLogger(this.#logger, { part: "watch" });
+    this.#watchLogger = this.logger?.child?.({ part: "watch" });
     this.#mux = new WatchMux(this.#invoker, this.#watchLogger, settings.connectTimeoutMs, settings.connection);
     this.#namespace = options.namespace === undefined ? empty : Uint8Array.from(keyBytes(options.namespace));
     const namespace = this.#namespace.length === 0 ? undefined : new WireNamespace(this.#namespace);
     this.kv = new Kv(this.#invoker, { namespace: this.#namespace });
-    this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), {
+    this.lease = new Leases(this.#invoker, this.logger?.child?.({ part: "lease" }), {
       ...settings,
       namespace,
       isClosing: () => this.isClosing,
-      hasLogger: options.logger !== undefined,
     });
     const { tls: source } = options;
-    const logger = options.logger && this.#logger;
     if (typeof source === "function" || (source?.cert ?? source?.certFile) !== undefined) {
       this.#renewer = new CertificateRenewer({
         source: source!,
         invoker: this.#invoker,
         clock: this.clock,
         random: this.random,
-        logger,
+        logger: this.logger,
       });
     }
     this.auth = new Auth(this.#invoker);
@@ -457,7 +458,7 @@ export class Client
     try {
       await registration.close({ timeout: timeoutMs });
     } catch (error) {
-      this.#logger.warn({ reason: String(error) }, `failed to deregister ${registration.service}`);
+      this.logger?.warn({ reason: String(error) }, `failed to deregister ${registration.service}`);
     }
   }
 
@@ -469,17 +470,16 @@ export class Client
       } catch (error) {
         // The lease will expire, so this must not fail `close()`.
         const reason = error instanceof QuorateError ? error.message : String(error);
-        this.#logger.warn({ lease: lease.id.toString(16), reason }, "failed to revoke lease");
+        this.logger?.warn({ lease: lease.id.toString(16), reason }, "failed to revoke lease");
       }
     }
   }
 
-  #warnOfReplacement({ code, message }: StoreMismatchError): void {
+  #warnOfReplacement(mismatch: StoreMismatchError): void {
     const text =
-      `failed to reconnect to the cluster: its store was replaced (${message}). Requests, watches and leases have stopped. ` +
+      `failed to reconnect to the cluster: its store was replaced (${mismatch.message}). Requests, watches and leases have stopped. ` +
       'Check the endpoints, then restart the process, or connect with storeReplacedPolicy: "follow" to accept a replaced store';
-    if (this.#options.logger === undefined) process.emitWarning(text, "QuorateClusterWarning", code);
-    else this.#logger.warn({ code }, text);
+    warn(this, "QuorateClusterWarning", text, mismatch);
   }
 
   #startWatch<T>(keys: KeyOrRange, options: WatchOptions<T>): Watch<T> {
@@ -505,7 +505,7 @@ export class Client
 
   /** Discards all state of the old store. Runs before any member of the new store is used. */
   #follow(mismatch: StoreMismatchError): true {
-    this.#logger.warn({ reason: mismatch.message }, "the store was replaced; continuing with the new store");
+    this.logger?.warn({ reason: mismatch.message }, "the store was replaced; continuing with the new store");
     this.#guard.follow(mismatch);
     this.#invoker.discardToken();
     this.lease.loseAll(mismatch);
@@ -529,7 +529,7 @@ export class Client
     const previous = this.#state;
     this.#state = state;
     if (state === "connected" && !this.isClosing) this.#renewer?.start();
-    this.#logger.info({ state, previous, reason: this.storeMismatch?.message }, "state");
+    this.logger?.info({ state, previous, reason: this.storeMismatch?.message }, `the client is ${state}`);
     if (this.storeMismatch !== undefined) this.#warnOfReplacement(this.storeMismatch);
     this.emit("state", state, previous);
     if (state === "closed") this.emit("close");
@@ -611,8 +611,8 @@ function endpointsOf({ endpoints }: ClientOptions): readonly string[] {
   const list = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
   if (Array.isArray(list) && list.every((endpoint) => typeof endpoint === "string")) return list;
   const found = Array.isArray(list)
-    ? `a list with ${String(list.find((one) => typeof one !== "string"))}`
-    : String(list);
+    ? `a list with ${redactUrl(String(list.find((one) => typeof one !== "string")))}`
+    : redactUrl(String(list));
   throw new InvalidArgumentError(`invalid endpoints: expected URLs such as "http://127.0.0.1:2379", got ${found}`);
 }
 
@@ -642,6 +642,7 @@ function readSettings(options: ClientOptions) {
     connection: {
       clock: options.clock ?? systemClock,
       random: options.random ?? systemRandom,
+      logger: options.logger ? adaptLogger(options.logger).child?.({ component: "quorate-sdk" }) : undefined,
       dial: options.dial,
       tls: options.tls,
       connectTimeoutMs,

@@ -140,6 +140,7 @@ export interface ErrorDetails {
 /**
  * The base class of all errors of the client and the recipes. Check `code`, or use `instanceof` with a subclass, for the
  * cause, and `outcome` for the effect of a write. `instanceof` also recognizes errors from other copies of the package.
+ * `JSON.stringify` yields the name, message, cause and properties, with bigints as decimal strings.
  *
  * @example
  * try {
@@ -174,7 +175,24 @@ export class QuorateError extends Error {
     this.endpoint = details.endpoint;
     this.grpcStatus = details.grpcStatus;
   }
+
+  /** @internal For `JSON.stringify`, which would omit the message and throw on a bigint. */
+  toJSON(): object {
+    // The other properties of a foreign cause may be circular or secret.
+    const cause = this.cause instanceof Error ? { name: this.cause.name, message: this.cause.message } : undefined;
+    return {
+      ...bigintsToStrings(this),
+      message: this.message,
+      cause: this.cause instanceof QuorateError ? this.cause : cause,
+    };
+  }
 }
+
+/** Returns a shallow copy in which each bigint is a decimal string. */
+export const bigintsToStrings = (fields: object): object =>
+  Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => [name, typeof value === "bigint" ? String(value) : value]),
+  );
 
 /**
  * A write was sent but not confirmed. It may have been applied, or may be applied later. To find out, read back data that
@@ -341,6 +359,11 @@ export class StoreMismatchError extends QuorateError {
   ) {
     super(code, message, details);
     this.found = found;
+  }
+
+  /** @internal */
+  override toJSON(): object {
+    return { ...super.toJSON(), found: bigintsToStrings(this.found) };
   }
 }
 

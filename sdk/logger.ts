@@ -1,6 +1,9 @@
-// The logger interface of the SDK. It is compatible with pino.
+// The logger interface of the SDK.
 
-/** A pino-compatible logger. If `child` exists, it is called with the name of the SDK component. */
+/**
+ * A logger such as that of pino, winston or bunyan, or `console`. If `child` exists, it is called with the name of the SDK
+ * component. winston, which is recognized by its `transports`, gets the fields and the message as one object.
+ */
 export interface Logger {
   /** Logs a detail for troubleshooting. */
   debug(fields: object, message: string): void;
@@ -13,10 +16,3 @@ export interface Logger {
   /** Returns a logger for a component. */
   child?(bindings: object): Logger;
 }
-
-const ignore: Logger["info"] = () => undefined;
-
-export const silentLogger: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
-
-/** Returns a child logger with `bindings`, if the logger supports children. */
-export const childLogger = (logger: Logger, bindings: object): Logger => logger.child?.(bindings) ?? logger;

@@ -176,7 +176,10 @@ export interface ClientOptions {
    * variables `http_proxy`, `https_proxy` and `grpc_proxy` are ignored.
    */
   readonly proxy?: string | undefined;
-  /** Any logger with pino's methods. Default: silent. */
+  /**
+   * Receives the log messages and warnings of the client and of all its recipes. Default: none; a warning that has no
+   * `warning` listener is then a process warning.
+   */
   readonly logger?: Logger | undefined;
   /**
    * For tests: the source of time for the client and every recipe that uses it, such as timeouts, keepalives, backoffs

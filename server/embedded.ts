@@ -1,5 +1,6 @@
 // Starts a member for a program that embeds it. Such a program logs through the same interface as with the SDK.
 import type { Logger } from "../sdk/index.ts";
+import { adaptLogger } from "../sdk/internal/warn.ts";
 import type { MemberConfig } from "./config.ts";
 import { toServerLogger } from "./lib/logger.ts";
 import { type RunningMember, startMember as start } from "./server.ts";
@@ -10,7 +11,7 @@ import { type RunningMember, startMember as start } from "./server.ts";
  * @experimental
  */
 export interface StartMemberOptions {
-  /** Receives the member's log entries: any logger with pino's methods. Default: they are discarded. */
+  /** Receives the member's log entries. Default: they are discarded. */
   readonly logger?: Logger;
   /**
    * Called once on a fatal error, or if cleanup after a failed start times out. The data on disk is safe. The process
@@ -32,5 +33,5 @@ export interface StartMemberOptions {
  * @experimental
  */
 export function startMember(config: MemberConfig, options: StartMemberOptions): Promise<RunningMember> {
-  return start(config, { ...options, logger: toServerLogger(options.logger) });
+  return start(config, { ...options, logger: toServerLogger(options.logger && adaptLogger(options.logger)) });
 }

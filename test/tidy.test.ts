@@ -265,7 +265,10 @@ const rules: readonly Rule[] = [
     ],
   },
   { prefix: "server/tools/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
-  { prefix: "server/testing/", may: ["server/", "sdk/internal/heap.ts", "sdk/index.ts", "node:"] },
+  {
+    prefix: "server/testing/",
+    may: ["server/", "sdk/internal/heap.ts", "sdk/internal/warn.ts", "sdk/index.ts", "node:"],
+  },
   {
     prefix: "server/cli/",
     may: [
@@ -340,7 +343,7 @@ const rules: readonly Rule[] = [
       "package:nice-grpc-common",
     ],
   },
-  { prefix: "server/embedded.ts", may: ["server/", "sdk/index.ts"] },
+  { prefix: "server/embedded.ts", may: ["server/", "sdk/index.ts", "sdk/internal/warn.ts"] },
   { prefix: "server/", may: ["server/", "node:"] },
   {
     prefix: "sdk/",
@@ -578,6 +581,32 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   assert.deepEqual(clientFilesWith(random), randomFiles);
 });
 
+const productFiles = sources.filter((file) => !file.startsWith("test/"));
+
+test("only the warning function emits warnings", () => {
+  const emits = /\bemitWarning\b|\b(emit|listenerCount)\(\s*"warning"/;
+  const found = productFiles.filter((file) => emits.test(withoutComments(textOf.get(file)!)));
+  assert.deepEqual(found, ["sdk/internal/warn.ts"]);
+});
+
+/** The files outside recipes/experimental/ that import from it, with the reason. */
+const experimentalUsers: { readonly [file: string]: string } = {
+  "recipes/index.ts": "an entry point",
+  "recipes/internal.ts": "the entry point for the server's tools",
+  "recipes/registry/registry.ts": "the entry point of persistent instances, through its two experimental members",
+  "server/cli/commands/queue.ts": "the command for queues",
+  "server/cli/service/checks.ts": "runs the probes of persistent instances",
+  "server/tools/diagnostics/doctor/queues.ts": "diagnoses queues",
+  "server/tools/diagnostics/doctor/schedules.ts": "diagnoses schedules",
+  "server/tools/diagnostics/explain/queue.ts": "explains a queue",
+};
+
+test("stable code does not import experimental code", () => {
+  const isExperimental = (file: string): boolean => file.startsWith("recipes/experimental/");
+  const found = productFiles.filter((file) => !isExperimental(file) && importsOf(file).some(isExperimental));
+  assert.deepEqual(found.sort(), Object.keys(experimentalUsers).sort());
+});
+
 /** Path prefixes that may use the system's clock or randomness instead of their client's, with the reason. */
 const systemTimeUsers: { readonly [prefix: string]: string } = {
   "sdk/internal/": "defines them",
@@ -613,6 +642,7 @@ const statePerCopy: { readonly [variable: string]: string } = {
   "sdk/call/unary-invoker.ts spareWriter": "a cache",
   "sdk/connection/http2-session.ts hasWarned": "limits a warning",
   "sdk/internal/abort.ts abortCallbacks": "merges the listeners that this copy adds",
+  "sdk/internal/time-slice.ts slice": "limits the work of this copy",
   "sdk/internal/random.ts pool": "a cache",
   "recipes/experimental/releases/release-schema.ts exported": "a cache",
   "recipes/experimental/releases/schema-threads.ts busy": "limits the threads that this copy starts",

@@ -2,6 +2,8 @@
 
 import { bytesCodec, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { RangeMirror } from "../../sdk/internal/range-mirror.ts";
+import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { reasonOf } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { ListWatch } from "../internal/list-watch.ts";
@@ -107,7 +109,7 @@ export function groupSources(sources: readonly SourceImplementation[]): readonly
 class ClusterFeed implements LiveFeed {
   readonly #locations: readonly ClusterLocation[];
   readonly #onStates: GroupListener["onStates"];
-  readonly #values = new Map<string, Uint8Array>();
+  readonly #values = new RangeMirror<Uint8Array, Uint8Array>(({ value }) => value);
   readonly #watches: readonly ListWatch<Uint8Array>[];
   readonly #closing = new AbortController();
   readonly #startMs: number;
@@ -117,14 +119,14 @@ class ClusterFeed implements LiveFeed {
   /** The number of keys of each location in the last delivered states. */
   #keyCounts: readonly number[] = [];
 
-  constructor(locations: readonly ClusterLocation[], { onStates, onError, onEnd }: GroupListener) {
+  constructor(locations: readonly ClusterLocation[], { onStates, ...listener }: GroupListener) {
     this.#locations = locations;
     this.#onStates = onStates;
     this.#startMs = locations[0]!.client.clock.nowMs();
     const onBatch = (batch: WatchBatch<Uint8Array>) =>
       locations.length === 1 ? this.#apply(batch) : this.#read(batch);
     this.#watches = locations.map(
-      ({ client, range }) => new ListWatch(client, { range, codec: bytesCodec, onBatch, onError, onEnd }),
+      ({ client, range }) => new ListWatch(client, { range, codec: bytesCodec, onBatch, ...listener }),
     );
   }
 
@@ -140,16 +142,10 @@ class ClusterFeed implements LiveFeed {
   }
 
   async #apply(batch: WatchBatch<Uint8Array>): Promise<void> {
-    if (batch.isFullState) this.#values.clear();
-    const isOneState = batch.kind !== "delta";
-    for (const [index, event] of batch.events.entries()) {
-      if (event.type === "delete") this.#values.delete(event.key);
-      else this.#values.set(event.key, event.kv.value);
-      const next = batch.events[index + 1];
-      if (!isOneState && next?.modRevision !== event.modRevision)
-        await this.#deliver([this.#values], event.modRevision);
+    for (const revision of this.#values.applyByRevision(batch)) {
+      await this.#deliver([this.#values.entries], revision);
+      await yieldIfBusy(this.#locations[0]!.client.clock);
     }
-    if (isOneState) await this.#deliver([this.#values], batch.revision);
   }
 
   /** A failed read fails the watch that triggered it, which then restarts and triggers another. */

@@ -36,7 +36,7 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
    * indefinitely if there is no valid fallback.
    */
   readonly timeout?: Duration | undefined;
-  /** Receives change and warning messages. Default: warnings go to `process.emitWarning`. */
+  /** Receives change and warning messages. Default: the logger of the sources' client. */
   readonly logger?: Logger | undefined;
 }
 

@@ -1,7 +1,7 @@
 // An observable part of a configuration.
 import { EventEmitter } from "node:events";
 import { isDeepStrictEqual } from "node:util";
-import { safeEmit } from "../internal/safe-emit.ts";
+import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 
 /**
  * A live view of part of a configuration, returned by {@link Config.select}. `current` is always up to date, so the

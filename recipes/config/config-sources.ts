@@ -3,6 +3,7 @@
 import { readFile } from "node:fs/promises";
 import { type Client, InvalidArgumentError, type StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import type { Warn, WarningSource } from "../../sdk/internal/warn.ts";
 import type { Timing } from "../internal/waiting.ts";
 import type { ConfigError } from "./config-error.ts";
 import { type ConfigTree, isTree, type Path, pathId, problemOf } from "./config-tree.ts";
@@ -75,7 +76,7 @@ export interface LiveConfigSource extends Omit<ConfigSource, "~brand"> {
   /** Starts delivering states in order: one per revision, except for revisions that were compacted. */
   readonly watch: (options: FollowOptions) => LiveFeed;
   /** The clock on which the wait for the first state is timed. */
-  readonly timing?: Timing;
+  readonly timing?: Timing & WarningSource;
   /** Converts what was saved in the `lastGood` file back to a state. */
   readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<ConfigSourceState>;
   /** The client's namespace, without which `name` does not identify the source. */
@@ -105,6 +106,9 @@ export const asConfigSource = (source: SourceImplementation): ConfigSource =>
   source as SourceImplementation & ConfigSource;
 
 export interface FollowOptions {
+  /** For the warning about a watch that keeps failing. */
+  readonly action: string;
+  readonly warn: Warn;
   /** Called with each state. The next state is not read until the returned promise resolves. */
   readonly onState: (state: ConfigSourceState) => Promise<void>;
   /** Called when the watch fails. The watch is then retried. */
@@ -137,7 +141,7 @@ export interface SourceOutcome {
   readonly above: readonly ConfigTree[];
   /** Masks the secrets that a message quotes. */
   readonly redact: (text: string) => string;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 const noRevision = 0n;

@@ -8,6 +8,7 @@ import {
   type CallOptions,
   ClosedError,
   type Duration,
+  type Logger,
   type QuorateError,
   type StandardSchema,
   StoreMismatchError,
@@ -15,10 +16,12 @@ import {
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
+import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { adaptLogger, type Warn, warn } from "../../sdk/internal/warn.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
-import { reasonOf, toQuorateError } from "../errors.ts";
+import { reasonOf } from "../errors.ts";
+import { callSafely } from "../internal/callbacks.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
-import { safeEmit } from "../internal/safe-emit.ts";
 import { cleanupTimeoutMs, isRetryable, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { groupSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
@@ -78,7 +81,8 @@ export class Config<T>
      */
     recovered: [rejection: ConfigRejection];
     /**
-     * Saving the `lastGood` file failed, a watch failed and is being retried, the keys of a source were deleted, a
+     * An update was rejected, a selector threw,
+     * saving the `lastGood` file failed, a watch failed and is being retried, the keys of a source were deleted, a
      * release was rolled back, or the schema or `apply` has been running for 30 s (`RUN_OVERDUE`).
      */
     warning: [error: QuorateError];
@@ -90,6 +94,7 @@ export class Config<T>
   implements AsyncDisposable
 {
   readonly #options: ConfigOptions<StandardSchema>;
+  readonly #logger: Logger | undefined;
   readonly #validator: ConfigValidator<T>;
   readonly #slots: readonly Slot[];
   /** By the index of the first source that each feed serves. */
@@ -121,6 +126,10 @@ export class Config<T>
   constructor(options: ConfigOptions<StandardSchema>, sources: readonly SourceImplementation[]) {
     super();
     this.#options = options;
+    const ofClient = sources
+      .map((source) => (source.kind === "live" ? source.timing?.logger : undefined))
+      .find(Boolean);
+    this.#logger = (options.logger ? adaptLogger(options.logger) : ofClient)?.child?.({ part: "config" });
     this.#slots = sources.map((source) => ({
       source,
       state: undefined,
@@ -192,6 +201,9 @@ export class Config<T>
 
   /**
    * Returns a live view of part of the configuration, which emits `change` only when that part changes.
+   * If `selector` throws on an update, the slice keeps its value and the configuration emits `warning`.
+   *
+   * @throws The error of `selector` on the current configuration.
    *
    * @example
    * const timeout = config.select((c) => c.http.timeoutMs);
@@ -199,7 +211,15 @@ export class Config<T>
    */
   select<Part>(selector: (values: DeepReadonly<T>) => Part): ConfigSlice<Part> {
     const selection = new ConfigSlice(selector(this.current), () => this.off("change", onChange));
-    const onChange = (next: DeepReadonly<T>): void => selection.offer(selector(next));
+    const onError = (error: unknown): void => {
+      // The error is not kept as the cause, because its message may contain a secret.
+      const text = `failed to select a part of the configuration: ${this.#redact(reasonOf(error))}; the slice keeps its value`;
+      this.#warn(text, new ConfigError("CONFIG_INVALID", text, []));
+    };
+    const onChange = (next: DeepReadonly<T>): void => {
+      const part = callSafely(() => selector(next), onError);
+      if (part !== undefined) selection.offer(part.value);
+    };
     this.on("change", onChange);
     return selection;
   }
@@ -388,7 +408,7 @@ export class Config<T>
     }
     this.#fallback = { kind: "lastGood", savedAt: new Date(saved.savedAt), error: reason };
     if (reason.code === "CONFIG_INVALID") this.#rejection = { revision: 0n, source: "", error: reason };
-    this.#warn(`using the last good configuration, saved at ${saved.savedAt}: ${reason.message}`);
+    this.#warn(`using the last good configuration, saved at ${saved.savedAt}: ${reason.message}`, reason);
     this.#publish("last-good", this.#revision, []);
     return undefined;
   }
@@ -453,13 +473,10 @@ export class Config<T>
         };
         const onError = (cause: unknown): void => {
           const text = `failed to read ${names}: ${reasonOf(cause)}`;
-          const isNew = isPermanent(cause) && !isPermanent(slots[0]!.lastError);
-          if (isNew && this.#current !== undefined) this.#warn(text);
           for (const slot of slots) slot.lastError = cause;
           if (cause instanceof StoreMismatchError) resolve();
           else if (isPermanent(cause)) reject(new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause }));
           this.#updateState();
-          safeEmit(() => this.emit("warning", toQuorateError(cause)));
         };
         const onEnd = (): void => {
           for (const slot of slots) slot.lastError = clientClosedError();
@@ -467,7 +484,9 @@ export class Config<T>
           this.#closeIfFeedsEnded();
           this.#updateState();
         };
-        this.#feeds.set(indexes[0]!, watch({ onStates, onError, onEnd }));
+        // Until there is a configuration, `loadConfig` reports the failure.
+        const warn: Warn = (message, cause) => this.#current === undefined || this.#warn(message, cause);
+        this.#feeds.set(indexes[0]!, watch({ onStates, onError, onEnd, action: `read ${names}`, warn }));
       });
     });
     return Promise.all(arrivals);
@@ -497,9 +516,7 @@ export class Config<T>
       const previous = slot.state;
       slot.state = keepIfDeleted(slot, state);
       const { warning } = slot.state;
-      if (warning === undefined || warning === previous?.warning) continue;
-      this.#warn(warning);
-      safeEmit(() => this.emit("warning", new ConfigError("CONFIG_UNAVAILABLE", warning, [])));
+      if (warning !== undefined && warning !== previous?.warning) this.#warn(warning);
     }
     // Keep the startup state, if any, until every source has responded.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;
@@ -507,7 +524,7 @@ export class Config<T>
     const failure = await this.#applyLatest(cause);
     if (failure !== undefined) this.#reject(failure, cause);
     else if (rejection !== undefined) {
-      this.#options.logger?.info({ revision: String(this.#revision) }, "configuration is valid again");
+      this.#logger?.info({ revision: String(this.#revision) }, "configuration is valid again");
       this.#publish("recovered", this.#revision, []);
       safeEmit(() => this.emit("recovered", rejection));
     }
@@ -532,7 +549,7 @@ export class Config<T>
     const { schema, secrets = [] } = this.#options;
     const trees = this.#slots.map(({ state }) => state!.tree);
     const redact = (text: string): string => this.#redact(text);
-    const warn = (message: string): void => this.#warn(message);
+    const warn = this.#warn;
     this.#reports = [...this.#feeds].map(([at, feed]) => {
       const { state, inEffect: applied } = this.#slots[at]!;
       const [below, above] = [trees.slice(0, at), trees.slice(at + 1)];
@@ -598,10 +615,7 @@ export class Config<T>
       timeoutMs: Number.POSITIVE_INFINITY,
       slowMs: slowCallbackMs,
       remedy: "All later updates wait for it, so give it a time limit",
-      warn: (warning) => {
-        this.#warn(warning.message);
-        safeEmit(() => this.emit("warning", warning));
-      },
+      warn: this.#warn,
     });
     return await raceAbort(Promise.resolve(run()), this.#abandoning.signal);
   }
@@ -624,7 +638,7 @@ export class Config<T>
   #reject(error: ConfigError, { source, state }: Slot): void {
     const revision = state?.revision ?? 0n;
     this.#rejection = { revision, source: source.name, error };
-    this.#warn(`rejected a configuration update, keeping the previous configuration: ${error.message}`);
+    this.#warn(`rejected a configuration update, keeping the previous configuration: ${error.message}`, error);
     this.#publish(
       "rejected",
       revision,
@@ -638,7 +652,7 @@ export class Config<T>
     const differences = paths.map((path) => differenceAt(path, previous, next, this.#secrets));
     const changed = paths.map(pathText);
     const revision = cause?.state?.revision ?? 0n;
-    this.#options.logger?.info({ paths: changed, revision: String(revision) }, "configuration changed");
+    this.#logger?.info({ paths: changed, revision: String(revision) }, "configuration changed");
     this.#publish("applied", revision, changed);
     const change: ConfigChange = { revision, source: cause?.source.name ?? "", differences };
     safeEmit(() => this.emit("change", next, previous, change));
@@ -656,15 +670,12 @@ export class Config<T>
     try {
       await saveLastGood(this.#options.lastGood, sources);
     } catch (error) {
-      this.#warn(`failed to save the last good configuration: ${String(error)}`);
-      safeEmit(() => this.emit("warning", toQuorateError(error)));
+      this.#warn(`failed to save the last good configuration: ${String(error)}`, error);
     }
   }
 
-  #warn(message: string): void {
-    if (this.#options.logger !== undefined) this.#options.logger.warn({ part: "config" }, message);
-    else process.emitWarning(message, "QuorateConfigWarning");
-  }
+  readonly #warn: Warn = (message, cause = new ConfigError("CONFIG_UNAVAILABLE", message, [])) =>
+    warn({ logger: this.#logger, emitter: this }, "QuorateConfigWarning", message, cause);
 
   #publish(event: ConfigDiagnostics["event"], revision: bigint, paths: readonly string[]): void {
     if (configChannel.hasSubscribers) configChannel.publish({ event, revision, paths });

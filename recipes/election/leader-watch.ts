@@ -1,7 +1,9 @@
 // Watches an election. It tracks the candidates and determines the leader after each revision, so that every change is
 // reported once and in order unless it was compacted.
 
-import type { Client, Watch, WatchBatch, WatchEvent } from "../../sdk/index.ts";
+import type { Client, Watch } from "../../sdk/index.ts";
+import { RangeMirror } from "../../sdk/internal/range-mirror.ts";
+import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
 
 /** The leader of an election, or a candidate. */
@@ -23,16 +25,20 @@ export interface Leader {
 export class LeaderWatch
   implements AsyncIterableIterator<{ readonly revision: bigint; readonly leader: Leader | undefined }>, AsyncDisposable
 {
-  readonly #name: string;
+  readonly #client: Client;
   readonly #watch: Watch<string>;
-  readonly #candidates = new Map<string, Leader>();
+  readonly #candidates: RangeMirror<string, Leader>;
   readonly #changes: { readonly revision: bigint; readonly leader: Leader | undefined }[] = [];
   #last: Leader | undefined;
   #isFirst = true;
 
   /** @internal */
   constructor(client: Client, name: string, signal: AbortSignal | undefined) {
-    this.#name = name;
+    this.#client = client;
+    this.#candidates = new RangeMirror((kv) => {
+      const { key, leaseId, createRevision: token, value } = kv;
+      return isContender(name, kv) ? { key, leaseId, token, value } : undefined;
+    });
     const options = { snapshot: true, codec: lenientText, acknowledge: true, signal };
     this.#watch = client.watch({ prefix: queuePrefix(name) }, options);
   }
@@ -47,7 +53,10 @@ export class LeaderWatch
     while (this.#changes.length === 0) {
       const { done, value: batch } = await this.#watch.next();
       if (done === true) return { done, value: undefined };
-      this.#apply(batch);
+      for (const revision of this.#candidates.applyByRevision(batch)) {
+        this.#compare(revision);
+        await yieldIfBusy(this.#client.clock);
+      }
       if (this.#changes.length === 0) this.#watch.acknowledge();
     }
     if (this.#changes.length === 1) this.#watch.acknowledge();
@@ -77,30 +86,9 @@ export class LeaderWatch
     await this.close();
   }
 
-  #apply(batch: WatchBatch<string>): void {
-    if (batch.isFullState) this.#candidates.clear();
-    // A delta batch may span several revisions, each a separate state. A snapshot or resync is a single state.
-    const isOneState = batch.kind !== "delta";
-    for (const [index, event] of batch.events.entries()) {
-      this.#follow(event);
-      const next = batch.events[index + 1];
-      if (!isOneState && next?.modRevision !== event.modRevision) this.#compare(event.modRevision);
-    }
-    if (isOneState) this.#compare(batch.revision);
-  }
-
-  #follow(event: WatchEvent<string>): void {
-    if (event.type !== "put" || !isContender(this.#name, event.kv)) {
-      this.#candidates.delete(event.key);
-      return;
-    }
-    const { key, leaseId, createRevision: token, value } = event.kv;
-    this.#candidates.set(key, { key, leaseId, token, value });
-  }
-
   #compare(revision: bigint): void {
     let first: Leader | undefined;
-    for (const candidate of this.#candidates.values()) {
+    for (const candidate of this.#candidates.entries.values()) {
       if (first === undefined || candidate.token < first.token) first = candidate;
     }
     const last = this.#last;

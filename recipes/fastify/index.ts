@@ -29,7 +29,9 @@ interface BootLoader {
 }
 
 async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConfig>): Promise<void> {
-  const service = await connectService({ ...options, logger: options.logger ?? app.log });
+  // Fastify's default logger has no level and discards everything, so it would hide all warnings.
+  const logger = options.logger ?? (app.log.level === undefined ? undefined : app.log);
+  const service = await connectService({ ...options, logger });
   // Close hooks run in reverse order, so those of later plugins can still use the client.
   app.addHook("onClose", () => service.close());
   app.decorate("quorate", service);

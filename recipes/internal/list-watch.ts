@@ -10,11 +10,13 @@ import {
   type Watch,
   type WatchBatch,
 } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
+import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import { ageMsOf, type Instant, instantOf } from "../../sdk/internal/instant.ts";
-import { backoff, isRetryable, waitForCluster } from "./waiting.ts";
+import type { Warn } from "../../sdk/internal/warn.ts";
+import { BackgroundTask, type FailureWarning } from "./background.ts";
+import { isRetryable, waitForCluster } from "./waiting.ts";
 
-export interface ListWatchOptions<T> {
+export type ListWatchOptions<T> = FailureWarning & {
   readonly range: KeyOrRange;
   readonly codec: Codec<T, never>;
   /** Drops irrelevant values before decoding, to save memory in ranges that mostly hold other data. */
@@ -22,10 +24,10 @@ export interface ListWatchOptions<T> {
   /** Called with the full state and then with each change. The next batch waits for a returned promise. */
   readonly onBatch: (batch: WatchBatch<T>) => unknown;
   /** Called when the watch fails. It is then retried. */
-  readonly onError: (error: QuorateError) => void;
+  readonly onError?: (error: QuorateError) => void;
   /** Called when the client is closed. */
-  readonly onEnd: () => void;
-}
+  readonly onEnd?: () => void;
+};
 
 /** A new leader restarts all TTLs, so a lease that an outage cost expires up to one TTL later. Twice the default TTL. */
 const recoveryPeriodMs = 30_000;
@@ -35,10 +37,10 @@ export class ListWatch<T> {
   readonly done: Promise<void>;
   readonly #client: Client;
   readonly #options: ListWatchOptions<T>;
-  readonly #ending = new AbortController();
-  readonly #first: Promise<void>;
-  #onFirst!: () => void;
-  #onNever!: (error: Error) => void;
+  readonly #task: BackgroundTask;
+  readonly #first = createDeferred<void>();
+  /** While a caller waits for the first batch, it reports the failures. */
+  #isAwaited = false;
   #watch: Watch<T> | undefined;
   /** When the state was last known to be current, from a failure of the watch until its successor has delivered. */
   #currentBeforeFailure: Instant | undefined;
@@ -46,12 +48,11 @@ export class ListWatch<T> {
   constructor(client: Client, options: ListWatchOptions<T>) {
     this.#client = client;
     this.#options = options;
-    this.#first = new Promise((resolve, reject) => {
-      this.#onFirst = resolve;
-      this.#onNever = reject;
-    });
-    this.#first.catch(() => undefined);
-    this.done = this.#run();
+    const warn: Warn = (message, error) => this.#isAwaited || options.warn?.(message, error);
+    const warning = options.warn === undefined ? options : { ...options, warn };
+    // The backoff is short, because the state is stale until a retry succeeds.
+    this.#task = new BackgroundTask(client, { ...warning, maxBackoffMs: 1000 });
+    this.done = this.#task.run(() => this.#follow());
   }
 
   /** The revision up to which all changes were passed to `onBatch`. */
@@ -77,41 +78,44 @@ export class ListWatch<T> {
 
   /** Waits for the first batch. Rejects immediately on a permanent error, such as permission denied. */
   async untilFirst(subject: string, options: CallOptions): Promise<void> {
-    await waitForCluster(this.#client, subject, options, ({ signal }) => raceAbort(this.#first, signal));
+    this.#isAwaited = true;
+    try {
+      await waitForCluster(this.#client, subject, options, ({ signal }) => raceAbort(this.#first.promise, signal));
+    } finally {
+      this.#isAwaited = false;
+    }
   }
 
   async close(): Promise<void> {
-    this.#ending.abort();
-    this.#onNever(new ClosedError("closed before the initial list was loaded"));
+    this.#task.close();
+    this.#first.reject(new ClosedError("closed before the initial list was loaded"));
     await this.#watch?.close();
   }
 
-  async #run(): Promise<void> {
-    const { signal } = this.#ending;
+  async #follow(): Promise<void> {
     const { range, codec, select, onBatch, onError, onEnd } = this.#options;
     const selection = select === undefined ? {} : { select };
-    for (let attempt = 1; !signal.aborted; attempt++) {
-      const watch = this.#client.watch(range, { codec, snapshot: true, ref: false, acknowledge: true, ...selection });
-      this.#watch = watch;
-      try {
-        for await (const batch of watch) {
-          attempt = 1;
-          const handling = onBatch(batch);
-          if (handling instanceof Promise) await handling;
-          watch.acknowledge();
-          this.#currentBeforeFailure = undefined;
-          this.#onFirst();
-        }
-        return signal.aborted ? undefined : onEnd();
-      } catch (error) {
-        if (signal.aborted) return;
-        if ((error as QuorateError).code === "CLOSED") return onEnd();
+    const watch = this.#client.watch(range, { codec, snapshot: true, ref: false, acknowledge: true, ...selection });
+    this.#watch = watch;
+    try {
+      for await (const batch of watch) {
+        const handling = onBatch(batch);
+        if (handling instanceof Promise) await handling;
+        watch.acknowledge();
+        this.#task.onSuccess();
+        this.#currentBeforeFailure = undefined;
+        this.#first.resolve();
+      }
+    } catch (error) {
+      if (!this.#task.signal.aborted && !(error instanceof ClosedError)) {
         // The SDK retries transient errors itself, so this is a revoked permission or a store mismatch.
         this.#currentBeforeFailure ??= instantOf(this.#client.clock, watch.staleForMs());
-        if (!isRetryable(error)) this.#onNever(error as QuorateError);
-        onError(error as QuorateError);
-        await backoff(this.#client, attempt + 3, signal, { ref: false });
+        if (!isRetryable(error)) this.#first.reject(error);
+        onError?.(error as QuorateError);
+        throw error;
       }
     }
+    if (!this.#task.signal.aborted) onEnd?.();
+    this.#task.close();
   }
 }

@@ -4,6 +4,7 @@
 import { type Duration, InvalidArgumentError, QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { Clock, Timer } from "../../sdk/internal/clock.ts";
+import type { Warn } from "../../sdk/internal/warn.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { type JobDiagnostics, jobChannel } from "../diagnostics.ts";
 
@@ -41,7 +42,7 @@ export interface MonitoredRun {
   /** Called when `timeoutMs` has elapsed. It must abort the run's signal with `error`. */
   readonly abort?: (error: TimeoutError) => void;
   /** Reports a slow or stuck run, with the code `RUN_OVERDUE`. The caller reports a timeout, as the run's failure. */
-  readonly warn: (warning: QuorateError) => void;
+  readonly warn: Warn;
 }
 
 /** Create it when the run starts, and dispose of it when the run has settled, even if nothing waits for the run any more. */
@@ -103,7 +104,7 @@ export class RunMonitor implements Disposable {
           : `${subject} is still running after ${seconds} s, although its signal has aborted. ` +
             "It may overlap with a later run; make it stop when its signal aborts";
       this.#publish(event);
-      this.#run.warn(new QuorateError("RUN_OVERDUE", text, { outcome: "unknown" }));
+      this.#run.warn(text, new QuorateError("RUN_OVERDUE", text, { outcome: "unknown" }));
       if (event === "stuck") this.#stuck.resolve();
     });
   }

@@ -1,6 +1,7 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
+import { warn } from "../../sdk/internal/warn.ts";
 import { slowRunMs } from "../internal/run-monitor.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
@@ -43,8 +44,8 @@ export abstract class Lockable {
 
   /**
    * Acquires the lock in FIFO order among sessions. Not reentrant: a second call is another contender, even in the
-   * same process, and emits a process warning if it waits for the first for 5 s. Retries while the cluster is unavailable.
-   * A call without `timeout` emits a process warning after 5 minutes, because a holder that hangs keeps its session. With
+   * same process, and emits a warning if it waits for the first for 5 s. Retries while the cluster is unavailable.
+   * A call without `timeout` emits a warning after 5 minutes, because a holder that hangs keeps its session. With
    * `timeout: 0`, only a free lock is acquired, and the cluster has 3 s to respond.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
@@ -85,7 +86,7 @@ export abstract class Lockable {
    * overlapped with the next holder.
    *
    * @throws {OwnershipLostError} The lock was lost before `body` finished. If `body` also threw, its error becomes the
-   *   process warning `QuorateLockWarning`.
+   *   warning `QuorateLockWarning`.
    * @throws Otherwise the error of {@link acquire}, of `body`, or of {@link HeldLock.release}.
    */
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
@@ -93,9 +94,9 @@ export abstract class Lockable {
   }
 }
 
-function warnWaiting({ kind, name }: Claim): void {
+function warnWaiting({ kind, name, sessions }: Claim): void {
   const text =
     `still waiting for ${kind} ${name} after ${slowRunMs / 1000} s. Check with quorate explain lock whether a holder ` +
     "hangs. If such a wait is normal, set timeout, which may be Infinity";
-  process.emitWarning(text, "QuorateWaitingWarning");
+  warn(sessions.client, "QuorateWaitingWarning", text);
 }

@@ -49,13 +49,9 @@ const withFields = (fields: object, message: string): string => {
 const logger: Logger = {
   // NestJS prints debug messages by default, and the client has one for each connection attempt.
   debug: () => undefined,
-  // The client's status changes have no message of their own.
-  info: (fields, message) =>
-    nestLogger.log(
-      message === "state" && "state" in fields ? `the client is ${fields.state}` : withFields(fields, message),
-    ),
+  info: (fields, message) => nestLogger.log(withFields(fields, message)),
   warn: (fields, message) => nestLogger.warn(withFields(fields, message)),
-  error: (fields, message) => nestLogger.error(withFields(fields, message)),
+  error: (fields, message) => nestLogger.error(withFields(fields, message), (fields as Partial<Error>).stack),
 };
 
 interface FoundJob extends Omit<CronJob, "name"> {
@@ -94,7 +90,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     // registry was added in the course of NestJS 11.
     modules.getRpcTargetRegistry?.<Transport>().subscribe((transport) => {
       this.#transport ??= transport;
-      finishHandlersAtShutdown(transport, service, (message) => nestLogger.warn(message));
+      finishHandlersAtShutdown(transport, service, (message) => service.client.logger?.warn({}, message));
     });
   }
 
@@ -117,10 +113,12 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     else this.#rejectName();
     checkRecorded(this.#modules);
     if (this.#service.state !== "running") return;
+    const { client } = this.#service;
     for (const [name, { pattern, run, options }] of jobs) {
-      const job = startSchedule(this.#service.client, name, pattern, run, options);
-      job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
-      job.on("warning", (warning) => nestLogger.warn(warning.message));
+      const job = startSchedule(client, name, pattern, run, options);
+      job.on("failure", (error) =>
+        client.logger?.error({ stack: (error as Error)?.stack }, `job ${name} failed: ${error}`),
+      );
     }
   }
 

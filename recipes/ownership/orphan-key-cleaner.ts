@@ -3,32 +3,32 @@
 
 import { type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
+import { warnFor } from "../../sdk/internal/warn.ts";
+import { keepTrying } from "../internal/background.ts";
 import { ListWatch } from "../internal/list-watch.ts";
-import { backoff, isRetryable } from "../internal/waiting.ts";
 import { lenientText } from "./contenders.ts";
 
 /** Watches a key until `signal` aborts, and deletes it whenever it appears in a form that `isOrphan` accepts. */
 export class OrphanKeyCleaner {
-  readonly #client: Client;
-  readonly #signal: AbortSignal;
-  readonly #key: string;
   readonly #watch: ListWatch<string>;
 
   constructor(client: Client, key: string, signal: AbortSignal, isOrphan: (kv: KeyValue) => boolean) {
-    this.#client = client;
-    this.#signal = signal;
-    this.#key = key;
+    const reporting = { action: `clean up key ${key}`, warn: warnFor(client, "QuorateSessionWarning") };
     this.#watch = new ListWatch(client, {
+      ...reporting,
       range: key,
       codec: lenientText,
       onBatch: async ({ events }) => {
         for (const event of events) {
-          if (event.type === "put" && isOrphan(event.kv)) await this.#remove(event.kv.createRevision);
+          if (event.type !== "put" || !isOrphan(event.kv)) continue;
+          // The delete is conditional on the create revision, so it is safe to retry.
+          const removal = client
+            .txn()
+            .if(compare(key).createRevision("==", event.kv.createRevision))
+            .then(op.delete(key));
+          await keepTrying(client, () => removal.commit({ signal }), { ...reporting, signal });
         }
       },
-      // After a denied watch or delete, the key is read again. Its owner has already received the denial.
-      onError: () => undefined,
-      onEnd: () => undefined,
     });
     const stopListening = onAbort(signal, () => void this.#watch.close());
     void this.#watch.done.then(stopListening);
@@ -38,23 +38,5 @@ export class OrphanKeyCleaner {
   async stop(): Promise<void> {
     await this.#watch.close();
     await this.#watch.done;
-  }
-
-  async #remove(createRevision: bigint): Promise<void> {
-    const [client, signal] = [this.#client, this.#signal];
-    for (let attempt = 1; !signal.aborted; attempt++) {
-      try {
-        await client
-          .txn()
-          .if(compare(this.#key).createRevision("==", createRevision))
-          .then(op.delete(this.#key))
-          .commit({ signal });
-        return;
-      } catch (error) {
-        // The delete is conditional on the create revision, so it is safe to retry.
-        if (!isRetryable(error)) throw error;
-        await backoff(client, attempt, signal, { ref: false });
-      }
-    }
   }
 }

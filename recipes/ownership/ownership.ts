@@ -15,10 +15,12 @@ import {
 import { onAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import type { Callback } from "../../sdk/internal/guarded-work.ts";
+import { warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
-import { backoff, cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
+import { BackgroundTask } from "../internal/background.ts";
+import { cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import { commitGuarded } from "./guarded-commit.ts";
 import { addLocalHolder } from "./local-holders.ts";
@@ -260,21 +262,19 @@ export abstract class Ownership implements AsyncDisposable {
     const own = { range: this.key, ahead: new Set([this.key]), count: 1 };
     const signal = this.endSignal;
     let revision = startRevision;
-    for (let attempt = 1; !signal.aborted; attempt++) {
-      try {
-        const isGone = await waitDelete(this.client, own, revision, { signal, ref: false });
-        const seen = isGone ? undefined : await this.#revisionWhereOwned(signal);
-        if (seen === undefined) {
-          this.markLost("deleted");
-          return;
-        }
-        revision = seen;
-        attempt = 1;
-      } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) return;
-        await backoff(this.session.client, attempt, signal, { maxMs: maxWatchBackoffMs, ref: false });
-      }
-    }
+    const task = new BackgroundTask(this.client, {
+      action: `watch the key of ${this.#kind} ${this.name}`,
+      effect: "its deletion goes unnoticed until a retry succeeds",
+      warn: warnFor(this.client, "QuorateLockWarning"),
+      maxBackoffMs: maxWatchBackoffMs,
+      signal,
+    });
+    await task.run(async () => {
+      const isGone = await waitDelete(this.client, own, revision, { signal, ref: false });
+      const seen = isGone ? undefined : await this.#revisionWhereOwned(signal);
+      if (seen === undefined) this.markLost("deleted");
+      else revision = seen;
+    });
   }
 
   /** Returns a revision at which the key had its original create revision, or `undefined` if it is gone. */

@@ -8,8 +8,10 @@
 
 import { compare, type KeyValue, type ListResult, op, QuorateError } from "../../sdk/index.ts";
 import { type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
+import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, unconfirmedError } from "../errors.ts";
-import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
+import { keepTrying } from "../internal/background.ts";
+import { anySignal, awaitWatch, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { LocalLock } from "./local-queue.ts";
 import { retryInSession } from "./session-retry.ts";
@@ -273,7 +275,7 @@ export class QueueEntry {
   async #findBlockers(keys: readonly KeyValue<Uint8Array>[], deadline: WaitDeadline): Promise<Blockers | undefined> {
     let pageSize = lookBack(this.#place);
     for (let page = keys; ; ) {
-      warnOfData(this.#place, page);
+      warnOfData(this.session.client, this.#place, page);
       this.#place.checkWaiters?.(page);
       const found = findBlockers(this.#place, page, this.#token);
       const last = page.at(-1);
@@ -347,23 +349,22 @@ export class QueueEntry {
     const isOurs = this.#token === 0n ? compare(this.key).leaseId("==", id) : this.isOwn();
     const removal = client.txn().if(isOurs).then(op.delete(this.key));
     let isUnanswered = false;
-    for (let attempt = 1; this.session.lost === undefined; attempt++) {
-      try {
-        const { succeeded } = await removal.commitUrgently({ signal });
-        // An earlier attempt with an unknown outcome may have deleted it.
-        return succeeded || isUnanswered ? "deleted" : "absent";
-      } catch (error) {
-        if (this.session.lost !== undefined) break;
-        if (!isRetryable(error)) {
-          // The session survives if a permission returns in time. The orphan key cleaner then deletes the key.
-          this.#localLock.markUnknownWrite();
-          throw error;
-        }
-        isUnanswered ||= error.outcome === "unknown";
-        await backoff(this.session.client, attempt, signal, { ref: false });
-      }
+    const shouldRetry = (error: unknown): boolean => {
+      isUnanswered ||= isUnconfirmed(error);
+      return isRetryable(error);
+    };
+    const retries = { action: `delete ${this.key}`, warn: warnFor(client, "QuorateLockWarning"), signal, shouldRetry };
+    try {
+      this.session.throwIfLost();
+      const { succeeded } = await keepTrying(client, () => removal.commitUrgently({ signal }), retries);
+      // An earlier attempt with an unknown outcome may have deleted it.
+      return succeeded || isUnanswered ? "deleted" : "absent";
+    } catch (error) {
+      if (this.session.lost !== undefined) return "session";
+      // The session survives if a permission returns in time. The orphan key cleaner then deletes the key.
+      this.#localLock.markUnknownWrite();
+      throw error;
     }
-    return "session";
   }
 }
 
@@ -378,17 +379,17 @@ const maxWarned = 100;
 /**
  * Warns about data under a lock's prefix. It does not block this client, but silently blocks etcdctl and Go clients.
  */
-function warnOfData({ name, key, isWaiter }: WaiterSpec, keys: readonly KeyWithLease[]): void {
+function warnOfData(client: WarningSource, { name, key, isWaiter }: WaiterSpec, keys: readonly KeyWithLease[]): void {
   const data = keys.find(({ leaseId }) => leaseId === 0n);
   if (data === undefined || warned.has(name) || warned.size >= maxWarned) return;
   warned.add(name);
   if (isWaiter(data)) {
     const cause = `${data.key} is named like a contender for ${name} but has no lease, so it never expires`;
-    process.emitWarning(`${cause}. Delete the key if its holder is no longer running.`, "QuorateLockWarning");
+    warn(client, "QuorateLockWarning", `${cause}. Delete the key if its holder is no longer running.`);
     return;
   }
   const text = `${data.key} is stored under the prefix of lock ${name} (${key}) and blocks etcdctl and Go clients forever. `;
-  process.emitWarning(`${text}Use separate prefixes for data and for locks or elections.`, "QuorateLockWarning");
+  warn(client, "QuorateLockWarning", `${text}Use separate prefixes for data and for locks or elections.`);
 }
 
 /** The value is of no interest and may be anything. */

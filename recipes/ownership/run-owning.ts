@@ -1,4 +1,6 @@
 // Runs a function while holding a lock or leadership.
+
+import { warn } from "../../sdk/internal/warn.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import type { Ownership } from "./ownership.ts";
 
@@ -18,7 +20,7 @@ export async function runOwning<O extends Ownership, T>(owned: O, body: (owned: 
 
 /**
  * Rejects with one error, so that callers can tell by its class what to do: a loss comes first, then the error of `body`,
- * and then that of the release. A second failure becomes a process warning.
+ * and then that of the release. A second failure becomes a warning.
  */
 async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
   const [result] = await Promise.allSettled([(async () => body(owned))()]);
@@ -26,13 +28,13 @@ async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) 
     await owned.release();
   } catch (error) {
     if (result.status === "fulfilled") throw error;
-    warn(`failed to release ${owned.name} after its callback had failed`, error);
+    warnOf(owned, `failed to release ${owned.name} after its callback had failed`, error);
     throw result.reason;
   }
   const lost = owned.state === "lost" ? owned.lost : undefined;
   if (lost !== undefined) {
     if (result.status === "rejected" && !isEcho(result.reason, lost)) {
-      warn(`${owned.name} was lost, and its callback also threw an error`, result.reason);
+      warnOf(owned, `${owned.name} was lost, and its callback also threw an error`, result.reason);
     }
     // The body may have done part or all of its work, so the caller must not assume that nothing happened.
     const { kind, subject, token, reason, cause } = lost;
@@ -42,9 +44,8 @@ async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) 
   return result.value;
 }
 
-function warn(subject: string, cause: unknown): void {
-  const warning = new Error(`${subject}: ${reasonOf(cause)}`, { cause });
-  process.emitWarning(Object.assign(warning, { name: "QuorateLockWarning" }));
+function warnOf({ session }: Ownership, subject: string, cause: unknown): void {
+  warn(session.client, "QuorateLockWarning", `${subject}: ${reasonOf(cause)}`, cause);
 }
 
 /**

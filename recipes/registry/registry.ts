@@ -23,7 +23,7 @@ export interface RegistryOptions {
   readonly session?: SessionInit | undefined;
   /**
    * Directory that caches the last list of each resolved service, for starting while the cluster is unavailable.
-   * `resolve` falls back to the cache after `timeout` (default: 5 s) and emits a process warning; `savedAt` and
+   * `resolve` falls back to the cache after `timeout` (default: 5 s) and emits a warning; `savedAt` and
    * `staleForMs()` report the age of the list.
    *
    * Use a separate directory per cluster, and connect with `lazy: true` so that the client can start

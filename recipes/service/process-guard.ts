@@ -7,7 +7,7 @@ import { ClosedError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { runningWork } from "../../sdk/internal/guarded-work.ts";
 import { SessionLostError } from "../errors.ts";
-import { type Shutdown, warnOfShutdown } from "./shutdown.ts";
+import type { Shutdown } from "./shutdown.ts";
 
 /** There is one for the process, which can have several services, also from different copies of this package. */
 export const processGuard = (): ProcessGuard => sharedState(globalThis, "process guard", () => new ProcessGuard());
@@ -70,12 +70,13 @@ class ProcessGuard {
    * If the application does not catch that, the crash would cut off the other callbacks and skip the resources.
    */
   readonly #onUncaught = (error: unknown): void => {
+    const shutdown = [...this.#shutdowns][0]!;
     if (error instanceof Error && this.#isCausedByShutdown(error)) {
-      warnOfShutdown(`the shutdown ended a pending call: ${error.message}`);
+      shutdown.warn(`the shutdown ended a pending call: ${error.message}`);
       return;
     }
     process.exitCode = 1;
-    [...this.#shutdowns][0]!.fail(`failed to handle an error during the shutdown: ${inspect(error)}`);
+    shutdown.fail(`failed to handle an error during the shutdown: ${inspect(error)}`);
   };
 
   #isCausedByShutdown(error: Error): boolean {

@@ -20,10 +20,11 @@ import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { warn, warnFor } from "../../sdk/internal/warn.ts";
 import { toMs } from "../../sdk/internal.ts";
 import type { Config } from "../config/config.ts";
 import { reasonOf } from "../errors.ts";
-import { safeEmit } from "../internal/safe-emit.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
 import type { FetchOptions, ServiceFetch } from "../registry/calls/service-fetch.ts";
 import { splitAddress } from "../registry/records/address.ts";
@@ -32,7 +33,7 @@ import type { RegisterOptions, Registration } from "../registry/registration/reg
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import { configuredAddress, detectAddress, isComplete, remoteHosts } from "./detect-address.ts";
 import { processGuard } from "./process-guard.ts";
-import { deregister, Shutdown, toDrainDelayMs } from "./shutdown.ts";
+import { Shutdown, toDrainDelayMs } from "./shutdown.ts";
 import { SignalHandler, type StopApplication } from "./signal-handler.ts";
 import { Connections, closeAhead, ShutdownStep, type Stoppable, secondaryServersOf } from "./stoppable.ts";
 
@@ -77,7 +78,7 @@ export interface ServiceOptions<T = unknown>
    * `SIGINT`.
    */
   readonly signals?: readonly NodeJS.Signals[] | undefined;
-  /** Receives the messages of the registration and the client. Default: the framework's logger, or process warnings. */
+  /** Receives the messages of the client and of all its recipes. Default: the framework's logger, or process warnings. */
   readonly logger?: Logger | undefined;
 }
 
@@ -156,7 +157,7 @@ export class QuorateService<T = unknown>
     this.#shutdown = new Shutdown({
       client,
       signal: this.#stopping.signal,
-      drainDelayMs: toDrainDelayMs(drainDelay),
+      drainDelayMs: toDrainDelayMs(client, drainDelay),
       isAlwaysDelayed: name === undefined && drainDelay !== undefined,
       gracePeriodMs: toMs(gracePeriod, "gracePeriod"),
       abandonRegistration: () => this.#abandonRegistration(),
@@ -169,9 +170,7 @@ export class QuorateService<T = unknown>
     this.#signalHandler = new SignalHandler(this.#shutdown, signals, () => this.#isScript());
     if (name === undefined) return;
     const text = `${name} is not registered yet, because no server is listening; call serve(), or the framework's listen()`;
-    this.#reminder = this.client.clock.setTimer(reminderDelayMs, () =>
-      process.emitWarning(text, "QuorateServiceWarning"),
-    );
+    this.#reminder = this.client.clock.setTimer(reminderDelayMs, () => warn(client, "QuorateServiceWarning", text));
   }
 
   /**
@@ -427,7 +426,7 @@ export class QuorateService<T = unknown>
 
   async #deregister(): Promise<void> {
     await this.#abandonRegistration();
-    if (this.#registration !== undefined) await deregister(this.#registration);
+    if (this.#registration !== undefined) await this.#shutdown.deregister(this.#registration);
   }
 
   async #abandonRegistration(): Promise<void> {
@@ -457,7 +456,8 @@ export class QuorateService<T = unknown>
     this.#registration = undefined;
     this.#failure = undefined;
     signal.throwIfAborted();
-    const { metadata, zone, weight, id, check, logger } = this.#options;
+    const { metadata, zone, weight, id, check } = this.#options;
+    const { logger } = this.client;
     const configured = configuredAddress(this.#options.address);
     const clusterHosts = remoteHosts(this.client.inspect().endpoints.map(({ url }) => url));
     const registration = await this.registry.register({
@@ -472,21 +472,17 @@ export class QuorateService<T = unknown>
     });
     this.#registration = registration;
     const { address } = registration;
-    const warn = (message: string): void =>
-      logger === undefined
-        ? process.emitWarning(message, "QuorateServiceWarning")
-        : logger.warn({ service, address }, message);
+    const warnOfRegistration = warnFor(this.client, "QuorateServiceWarning", registration);
     logger?.info({ service, address }, `registered ${service} at ${address}`);
     if (configured === undefined && clusterHosts.length > 0 && isLoopbackHost(splitAddress(address).host)) {
-      warn(
+      warnOfRegistration(
         `${service} is registered at ${address}, which other machines cannot reach; listen on ::, or on 0.0.0.0 for IPv4 only`,
       );
     }
-    registration.on("warning", (error) => warn(`failed to update the registration of ${service}: ${reasonOf(error)}`));
     registration.on("state", (state) => {
       const failure = state === "unhealthy" ? registration.checkFailure : undefined;
       const message = `the registration of ${service} is now ${state}${failure === undefined ? "" : `: ${reasonOf(failure)}`}`;
-      if (["unhealthy", "replaced", "failed"].includes(state)) warn(message);
+      if (["unhealthy", "replaced", "failed"].includes(state)) warnOfRegistration(message);
       else logger?.info({ service, address }, message);
     });
   }

@@ -6,6 +6,7 @@ import { type Client, ClosedError, type Duration } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
 import type { Job, Registered, WorkGroup } from "../../sdk/internal/guarded-work.ts";
+import { warn } from "../../sdk/internal/warn.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { cleanupTimeoutMs } from "../internal/waiting.ts";
@@ -20,17 +21,19 @@ const serverLimitMarginMs = 50;
 /** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
 const progressAfterMs = 8000;
 
-export const warnOfShutdown = (message: string): void => process.emitWarning(message, "QuorateShutdownWarning");
-
 const pm2Advice = (killTimeoutMs: number): string =>
   `PM2 kills the process ${killTimeoutMs} ms after its stop signal; raise its kill_timeout`;
 
 /** Resolves the option `drainDelay`. Warns if the process would be killed during the delay. */
-export function toDrainDelayMs(drainDelay: Duration | undefined): number {
+export function toDrainDelayMs(client: Client, drainDelay: Duration | undefined): number {
   if (drainDelay === undefined) return withinPm2Limit(defaultDrainDelayMs);
   const [delayMs, killTimeoutMs] = [toMs(drainDelay, "drainDelay"), pm2KillTimeoutMs()];
   if (killTimeoutMs !== undefined && delayMs >= killTimeoutMs) {
-    warnOfShutdown(`a shutdown cannot finish with a drain delay of ${delayMs} ms: ${pm2Advice(killTimeoutMs)}`);
+    warn(
+      client,
+      "QuorateShutdownWarning",
+      `a shutdown cannot finish with a drain delay of ${delayMs} ms: ${pm2Advice(killTimeoutMs)}`,
+    );
   }
   return delayMs;
 }
@@ -75,7 +78,7 @@ export class Shutdown {
    * ends just after the cutoff.
    */
   readonly closeServers: ((limitMs: number) => Promise<unknown>)[] = [];
-  /** What failed or was cut off. Each entry has been emitted as a process warning. */
+  /** What failed or was cut off. Each entry has been reported as a warning. */
   readonly failures: string[] = [];
   /** Once this is set, a new resource would not be closed. */
   isClosingResources = false;
@@ -175,7 +178,7 @@ export class Shutdown {
     const { drainDelayMs, isAlwaysDelayed } = this.#plan;
     await this.#plan.abandonRegistration();
     const registrations = this.#work.registrations();
-    await Promise.all(registrations.map(deregister));
+    await Promise.all(registrations.map((registration) => this.deregister(registration)));
     if (registrations.length > 0 || isAlwaysDelayed) await sleep(systemClock, drainDelayMs, this.#cutoff.signal);
   }
 
@@ -191,7 +194,7 @@ export class Shutdown {
     await this.#finishAllWork();
     await this.step("the service's recipes", () => this.#plan.closeRecipes());
     // A callback that outlasted its step keeps its lock, and therefore the client, until it returns or the process exits.
-    if (client.work.callbacks().length > 0) client.close().catch((error: unknown) => warnOfShutdown(reasonOf(error)));
+    if (client.work.callbacks().length > 0) client.close().catch((error: unknown) => this.warn(reasonOf(error)));
     else await this.step("the client", () => client.close());
     for (const timer of this.#timers) timer.cancel();
     this.hasEnded = true;
@@ -242,7 +245,7 @@ export class Shutdown {
     const advice = isKilledFirst ? `. ${pm2Advice(killTimeoutMs)}` : "";
     this.#timers = [
       keepProcessAlive(),
-      systemClock.setTimer(progressMs, () => warnOfShutdown(`shutdown is ${this.describePending()}${advice}`)),
+      systemClock.setTimer(progressMs, () => this.warn(`shutdown is ${this.describePending()}${advice}`)),
       systemClock.setTimer(cutoffMs, () => this.#cutOff()),
     ];
   }
@@ -280,15 +283,19 @@ export class Shutdown {
   /** Reports a failure, which makes the shutdown incomplete. */
   fail(message: string): void {
     this.failures.push(message);
-    warnOfShutdown(message);
+    this.warn(message);
   }
-}
 
-/** An unreachable cluster causes a warning, but is no failure: the registration expires with its session. */
-export async function deregister(registration: Registered): Promise<void> {
-  try {
-    await registration.close({ timeout: withinPm2Limit(cleanupTimeoutMs) });
-  } catch (error) {
-    warnOfShutdown(reasonOf(error));
+  warn(message: string): void {
+    warn(this.#plan.client, "QuorateShutdownWarning", message);
+  }
+
+  /** An unreachable cluster causes a warning, but is no failure: the registration expires with its session. */
+  async deregister(registration: Registered): Promise<void> {
+    try {
+      await registration.close({ timeout: withinPm2Limit(cleanupTimeoutMs) });
+    } catch (error) {
+      this.warn(reasonOf(error));
+    }
   }
 }

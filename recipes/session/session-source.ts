@@ -8,8 +8,9 @@ import { checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts"
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { graceMsOf, toMs } from "../../sdk/internal.ts";
+import { keepTrying } from "../internal/background.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { backoff, isRetryable, waitForCluster } from "../internal/waiting.ts";
+import { isRetryable, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, ttlDefault, withClientDefaults } from "./session.ts";
 
 type OnError = (error: unknown) => void;
@@ -77,17 +78,14 @@ export class SessionSource implements Sessions {
   }
 
   async #open(): Promise<Session> {
+    const shouldRetry = (error: unknown): boolean => {
+      for (const notify of this.#waiting) notify(error);
+      return isRetryable(error) && this.#waiting.size > 0;
+    };
     try {
-      for (let attempt = 1; ; attempt++) {
-        try {
-          this.#current = await openSession(this.client, this.#options);
-          return this.#current;
-        } catch (error) {
-          for (const notify of this.#waiting) notify(error);
-          if (!isRetryable(error) || this.#waiting.size === 0) throw error;
-          await backoff(this.client, attempt, undefined, { ref: false });
-        }
-      }
+      const retries = { warn: undefined, shouldRetry };
+      this.#current = await keepTrying(this.client, () => openSession(this.client, this.#options), retries);
+      return this.#current;
     } finally {
       this.#opening = undefined;
     }

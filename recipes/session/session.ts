@@ -10,16 +10,17 @@ import {
   type SessionLostReason,
   type SessionOptions,
 } from "../../sdk/index.ts";
-import type { CancelSignal } from "../../sdk/internal/abort.ts";
+import { type CancelSignal, createDeferred } from "../../sdk/internal/abort.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
+import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { warn, warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, formatLeaseId, type LeaseHandle, toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
+import { keepTrying } from "../internal/background.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { safeEmit } from "../internal/safe-emit.ts";
-import { backoff, isRetryable } from "../internal/waiting.ts";
 
 /**
  * State of a {@link Session}.
@@ -38,10 +39,10 @@ const stallWarningIntervalMs = 1000;
 const lastStallWarningsMs = new WeakMap<Clock, number>();
 
 /** Registrations, schedules and consumers continue under a new session, so their users would never see the error. */
-function warnOfStall(clock: Clock, { message }: SessionLostError): void {
+function warnOfStall({ clock, logger }: Client, lost: SessionLostError): void {
   if (clock.nowMs() - (lastStallWarningsMs.get(clock) ?? Number.NEGATIVE_INFINITY) < stallWarningIntervalMs) return;
   lastStallWarningsMs.set(clock, clock.nowMs());
-  process.emitWarning(message, "QuorateSessionWarning");
+  warn({ logger }, "QuorateSessionWarning", lost.message, lost);
 }
 
 /**
@@ -160,7 +161,7 @@ export class Session
         .then(() => this.#lease.close());
       // The caller may have stopped waiting. The lease then expires.
       this.#closing.catch((error: unknown) =>
-        process.emitWarning(`failed to close the session: ${reasonOf(error)}`, "QuorateSessionWarning"),
+        warn(this.client, "QuorateSessionWarning", `failed to close the session: ${reasonOf(error)}`),
       );
     }
     const timeoutMs = toMs(options.timeout ?? callbackTimeoutMs, "timeout");
@@ -203,10 +204,7 @@ export class Session
    *   moved to the next session.
    */
   retain(): () => void {
-    let release!: () => void;
-    const released = new Promise<void>((resolve) => {
-      release = resolve;
-    });
+    const { promise: released, resolve: release } = createDeferred<void>();
     this.#retained.add(released);
     return () => {
       this.#retained.delete(released);
@@ -235,7 +233,7 @@ export class Session
     this.#deadlineSignal.abort(lost);
     this.#report(reason === "released" ? "closed" : "lost");
     safeEmit(() => this.emit("close", reason === "released" ? undefined : lost));
-    if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(this.client.clock, lost);
+    if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(this.client, lost);
     if (reason === "deadline") void this.#revokeAfterLoss();
   }
 
@@ -245,16 +243,13 @@ export class Session
    */
   async #revokeAfterLoss(): Promise<void> {
     await Promise.all(this.#retained);
-    for (let attempt = 1; ; attempt++) {
-      try {
-        await this.client.lease.revoke(this.id);
-        return;
-      } catch (error) {
-        // The lease is already gone, or we may not revoke it and it will expire.
-        if (!isRetryable(error)) return;
-        await backoff(this.client, attempt, undefined, { maxMs: maxRevokePauseMs, ref: false });
-      }
-    }
+    const revoking = keepTrying(this.client, () => this.client.lease.revoke(this.id), {
+      action: `revoke lease ${formatLeaseId(this.id)} of a lost session`,
+      warn: warnFor(this.client, "QuorateSessionWarning"),
+      maxBackoffMs: maxRevokePauseMs,
+    });
+    // The lease is already gone, or we may not revoke it and it will expire.
+    await revoking.catch(() => undefined);
   }
 
   #report(state: SessionState): void {

@@ -20,6 +20,7 @@ import { replaceFile } from "../internal/atomic-file.ts";
 import type { Clock, Timer } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
+import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 import { method } from "./methods.ts";
@@ -30,7 +31,6 @@ export interface CertificateRenewerOptions {
   readonly invoker: UnaryInvoker;
   readonly clock: Clock;
   readonly random: Random;
-  /** Without one, a failure is a process warning, because it ends in a lockout. */
   readonly logger: Logger | undefined;
 }
 
@@ -165,15 +165,14 @@ export class CertificateRenewer {
       }
       this.#inherited = undefined;
     } catch (error) {
-      logger?.debug({ error }, "failed to report the stored client certificate");
+      logger?.debug({ reason: causeOf(error) }, "failed to report the stored client certificate");
     }
   }
 
   #warn(text: string): void {
     if (text === this.#lastWarning) return;
     this.#lastWarning = text;
-    if (this.#options.logger === undefined) process.emitWarning(text, "QuorateCertificateWarning");
-    else this.#options.logger.warn({}, text);
+    warn(this.#options, "QuorateCertificateWarning", text);
   }
 }
 

@@ -14,7 +14,11 @@ const timeoutsBeforeRenewal = 2;
 /** A login costs a Raft entry and a bcrypt check, and the timeouts may be caused by overload. */
 const minRenewalIntervalMs = 5000;
 
-export function createTokenSource(invoker: UnaryInvoker, credentials: Credentials, logger: Logger): TokenSource {
+export function createTokenSource(
+  invoker: UnaryInvoker,
+  credentials: Credentials,
+  logger: Logger | undefined,
+): TokenSource {
   let token: string | undefined;
   let fetching: Promise<string> | undefined;
   const request = { name: credentials.username, password: credentials.password };
@@ -53,7 +57,7 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
       // Keep the token through an outage: a login needs a quorum, but serializable reads do not. If the credentials
       // were rejected, drop it so that the next call reports that error.
       if (error instanceof QuorateError && error.code === "AUTH_FAILED") token = undefined;
-      logger.warn({}, `failed to renew the auth token: ${(error as Error).message}`);
+      logger?.warn({}, `failed to renew the auth token: ${(error as Error).message}`);
     }
   };
 

@@ -1,6 +1,7 @@
 // Parses endpoint and proxy URLs.
 import { unescape as percentDecode } from "node:querystring";
 import { InvalidArgumentError } from "../errors.ts";
+import { redactUrl } from "../internal/redact-url.ts";
 
 export interface Address {
   /** The normalized URL, as shown in errors and in `client.inspect()`. */
@@ -24,22 +25,15 @@ export function parseAddress(endpoint: string): Address {
     return { url: `${scheme}://${path}`, isTls: scheme === "unixs", authority: "localhost", target: { path } };
   }
   const { text, zone } = takeZone(endpoint.includes("://") ? endpoint : `http://${endpoint}`);
-  let parsed: URL;
-  try {
-    parsed = new URL(text);
-  } catch (cause) {
-    throw new InvalidArgumentError(
-      `invalid endpoint: expected a URL such as http://host:2379, got ${JSON.stringify(endpoint)}`,
-      {
-        cause,
-      },
-    );
-  }
-  const isPlain = parsed.pathname === "/" || parsed.pathname === "";
-  if (!["http:", "https:"].includes(parsed.protocol) || !isPlain || parsed.username !== "" || parsed.search !== "") {
-    throw new InvalidArgumentError(
-      `invalid endpoint: expected an http, https, unix or unixs URL without a path, query or user, got ${JSON.stringify(endpoint)}`,
-    );
+  // The error of `new URL` is not used as a cause, because it contains the URL.
+  const invalid = (expected: string) =>
+    new InvalidArgumentError(`invalid endpoint: expected ${expected}, got ${JSON.stringify(redactUrl(endpoint))}`);
+  if (text.includes("@")) throw invalid("a URL without a user or password, which belong in the credentials");
+  if (!URL.canParse(text)) throw invalid("a URL such as http://host:2379");
+  const parsed = new URL(text);
+  const isPlain = parsed.pathname === "/" && parsed.search === "" && parsed.hash === "";
+  if (!["http:", "https:"].includes(parsed.protocol) || !isPlain) {
+    throw invalid("an http, https, unix or unixs URL without a path, query or user");
   }
   const isTls = parsed.protocol === "https:";
   // `URL` drops ports 80 and 443, but the default here is 2379, so the port is read from the original string.

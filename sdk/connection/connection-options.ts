@@ -4,6 +4,7 @@ import type { ClientMiddleware } from "nice-grpc-common";
 import type { Clock } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
 import type { Dial } from "../internal/transport.ts";
+import type { WarningSource } from "../internal/warn.ts";
 import type { ChannelOptions, TlsSource } from "../options.ts";
 import { packageVersion } from "../version.ts";
 import type { HttpProxy } from "./address.ts";
@@ -21,7 +22,7 @@ export interface MessageTypes {
   readonly response: MessageType<unknown>;
 }
 
-export interface ConnectionOptions {
+export interface ConnectionOptions extends WarningSource {
   readonly clock: Clock;
   readonly random: Random;
   /** Default: grpc-js. */

@@ -197,7 +197,7 @@ export function dial(
     };
     const onReady = (ready: Socket): void => {
       stopListening();
-      if (responses === undefined) warnOfMissingSession();
+      if (responses === undefined) warnOfMissingSession(options);
       const report = (): void => onDisconnect(goaway ?? socketError?.message ?? "closed by the server");
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();

@@ -2,6 +2,7 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, constants, type Settings } from "node:http2";
 import type { Socket } from "node:net";
 import type { Channel } from "@grpc/grpc-js";
+import { type WarningSource, warn } from "../internal/warn.ts";
 
 /** The private fields in which grpc-js keeps a session until its first SETTINGS frame. */
 interface ChannelInternals {
@@ -38,10 +39,10 @@ const headersFrameType = 1;
 let hasWarned = false;
 
 /** Warns once that {@link onSession} found nothing, which another runtime or an overridden version of grpc-js may cause. */
-export function warnOfMissingSession(): void {
+export function warnOfMissingSession(source: WarningSource): void {
   const effect =
     "keepalives of many leases may be late, refused writes have an unknown outcome, and some errors are less specific";
-  if (!hasWarned) process.emitWarning(`The HTTP/2 session is not accessible: ${effect}.`, "QuorateRuntimeWarning");
+  if (!hasWarned) warn(source, "QuorateRuntimeWarning", `The HTTP/2 session is not accessible: ${effect}.`);
   hasWarned = true;
 }
 

@@ -51,7 +51,9 @@ export function checkOptions(options: object | undefined, known: readonly string
   if (options === undefined) return;
   const prefix = subject === undefined ? "" : `${subject} `;
   if (typeof options !== "object" || options === null || options instanceof AbortSignal) {
-    const got = options instanceof AbortSignal ? "an AbortSignal; pass it as { signal }" : String(options);
+    // A string is not quoted, because it may be a password or a private key.
+    const value = typeof options === "string" ? "a string" : String(options);
+    const got = options instanceof AbortSignal ? "an AbortSignal; pass it as { signal }" : value;
     throw new InvalidArgumentError(`invalid ${prefix}options: expected an object, got ${got}`);
   }
   for (const name of Object.keys(options)) {

@@ -72,7 +72,7 @@ const jumpMs = 500;
 export class KeepAlive {
   readonly #invoker: UnaryInvoker;
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: Logger | undefined;
   readonly #closing = new AbortController();
   readonly #entries = new Map<bigint, LeaseEntry>();
   /** The next event of each lease: a keepalive is due, a response is overdue, or the deadline passes. */
@@ -95,7 +95,7 @@ export class KeepAlive {
   readonly #stalls: { readonly endMs: number; readonly ms: number }[] = [];
   #wallOffsetMs: number;
 
-  constructor(invoker: UnaryInvoker, logger: Logger) {
+  constructor(invoker: UnaryInvoker, logger: Logger | undefined) {
     this.#invoker = invoker;
     this.#clock = invoker.clock;
     this.#logger = logger;
@@ -258,7 +258,7 @@ export class KeepAlive {
     this.#expectedMs = now;
     if (this.#stalls.push({ endMs: now, ms: lateMs }) > maxRememberedStalls) this.#stalls.shift();
     if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "stall", leaseId: undefined, durationMs: lateMs });
-    this.#logger.warn({ ms: Math.round(lateMs) }, "event loop stalled; long stalls can cause leases to expire");
+    this.#logger?.warn({ ms: Math.round(lateMs) }, "event loop stalled; long stalls can cause leases to expire");
   }
 
   /** A wall clock jump may mean that the machine was suspended. Each lease compares it with its own margin. */
@@ -318,7 +318,7 @@ export class KeepAlive {
       this.#markAllLate();
       if (error instanceof StoreMismatchError) this.loseAll(error);
       else if (!(error instanceof CallFailure) && !(error instanceof QuorateError)) throw error;
-      this.#logger.warn({ reason: error.message }, "failed to open the keepalive stream");
+      this.#logger?.warn({ reason: error.message }, "failed to open the keepalive stream");
     }
   }
 
@@ -358,7 +358,7 @@ export class KeepAlive {
     if (this.#closing.signal.aborted) return;
     this.#failures += 1;
     const { endpoint, connection } = stream.ready;
-    this.#logger.warn({ endpoint: endpoint.address.url, reason: failure.message }, "keepalive stream failed");
+    this.#logger?.warn({ endpoint: endpoint.address.url, reason: failure.message }, "keepalive stream failed");
     if (isTokenRejected(failure)) this.#invoker.invalidateToken(stream.token);
     else if (endpoint.connection === connection && isTransient(failure)) this.#invoker.pool.fail(endpoint, failure);
     else if (failure.status === grpcStatus.permissionDenied) {

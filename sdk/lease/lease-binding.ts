@@ -13,12 +13,13 @@ import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep, type Timer } from "../internal/clock.ts";
+import type { Warn } from "../internal/warn.ts";
 import { formatLeaseId, type LeaseHandle } from "./lease-handle.ts";
 
 export interface LeaseBindingOptions {
   readonly invoker: UnaryInvoker;
   /** Reports that a lease could not be bound. */
-  readonly warn: (fields: { lease: string; endpoint: string; reason: string }, message: string) => void;
+  readonly warn: Warn;
   /** Aborts when the client closes. */
   readonly closing: AbortSignal;
   readonly renewSoon: (lease: LeaseHandle) => void;
@@ -100,8 +101,8 @@ export class LeaseBinding {
     } else if (toClientError(failure, "read", undefined).code === "LEASE_NOT_FOUND") {
       lease.markLost("notFound", "it has expired or was revoked, possibly by revokeOnDisconnect");
     } else {
-      const fields = { lease: formatLeaseId(lease.id), endpoint: endpoint.address.url, reason: failure.message };
-      if (!this.#hasWarned) warn(fields, "failed to enable revokeOnDisconnect; only the TTL applies");
+      const cause = `lease ${formatLeaseId(lease.id)} at ${endpoint.address.url}: ${failure.message}`;
+      if (!this.#hasWarned) warn(`failed to enable revokeOnDisconnect; only the TTL applies (${cause})`);
       this.#hasWarned = true;
       this.#settle();
       // This is etcd or a proxy. Another connection may lead to a member that has the service.

@@ -11,6 +11,7 @@ import { keepAliveDuring, maxTimerMs, sleep, waitAtMost } from "../internal/cloc
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import { minSessionTtlMs, ttlToMs } from "../internal/ttl.ts";
+import { warnFor } from "../internal/warn.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { WireNamespace } from "../keys/wire-namespace.ts";
@@ -59,12 +60,11 @@ export class Leases {
   /** @internal */
   constructor(
     invoker: UnaryInvoker,
-    logger: Logger,
+    logger: Logger | undefined,
     options: {
       electionTimeoutMs: number;
       deadlineMs: number;
       isClosing: () => boolean;
-      hasLogger: boolean;
       namespace: WireNamespace | undefined;
     },
   ) {
@@ -85,10 +85,7 @@ export class Leases {
       },
       revoke: (id, callOptions) => this.#revokeIfExists(id, callOptions),
     };
-    const warn: LeaseBindingOptions["warn"] = (fields, message) =>
-      options.hasLogger
-        ? logger.warn(fields, message)
-        : process.emitWarning(`${message} (${fields.endpoint}: ${fields.reason})`, "QuorateSessionWarning");
+    const warn = warnFor({ logger }, "QuorateSessionWarning");
     this.#bindingOptions = { invoker, warn, closing: this.#closing.signal, renewSoon: this.#keeper.renewSoon };
   }
 

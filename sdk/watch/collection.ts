@@ -3,6 +3,8 @@ import { EventEmitter } from "node:events";
 import { closedError } from "../call/server-errors.ts";
 import type { CodecError, QuorateError } from "../errors.ts";
 import { keepAliveDuring } from "../internal/clock.ts";
+import { RangeMirror } from "../internal/range-mirror.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
 import type { KeyValue } from "../keys/key-value.ts";
 import type { Watch } from "./watch.ts";
 import type { WatchBatch } from "./watch-event.ts";
@@ -42,7 +44,8 @@ export class Collection<T = string>
 {
   readonly #ready: Promise<void>;
   readonly #watch: Watch<T>;
-  readonly #items = new Map<string, KeyValue<T>>();
+  readonly #mirror = new RangeMirror((kv: KeyValue<T>) => kv);
+  readonly #items = this.#mirror.entries;
   readonly #invalid = new Map<string, CodecError>();
   #revision = 0n;
   #failure: QuorateError | undefined;
@@ -144,29 +147,20 @@ export class Collection<T = string>
 
   #apply(batch: WatchBatch<T>): void {
     const before = new Map<string, KeyValue<T> | undefined>();
-    const change = (key: string, item: KeyValue<T> | undefined): void => {
-      if (!before.has(key)) before.set(key, this.#items.get(key));
-      if (item === undefined) this.#items.delete(key);
-      else this.#items.set(key, item);
-    };
-    if (batch.isFullState) {
-      const kept = new Set(batch.events.map((event) => event.key));
-      for (const key of [...this.#items.keys()]) if (!kept.has(key)) change(key, undefined);
-    }
     const rejected: [string, CodecError][] = [];
-    for (const event of batch.events) {
-      this.#invalid.delete(event.key);
-      if (event.type === "put") change(event.key, event.kv);
-      else if (event.type === "delete") change(event.key, undefined);
-      else {
-        this.#invalid.set(event.key, event.error);
-        rejected.push([event.key, event.error]);
-      }
+    if (batch.isFullState) this.#invalid.clear();
+    for (const { key, before: item, event } of this.#mirror.apply(batch)) {
+      this.#invalid.delete(key);
+      if (event?.type === "invalid") {
+        this.#invalid.set(key, event.error);
+        rejected.push([key, event.error]);
+      } else if (!before.has(key)) before.set(key, item);
     }
     this.#revision = batch.revision;
-    for (const [key, error] of rejected) this.emit("invalid", key, error);
-    if (batch.kind === "progress" || (before.size === 0 && batch.kind === "delta")) return;
+    for (const [key, error] of rejected) safeEmit(() => this.emit("invalid", key, error));
+    const { kind, revision } = batch;
+    if (kind === "progress" || (before.size === 0 && kind === "delta")) return;
     const differences = [...before].map(([key, item]) => ({ key, before: item, after: this.#items.get(key) }));
-    this.emit("change", { kind: batch.kind, revision: batch.revision, differences });
+    safeEmit(() => this.emit("change", { kind, revision, differences }));
   }
 }

@@ -1,6 +1,8 @@
 // The public types of watch events, and their conversion from protobuf messages.
 import { type Event, Event_EventType, type KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
+import type { Clock } from "../clock.ts";
 import { CodecError } from "../errors.ts";
+import { mapInSlices } from "../internal/time-slice.ts";
 import { bytesCodec, type Codec } from "../keys/codec.ts";
 import { type Header, type KeyValue, toKeyValue } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
@@ -64,12 +66,13 @@ export type WatchEvent<T> = {
 );
 
 export async function toWatchBatch<T>(
+  clock: Clock,
   raw: RawBatch,
   codec: Codec<T, never>,
   namespaceLength: number,
 ): Promise<WatchBatch<T>> {
   const { kind, revision, isFullState, header } = raw;
-  const events = await Promise.all(raw.events.map((event) => toWatchEvent(event, codec, namespaceLength)));
+  const events = await mapInSlices(clock, raw.events, (event) => toWatchEvent(event, codec, namespaceLength));
   return { kind, revision, events, isFullState, header };
 }
 

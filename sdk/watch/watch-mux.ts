@@ -37,7 +37,7 @@ export class WatchMux {
   /** Separate, so that a new watch does not wait for a mass resync, nor a resync for many new watches. */
   readonly listings = { initial: new ListingLimiter(), resync: new ListingLimiter() } as const;
   readonly #invoker: UnaryInvoker;
-  readonly #logger: Logger;
+  readonly #logger: Logger | undefined;
   readonly #connectTimeoutMs: number;
   readonly #liveness: StreamLiveness;
   #lingerTimer: Timer | undefined;
@@ -47,7 +47,7 @@ export class WatchMux {
   #isRunning = false;
   #failures = 0;
 
-  constructor(invoker: UnaryInvoker, logger: Logger, connectTimeoutMs: number, times: LivenessTimes) {
+  constructor(invoker: UnaryInvoker, logger: Logger | undefined, connectTimeoutMs: number, times: LivenessTimes) {
     this.#invoker = invoker;
     this.#logger = logger;
     this.#connectTimeoutMs = connectTimeoutMs;
@@ -188,7 +188,7 @@ export class WatchMux {
     this.#interrupted();
     this.#failures += 1;
     const endpoint = stream.ready.endpoint;
-    this.#logger.info({ endpoint: endpoint.address.url, reason: failure.message }, "watch stream ended; reconnecting");
+    this.#logger?.info({ endpoint: endpoint.address.url, reason: failure.message }, "watch stream ended; reconnecting");
     if (this.#isTokenStale(failure)) this.#invoker.invalidateToken(stream.token);
     else if (failure.progress === "answered") {
       const error = toClientError(failure, "read", endpoint.address.url);

@@ -365,7 +365,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#end(new CompactedError(text, compactRevision));
       return;
     }
-    this.#host.logger.warn(
+    this.#host.logger?.warn(
       { keys: this.#name, compactRevision, next: this.#next },
       "watch revision was compacted; listing the range again",
     );
@@ -481,13 +481,15 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     for (;;) {
       // Buffered batches are still delivered after a failure, but not after `close()`.
       const phase = this.#phase;
-      const batch = phase.kind === "ended" && phase.failure === undefined ? undefined : this.#buffer.shift();
+      const batch = this.#isClosed ? undefined : this.#buffer.shift();
       if (batch !== undefined) {
         this.#unacknowledged = batch;
         if (this.#buffer.isLow) this.#resume();
         this.#isDecoding = true;
         try {
-          const decoded = await toWatchBatch(batch, this.#codec, this.#host.context.namespace.length);
+          const { invoker, context } = this.#host;
+          const decoded = await toWatchBatch(invoker.clock, batch, this.#codec, context.namespace.length);
+          if (this.#isClosed) continue;
           this.#delivered = batch.revision;
           if (!this.#options.acknowledge) this.acknowledge();
           return { done: false, value: decoded };
@@ -502,6 +504,10 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#arrival ??= createDeferred<void>();
       await this.#arrival.promise;
     }
+  }
+
+  get #isClosed(): boolean {
+    return this.#phase.kind === "ended" && this.#phase.failure === undefined;
   }
 
   #resume(): void {
@@ -544,6 +550,6 @@ export interface WatchHost<Watch> {
   readonly invoker: UnaryInvoker;
   readonly mux: WatchMux;
   readonly context: OpContext;
-  readonly logger: Logger;
+  readonly logger: Logger | undefined;
   readonly onEnd: (watch: Watch) => void;
 }

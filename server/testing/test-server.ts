@@ -1,6 +1,7 @@
 // An in-process server for tests, with control over time and injected faults.
 
 import type { Clock, Duration, DurationString, Logger } from "../../sdk/index.ts";
+import { adaptLogger } from "../../sdk/internal/warn.ts";
 import { checkOptions, toMs, ttlToMs } from "../../sdk/internal.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../core/replica/replica.ts";
@@ -23,7 +24,7 @@ const quietTurns = 5;
 
 /** Options of {@link startTestServer}. */
 export interface TestServerOptions {
-  /** Receives the server's log entries: any logger with pino's methods. Default: they are discarded. */
+  /** Receives the server's log entries. Default: they are discarded. */
   readonly logger?: Logger;
   /** Overrides for server limits and intervals, for example to hit a limit quickly. The defaults are those of `quorate serve`. */
   readonly settings?: {
@@ -102,7 +103,8 @@ export class TestServer implements AsyncDisposable {
   static async start(options: TestServerOptions): Promise<TestServer> {
     checkOptions(options, ["logger", "settings"], "startTestServer");
     const settings = toMemberSettings(options.settings);
-    const server = new TestServer(await FaultProxy.open(), options.logger, settings);
+    const logger = options.logger && adaptLogger(options.logger);
+    const server = new TestServer(await FaultProxy.open(), logger, settings);
     try {
       await server.#member;
     } catch (error) {

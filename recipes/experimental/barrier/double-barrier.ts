@@ -15,6 +15,7 @@ import {
 } from "../../../sdk/index.ts";
 import type { CancelSignal } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { warn } from "../../../sdk/internal/warn.ts";
 import { reasonOf } from "../../errors.ts";
 import {
   anySignal,
@@ -275,7 +276,7 @@ export class BarrierHandle extends Ownership {
       if ((await this.#readParticipants(deadline)).ahead.size === 0) await this.#deleteReadyKey(deadline);
     }).catch((error: unknown) => {
       // The release itself has succeeded, and the key does not affect later rounds.
-      process.emitWarning(`failed to delete ${readyKey(this.name)}: ${reasonOf(error)}`, "QuorateLockWarning");
+      warn(this.client, "QuorateLockWarning", `failed to delete ${readyKey(this.name)}: ${reasonOf(error)}`);
     });
   }
 

@@ -1,8 +1,10 @@
 // A live list of the members of a group.
 import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Codec, KeyValue, QuorateError, WatchBatch } from "../../../sdk/index.ts";
+import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
-import { safeEmit } from "../../internal/safe-emit.ts";
 import type { MemberRecord } from "./member-record.ts";
 
 /**
@@ -61,7 +63,10 @@ export class GroupMemberList<T = unknown>
   readonly #range: ListWatch<MemberRecord<T>>;
   #sorted: readonly GroupMember<T>[] = [];
   #isClosed = false;
-  #members: ReadonlyMap<string, GroupMember<T>> = new Map();
+  readonly #members = new RangeMirror((kv: KeyValue<MemberRecord<T>>) => {
+    const id = this.#idOf(kv.key);
+    return id === undefined || kv.value.author?.isLeaving ? undefined : toMember(id, kv);
+  });
   #revision = 0n;
 
   /** @internal Use {@link Group.members}. */
@@ -72,7 +77,9 @@ export class GroupMemberList<T = unknown>
       range: { prefix: `${group}/` },
       codec,
       onBatch: (batch) => this.#apply(batch),
-      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      action: `update the members of group ${group}`,
+      effect: "the last list stays in use",
+      warn: warnFor(client, "QuorateRegistryWarning", this),
       onEnd: () => void this.close(),
     });
   }
@@ -84,7 +91,7 @@ export class GroupMemberList<T = unknown>
 
   /** Returns the member with this ID, if any. */
   get(id: string): GroupMember<T> | undefined {
-    return this.#members.get(id);
+    return this.#members.entries.get(`${this.group}/${id}`);
   }
 
   /** The store revision that the list reflects. */
@@ -115,45 +122,29 @@ export class GroupMemberList<T = unknown>
     await this.#range.untilFirst(`the members of group ${this.group}`, options);
   }
 
-  #apply(batch: WatchBatch<MemberRecord<T>>): void {
-    const before = this.#members;
-    const members = new Map(before);
-    const leftIds = new Set<string>();
-    const idOf = (key: string): string => key.slice(this.group.length + 1);
-    if (batch.isFullState) {
-      const kept = new Set(batch.events.map(({ key }) => idOf(key)));
-      for (const id of before.keys()) if (!kept.has(id)) members.delete(id);
-    }
-    const refused: (readonly [string, Error])[] = [];
-    for (const event of batch.events) {
-      const id = idOf(event.key);
-      // Skip the prefix itself and keys of nested groups.
-      if (id === "" || id.includes("/")) continue;
-      if (event.type === "invalid") refused.push([event.key, event.error]);
-      else if (event.type === "put" && event.kv.value.author?.isLeaving !== true)
-        members.set(id, toMember(id, event.kv));
-      else {
-        members.delete(id);
-        if (event.type === "put") leftIds.add(id);
-      }
-    }
-    this.#revision = batch.revision;
-    this.#show(before, members, leftIds);
-    for (const [key, error] of refused) safeEmit(() => this.emit("invalid", key, error));
+  /** Returns `undefined` for the prefix itself and for the keys of nested groups. */
+  #idOf(key: string): string | undefined {
+    const id = key.slice(this.group.length + 1);
+    return id === "" || id.includes("/") ? undefined : id;
   }
 
-  #show(
-    before: ReadonlyMap<string, GroupMember<T>>,
-    after: ReadonlyMap<string, GroupMember<T>>,
-    leftIds: ReadonlySet<string>,
-  ): void {
-    const gone = [...before.values()].filter(({ id }) => !after.has(id));
-    const touched = [...after.values()].filter((member) => before.get(member.id) !== member);
-    this.#members = after;
-    const members = [...after.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
-    const isChanged = gone.length + touched.length > 0;
+  #apply(batch: WatchBatch<MemberRecord<T>>): void {
+    const tombstones = this.#members.apply(batch).filter(({ after, event }) => event?.type === "put" && !after);
+    this.#revision = batch.revision;
+    this.#show(new Set(tombstones.map(({ key }) => this.#idOf(key))));
+    for (const event of batch.events) {
+      if (event.type !== "invalid" || this.#idOf(event.key) === undefined) continue;
+      safeEmit(() => this.emit("invalid", event.key, event.error));
+    }
+  }
+
+  #show(leftIds: ReadonlySet<string | undefined>): void {
+    const before = new Map(this.#sorted.map((member) => [member.id, member]));
+    const members = [...this.#members.entries.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+    const gone = this.#sorted.filter(({ id }) => this.get(id) === undefined);
+    const touched = members.filter((member) => before.get(member.id) !== member);
     this.#sorted = members;
-    if (!isChanged) return;
+    if (gone.length + touched.length === 0) return;
     const change = {
       revision: this.#revision,
       members,

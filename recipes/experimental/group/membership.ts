@@ -3,11 +3,11 @@
 import { EventEmitter } from "node:events";
 import { type CallOptions, type Client, ClosedError } from "../../../sdk/index.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
-import { reasonOf, withOutcome } from "../../errors.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
+import { withOutcome } from "../../errors.ts";
 import type { Authorship } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../../internal/leased-key/presence.ts";
-import { warnOfRegistry } from "../../internal/registry-warnings.ts";
-import { safeEmit } from "../../internal/safe-emit.ts";
 import { waitForCluster } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
@@ -42,7 +42,7 @@ export class Membership<T = unknown>
     state: [state: Membership["state"], previous: Membership["state"]];
     /** The membership has ended: with the reason if it was replaced or has failed, and with `undefined` after `close()`. Emitted once. */
     close: [error: unknown];
-    /** An operation failed and is being retried, or an update was rejected. */
+    /** An operation keeps failing and is being retried, or an update was rejected. */
     warning: [error: unknown];
   }>
   implements AsyncDisposable
@@ -85,11 +85,8 @@ export class Membership<T = unknown>
       tombstone: (epoch, version) => encodeMember(undefined, { ...this.#authorAt(epoch, version), isLeaving: true }),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onChange: (error) => this.#report(error),
-      onBlocked: (error) => {
-        if (this.listenerCount("warning") > 0) return;
-        warnOfRegistry(`failed to update membership ${this.id} in group ${group}: ${reasonOf(error)}; retrying`);
-      },
-      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      subject: `membership ${this.id} in group ${group}`,
+      warn: warnFor(client, "QuorateRegistryWarning", this),
     });
   }
 

@@ -13,16 +13,11 @@ import {
 } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
+import { keepTrying } from "../../internal/background.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { RunMonitor, toRunTimeoutMs } from "../../internal/run-monitor.ts";
-import {
-  backoff,
-  cleanupTimeoutMs,
-  hasZeroTimeout,
-  isRetryable,
-  readFromCluster,
-  startTimeout,
-} from "../../internal/waiting.ts";
+import { cleanupTimeoutMs, hasZeroTimeout, readFromCluster, startTimeout } from "../../internal/waiting.ts";
 import type { HeldLock } from "../../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../../lock/mutex.ts";
 import { describeHolder, lenientText } from "../../ownership/contenders.ts";
@@ -73,7 +68,7 @@ export async function runOnce(
     CallOptions & {
       /**
        * Time limit of the task. When it elapses, the task's signal aborts. The lock is held until the task returns.
-       * Default: no limit; a task that takes 5 minutes is reported as the process warning `QuorateJobWarning`.
+       * Default: no limit; a task that takes 5 minutes is reported as the warning `QuorateJobWarning`.
        */
       readonly runTimeout?: Duration;
     } = {},
@@ -106,7 +101,7 @@ export async function runOnce(
       subject: `task ${name}`,
       timeoutMs,
       abort: (error) => lock.interrupt(error),
-      warn: (warning) => process.emitWarning(warning.message, "QuorateJobWarning"),
+      warn: warnFor(client, "QuorateJobWarning"),
     });
     onAbort(lock.endSignal, () => monitor.onAborted());
     try {
@@ -145,23 +140,20 @@ async function commitOnce(
     .if(lock.ifOwner(), compare(name).missing())
     .then(txn.then(op.put(name, mark)).asOp())
     .else(op.get(name, { codec: lenientText }));
-  for (let attempt = 1; ; attempt++) {
+  const signal = lock.endSignal;
+  const commit = () => {
     lock.throwIfLost();
-    try {
-      const result = await guarded.commit({ signal: lock.endSignal });
-      if (result.succeeded) {
-        if (result.responses[0].succeeded) return;
-        throw new QuorateError(
-          "CONFLICT",
-          `failed to finish ${name}: a transaction condition failed; nothing was written`,
-        );
-      }
-      // The marker is ours, so an earlier attempt succeeded.
-      if (result.responses[0]?.value === mark) return;
-      throw lock.markNotFound();
-    } catch (error) {
-      if (!isRetryable(error)) throw error;
-      await backoff(client, attempt, lock.endSignal);
-    }
+    return guarded.commit({ signal });
+  };
+  const warn = warnFor(client, "QuorateJobWarning");
+  const result = await keepTrying(client, commit, { action: `finish ${name}`, warn, signal, ref: true }).catch(
+    (error) => {
+      throw lock.lost ?? error;
+    },
+  );
+  if (result.succeeded && !result.responses[0].succeeded) {
+    throw new QuorateError("CONFLICT", `failed to finish ${name}: a transaction condition failed; nothing was written`);
   }
+  // If the marker is ours, an earlier attempt succeeded.
+  if (!result.succeeded && result.responses[0]?.value !== mark) throw lock.markNotFound();
 }

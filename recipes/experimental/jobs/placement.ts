@@ -8,6 +8,8 @@
 import type { Client, WatchBatch } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
+import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import type { Leadership } from "../../election/election.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { isContender, lenientText, queuePrefix } from "../../ownership/contenders.ts";
@@ -50,22 +52,25 @@ export class Placement {
   readonly #client: Client;
   readonly #leadership: Leadership;
   readonly #pattern: string;
-  readonly #candidates = new Map<string, Candidate>();
+  readonly #candidates: RangeMirror<string, Candidate>;
   readonly #watch: ListWatch<string>;
   #misplaced = new AbortController();
   #timer: Timer | undefined;
 
-  /** `onError` receives each failure of the watch. The schedule stays on this instance until a retry succeeds. */
-  constructor(client: Client, leadership: Leadership, pattern: string, onError: (error: unknown) => void) {
+  /** While the watch fails, the schedule stays on this instance. */
+  constructor(client: Client, leadership: Leadership, pattern: string, warn: Warn) {
     this.#client = client;
     this.#leadership = leadership;
     this.#pattern = pattern;
+    this.#candidates = new RangeMirror((kv) =>
+      isContender(leadership.name, kv) ? { leaseId: kv.leaseId, record: decodeCandidate(kv.value) } : undefined,
+    );
     this.#watch = new ListWatch(client, {
       range: { prefix: queuePrefix(leadership.name) },
       codec: lenientText,
       onBatch: (batch) => this.#onBatch(batch),
-      onError,
-      onEnd: () => undefined,
+      action: `watch the instances of job ${leadership.name}`,
+      warn,
     });
   }
 
@@ -79,19 +84,8 @@ export class Placement {
     this.#timer?.cancel();
   }
 
-  #onBatch({ events, isFullState }: WatchBatch<string>): void {
-    if (isFullState) this.#candidates.clear();
-    let hasChanged = false;
-    for (const event of events) {
-      if (event.type === "put" && isContender(this.#leadership.name, event.kv)) {
-        this.#candidates.set(event.key, { leaseId: event.kv.leaseId, record: decodeCandidate(event.kv.value) });
-        hasChanged = true;
-      } else if (this.#candidates.delete(event.key)) hasChanged = true;
-    }
-    if (hasChanged) this.#decideLater();
-  }
-
-  #decideLater(): void {
+  #onBatch(batch: WatchBatch<string>): void {
+    if (this.#candidates.apply(batch).every(({ before, after }) => before === after)) return;
     if (this.#misplaced.signal.aborted) this.#misplaced = new AbortController();
     this.#timer?.cancel();
     this.#timer = this.#client.clock.setTimer(settleMs, () => {
@@ -105,7 +99,7 @@ export class Placement {
    * could lose slots: a change of the pattern discards the missed ones, and an older SDK does not catch up.
    */
   #owner(): Candidate | undefined {
-    const candidates = [...this.#candidates.values()].sort((a, b) => (a.leaseId < b.leaseId ? -1 : 1));
+    const candidates = [...this.#candidates.entries.values()].sort((a, b) => (a.leaseId < b.leaseId ? -1 : 1));
     const ordinal = candidates[0]?.record?.ordinal;
     if (ordinal === undefined || candidates.some(({ record }) => record?.pattern !== this.#pattern)) return undefined;
     return candidates[ordinal % candidates.length];

@@ -18,12 +18,14 @@ import {
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { repeat, sleep } from "../../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { createDeadlineSignal, toMs } from "../../../sdk/internal.ts";
 import type { Leadership } from "../../election/election.ts";
-import { reasonOf, toQuorateError } from "../../errors.ts";
+import { reasonOf } from "../../errors.ts";
+import { emitFailure } from "../../internal/callbacks.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { RunMonitor, toRunTimeoutMs } from "../../internal/run-monitor.ts";
-import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
 import { anySignal, readFromCluster, retry, WaitDeadline, waitForCompletion } from "../../internal/waiting.ts";
 import { lenientText } from "../../ownership/contenders.ts";
 import { Placement, takeOrdinal } from "./placement.ts";
@@ -115,12 +117,11 @@ export class Schedule
     run: [run: ScheduleRun];
     /**
      * A run threw or timed out, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
-     * becomes a process warning.
+     * becomes a warning.
      */
     failure: [error: unknown, scheduledAt: Date | undefined];
     /**
-     * Slots were skipped, or a run takes long or ignores its signal (`RUN_OVERDUE`). Without a listener, this becomes a
-     * process warning.
+     * Slots were skipped, or a run takes long or ignores its signal (`RUN_OVERDUE`).
      */
     warning: [warning: QuorateError];
   }>
@@ -129,6 +130,7 @@ export class Schedule
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
+  readonly #warn: Warn;
   readonly #cron: Cron;
   /** The pattern and its time zone, as stored. */
   readonly #pattern: string;
@@ -172,10 +174,11 @@ export class Schedule
     checkClient(client);
     this.name = name;
     this.#client = client;
+    this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#cron = parsed(pattern, timeZone);
     this.#pattern = `${pattern.trim().replace(/\s+/g, " ")} ${timeZone}`;
     this.#body = body;
-    this.#slots = new SlotCursor(client.clock, name, this.#cron, missed, (warning) => this.#warn(warning));
+    this.#slots = new SlotCursor(client.clock, name, this.#cron, missed, this.#warn);
     this.#runTimeoutMs = toRunTimeoutMs(runTimeout);
     this.#retriesInterrupted = retryInterrupted;
     this.#gracePeriodMs = gracePeriod === undefined ? undefined : toMs(gracePeriod, "gracePeriod");
@@ -263,9 +266,7 @@ export class Schedule
   async #lead(context: SingletonContext): Promise<void> {
     const { signal, leadership } = context;
     const record = await this.#takeOver(leadership, signal);
-    const placement = new Placement(this.#client, leadership, this.#pattern, (error) =>
-      this.#warn(toQuorateError(error), `failed to watch the instances of job ${this.name}: ${reasonOf(error)}`),
-    );
+    const placement = new Placement(this.#client, leadership, this.#pattern, this.#warn);
     try {
       await this.#runSlots(record, placement, context);
     } finally {
@@ -412,7 +413,7 @@ export class Schedule
         own.abort(error);
         this.#reportFailure(error, slot);
       },
-      warn: (warning) => this.#warn(warning),
+      warn: this.#warn,
     });
     const stopListening = onAbort(signal, () => {
       own.abort(signal.reason);
@@ -470,11 +471,7 @@ export class Schedule
 
   #reportFailure(error: unknown, slot: Date | undefined): void {
     const when = slot === undefined ? "" : ` at ${slot.toISOString()}`;
-    emitOrWarn(this, "failure", [error, slot], `job ${this.name} failed${when}: ${reasonOf(error)}`);
-  }
-
-  #warn(warning: QuorateError, text: string = warning.message): void {
-    emitOrWarn(this, "warning", [warning], text);
+    emitFailure(this, this.#warn, `job ${this.name} failed${when}: ${reasonOf(error)}`, error, slot);
   }
 }
 

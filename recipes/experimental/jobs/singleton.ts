@@ -8,11 +8,13 @@ import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { createDeadlineSignal, toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../../errors.ts";
+import { emitFailure } from "../../internal/callbacks.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
-import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
 import { waitForCompletion } from "../../internal/waiting.ts";
 import type { RecipeOptions } from "../../options.ts";
 import { describeHolder } from "../../ownership/contenders.ts";
@@ -82,11 +84,11 @@ export class Singleton
     state: [state: SingletonState, previous: SingletonState];
     /** This instance has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */
     close: [error: unknown];
-    /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a process warning. */
+    /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a warning. */
     failure: [error: unknown];
     /**
      * The task is still running 30 s after its signal aborted (`RUN_OVERDUE`). This instance does not campaign again until
-     * it returns. Repeated at growing intervals. Without a listener, this becomes a process warning.
+     * it returns. Repeated at growing intervals.
      */
     warning: [warning: QuorateError];
   }>
@@ -95,6 +97,7 @@ export class Singleton
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
+  readonly #warn: Warn;
   readonly #election: Election;
   readonly #body: (context: SingletonContext) => unknown;
   readonly #session: SessionInit | undefined;
@@ -117,6 +120,7 @@ export class Singleton
     checkOptions(options, ["session", "label", "restartDelay"], "startSingleton");
     this.name = name;
     this.#client = client;
+    this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#election = new Election(client, name, { session: options.session });
     this.#body = body;
     this.#session = options.session;
@@ -231,12 +235,12 @@ export class Singleton
       subject: `job ${this.name}`,
       timeoutMs: Number.POSITIVE_INFINITY,
       slowMs: Number.POSITIVE_INFINITY,
-      warn: (warning) => emitOrWarn(this, "warning", [warning], warning.message),
+      warn: this.#warn,
     });
   }
 
   #reportFailure(error: unknown): void {
-    emitOrWarn(this, "failure", [error], `job ${this.name} failed; restarting: ${reasonOf(error)}`);
+    emitFailure(this, this.#warn, `job ${this.name} failed; restarting: ${reasonOf(error)}`, error);
   }
 
   #report(state: SingletonState): void {

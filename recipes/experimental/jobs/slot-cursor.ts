@@ -3,6 +3,7 @@
 import type { Cron } from "croner";
 import { QuorateError } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import { publishJobEvent, slowRunMs } from "../../internal/run-monitor.ts";
 
 export type MissedPolicy = "latest" | "all" | "none";
@@ -17,14 +18,14 @@ export class SlotCursor {
   readonly #name: string;
   readonly #cron: Cron;
   readonly #missed: MissedPolicy;
-  readonly #warn: (warning: QuorateError) => void;
+  readonly #warn: Warn;
   #position = new Date(0);
   #catchUpUntil: Date | undefined;
   #warnedMs = Number.NEGATIVE_INFINITY;
   /** The skipped slots that no warning has reported yet. */
   #unreported: { readonly first: Date; count: number; isExact: boolean } | undefined;
 
-  constructor(clock: Clock, name: string, cron: Cron, missed: MissedPolicy, warn: (warning: QuorateError) => void) {
+  constructor(clock: Clock, name: string, cron: Cron, missed: MissedPolicy, warn: Warn) {
     this.#clock = clock;
     this.#name = name;
     this.#cron = cron;
@@ -94,6 +95,7 @@ export class SlotCursor {
     } else return;
     this.#unreported = undefined;
     this.#warnedMs = this.#clock.nowMs();
-    this.#warn(new QuorateError("RUN_OVERDUE", `${text}: an earlier run took too long, or no instance was available`));
+    const message = `${text}: an earlier run took too long, or no instance was available`;
+    this.#warn(message, new QuorateError("RUN_OVERDUE", message));
   }
 }

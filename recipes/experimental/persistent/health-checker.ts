@@ -9,11 +9,11 @@ import { type CallOptions, type Client, type Duration, InvalidArgumentError } fr
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
-import { reasonOf, toQuorateError } from "../../errors.ts";
-import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
-import { backoff } from "../../internal/waiting.ts";
+import { BackgroundTask } from "../../internal/background.ts";
 import { Catalog } from "../../registry/catalog/catalog.ts";
 import type { CheckState } from "../../registry/catalog/service-instance.ts";
 import { checkerElection, encodeState } from "../../registry/records/state-record.ts";
@@ -83,7 +83,7 @@ export class HealthChecker
   extends EventEmitter<{
     /** The stored status of a check changed, in a service for which this checker is elected. */
     change: [change: CheckChange];
-    /** An operation on the cluster failed and is being retried. Without a listener, this becomes a process warning. */
+    /** An operation on the cluster failed and is being retried. */
     warning: [error: QuorateError];
     /** The checker or its client was closed. Emitted once. `error` is `undefined` in both cases. */
     close: [error: QuorateError | undefined];
@@ -120,11 +120,10 @@ export class HealthChecker
       minIntervalMs: toMs(options.minInterval ?? "1s", "minInterval"),
       limitProbes: createLimiter(maxConcurrency),
       limitWrites: createLimiter(maxConcurrentWrites),
-      onError: (error) =>
-        emitOrWarn(this, "warning", [toQuorateError(error)], `health checker failed; retrying: ${reasonOf(error)}`),
+      warn: warnFor(client, "QuorateJobWarning", this),
     };
     this.#hostProbes = new HostProbes(this.#context, options.hostAddress);
-    this.#catalog = new Catalog(client, { startsWith, includeParent: true });
+    this.#catalog = new Catalog(client, { startsWith, includeParent: true }, this.#context);
     this.#catalog.on("change", ({ services }) => {
       for (const service of services) this.#onChange(service);
     });
@@ -158,7 +157,6 @@ export class HealthChecker
   /** @internal Waits for the initial list. */
   async start(options: CallOptions): Promise<void> {
     await this.#catalog.start(options);
-    this.#catalog.on("warning", this.#context.onError);
   }
 
   #onChange(service: string): void {
@@ -179,23 +177,18 @@ export class HealthChecker
   }
 
   async #campaign(service: string, campaign: Campaign): Promise<void> {
-    const { client, onError } = this.#context;
+    const { client, warn } = this.#context;
     const { signal } = campaign.stop;
     const election = new Election(client, checkerElection(client, service), { session: this.#session });
     const value = encodeState({ host: hostname(), pid: process.pid });
-    for (let failures = 1; !signal.aborted; failures++) {
-      try {
-        const lead = (leadership: Leadership): Promise<void> => {
-          failures = 1;
-          return this.#lead(service, campaign, leadership);
-        };
-        await election.lead(value, lead, { signal });
-      } catch (error) {
-        if (signal.aborted || client.isClosing) return;
-        onError(error);
-        await backoff(this.#context.client, failures + 3, signal, { maxMs: 30_000, ref: false });
-      }
-    }
+    const shouldRetry = (): boolean => !client.isClosing;
+    const action = `run the health checks of ${service}`;
+    const task = new BackgroundTask(client, { action, warn, signal, shouldRetry, maxBackoffMs: 30_000 });
+    const lead = (leadership: Leadership): Promise<void> => {
+      task.onSuccess();
+      return this.#lead(service, campaign, leadership);
+    };
+    await task.run(() => election.lead(value, lead, { signal }));
   }
 
   /** Monitors the instances of a service until leadership is lost or the campaign is stopped. */

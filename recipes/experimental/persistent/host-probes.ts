@@ -3,6 +3,7 @@
 import { isIPv6, SocketAddress } from "node:net";
 import { repeat, type Timer } from "../../../sdk/internal/clock.ts";
 import { listInterfaces } from "../../../sdk/internal/own-address.ts";
+import { reasonOf } from "../../errors.ts";
 import type { Catalog } from "../../registry/catalog/catalog.ts";
 import { type Check, hostProbeTtlMs, ttlOf } from "../../registry/records/check-options.ts";
 import {
@@ -116,7 +117,7 @@ class HostProbe {
   async #send(): Promise<void> {
     if (this.#isSending) return;
     this.#isSending = true;
-    const { client, limitWrites, onError } = this.#context;
+    const { client, limitWrites, warn } = this.#context;
     const { signal } = this.#closing;
     try {
       do {
@@ -126,7 +127,9 @@ class HostProbe {
         this.#sentStatus = result?.status;
       } while (this.#hasNewStatus && !signal.aborted);
     } catch (error) {
-      if (!signal.aborted) onError(error);
+      const { id, service } = this.#ref;
+      if (!signal.aborted)
+        warn(`failed to store the health of instance ${id} of ${service}: ${reasonOf(error)}; retrying`, error);
     }
     this.#isSending = false;
   }

@@ -1,8 +1,9 @@
 // The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
 // key, and removes it after `deregisterAfter`.
 import { maxTimerMs, type Timer } from "../../../sdk/internal/clock.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import type { Leadership } from "../../election/election.ts";
-import { backoff } from "../../internal/waiting.ts";
+import { BackgroundTask } from "../../internal/background.ts";
 import type { CheckState, MergedInstance } from "../../registry/catalog/service-instance.ts";
 import { type Check, ttlOf } from "../../registry/records/check-options.ts";
 import {
@@ -23,7 +24,7 @@ import { isDenial } from "./probes.ts";
 
 export interface CheckerContext extends RunnerContext {
   readonly limitWrites: Limiter;
-  readonly onError: (error: unknown) => void;
+  readonly warn: Warn;
 }
 
 export interface MonitorContext extends CheckerContext {
@@ -44,7 +45,7 @@ const generationOf = ({ instanceId, generation }: PersistentRecord): string => `
 export class InstanceMonitor {
   readonly #context: MonitorContext;
   readonly #ref: PersistentRef;
-  readonly #closing = new AbortController();
+  readonly #writer: BackgroundTask;
   /** By {@link definitionOf}. */
   readonly #probes = new Map<string, CheckRunner>();
   /** When this checker first saw a check critical, by check ID. A new checker starts over, and so errs on the late side. */
@@ -55,13 +56,18 @@ export class InstanceMonitor {
   #needsRepair = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
-  #isSyncing = false;
-  #isDirty = false;
 
   constructor(context: MonitorContext, ref: PersistentRef, record: PersistentRecord) {
     this.#context = context;
     this.#ref = ref;
     this.#record = record;
+    this.#writer = new BackgroundTask(context.client, {
+      action: `store the health of instance ${ref.id} of ${ref.service}`,
+      warn: context.warn,
+      shouldRetry: () => context.leadership.lost === undefined,
+      maxBackoffMs: 10_000,
+    });
+    void this.#writer.run(() => this.#write());
   }
 
   /** Applies the catalog's current view of the instance. */
@@ -85,40 +91,27 @@ export class InstanceMonitor {
     }
     for (const [definition, { check, result }] of wanted) {
       if (this.#probes.has(definition)) continue;
-      this.#probes.set(definition, new CheckRunner(this.#context, check, result, () => void this.#sync()));
+      this.#probes.set(definition, new CheckRunner(this.#context, check, result, () => this.#writer.wake()));
     }
-    void this.#sync();
+    this.#writer.wake();
   }
 
   close(): void {
-    this.#closing.abort();
+    this.#writer.close();
     this.#timer?.cancel();
     for (const probe of this.#probes.values()) probe.close();
   }
 
-  /** Writes what is pending. Calls during a write are combined into one more round. */
-  async #sync(): Promise<void> {
-    this.#isDirty = true;
-    if (this.#isSyncing) return;
-    this.#isSyncing = true;
-    const { client, leadership, limitWrites, onError } = this.#context;
-    const { signal } = this.#closing;
-    for (let failures = 0; this.#isDirty && !signal.aborted; ) {
-      this.#isDirty = false;
-      const isDue = this.#scheduleNext();
-      if (!isDue && !this.#needsRepair && this.#withResults(this.#record) === this.#record) continue;
-      try {
-        const change = (stored: StoredState): PersistentState => this.#change(stored);
-        await limitWrites(() => changeState(client, this.#ref, change, { signal, leadership }), signal);
-        failures = 0;
-      } catch (error) {
-        if (signal.aborted || leadership.lost !== undefined) break;
-        onError(error);
-        this.#isDirty = true;
-        await backoff(this.#context.client, ++failures + 4, signal, { maxMs: 10_000, ref: false });
-      }
+  /** Writes what is pending, and waits for more. */
+  async #write(): Promise<void> {
+    const { client, leadership, limitWrites } = this.#context;
+    const { signal } = this.#writer;
+    const isDue = this.#scheduleNext();
+    if (isDue || this.#needsRepair || this.#withResults(this.#record) !== this.#record) {
+      const change = (stored: StoredState): PersistentState => this.#change(stored);
+      await limitWrites(() => changeState(client, this.#ref, change, { signal, leadership }), signal);
     }
-    this.#isSyncing = false;
+    await this.#writer.idle();
   }
 
   #change({ record: stored, heartbeats }: StoredState): PersistentState {
@@ -168,7 +161,7 @@ export class InstanceMonitor {
       leftMs > 0 ? Math.ceil(leftMs) : maxTimerMs,
       this.#needsRepair ? repairIntervalMs : maxTimerMs,
     );
-    this.#timer = this.#context.client.clock.setTimer(delayMs, () => void this.#sync());
+    this.#timer = this.#context.client.clock.setTimer(delayMs, () => this.#writer.wake());
     return leftMs <= 0;
   }
 }

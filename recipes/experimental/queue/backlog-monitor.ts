@@ -8,7 +8,7 @@ import { sharedState } from "../../../sdk/internal/copies.ts";
 import { reasonOf } from "../../errors.ts";
 import { publishJobEvent } from "../../internal/run-monitor.ts";
 import { anySignal, isRetryable, WaitDeadline } from "../../internal/waiting.ts";
-import type { QueueContext, Warn } from "./context.ts";
+import type { QueueContext } from "./context.ts";
 import { readAbandoned } from "./isolation.ts";
 import { dueImmediately, type QueueLayout } from "./layout.ts";
 
@@ -61,22 +61,20 @@ export async function readWaitingItems(
 
 export class BacklogMonitor {
   readonly #context: QueueContext;
-  readonly #warn: Warn;
   /** The checks since the oldest item was stored, with their monotonic times. */
   #samples: { readonly revision: bigint; readonly atMs: number }[] = [];
   #checkedAtMs: number;
   #warning: { readonly nextAtMs: number; readonly intervalMs: number } | undefined;
 
-  constructor(context: QueueContext, warn: Warn) {
+  constructor(context: QueueContext) {
     this.#context = context;
-    this.#warn = warn;
     this.#checkedAtMs = context.client.clock.nowMs();
   }
 
   /** Returns the monitor that the `Queue` objects of a client share, because they may be created per request. */
-  static shared(context: QueueContext, warn: Warn): BacklogMonitor {
+  static shared(context: QueueContext): BacklogMonitor {
     const monitors = sharedState(context.client, "queue-monitors", () => new Map<string, BacklogMonitor>());
-    const monitor = monitors.get(context.name) ?? new BacklogMonitor(context, warn);
+    const monitor = monitors.get(context.name) ?? new BacklogMonitor(context);
     monitors.delete(context.name);
     monitors.set(context.name, monitor);
     if (monitors.size > maxSharedMonitors) monitors.delete(monitors.keys().next().value!);
@@ -103,7 +101,7 @@ export class BacklogMonitor {
     } catch (error) {
       // The calls of the queue report an outage, and the next check follows soon.
       if (limit.signal.aborted || isRetryable(error) || error instanceof ClosedError) return;
-      this.#warn(error, `failed to check the backlog of queue ${name}: ${reasonOf(error)}`);
+      this.#context.warn(`failed to check the backlog of queue ${name}: ${reasonOf(error)}`, error);
     } finally {
       timer.cancel();
       limit.stop();
@@ -134,6 +132,6 @@ export class BacklogMonitor {
     const text =
       `an item of queue ${name} has waited for a worker for at least ${Math.floor(waitMs / 1000)} s. ` +
       "Check that the consumers are running and that their handlers return, or add workers";
-    this.#warn(new QuorateError("RUN_OVERDUE", text), text);
+    this.#context.warn(text, new QuorateError("RUN_OVERDUE", text));
   }
 }

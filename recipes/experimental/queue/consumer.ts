@@ -4,18 +4,20 @@ import { EventEmitter, setMaxListeners } from "node:events";
 import { type CallOptions, ClosedError, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
-import type { GuardedWork, Job } from "../../../sdk/internal/guarded-work.ts";
+import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions } from "../../../sdk/internal/options.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";
+import { keepTrying } from "../../internal/background.ts";
+import { emitFailure } from "../../internal/callbacks.ts";
 import { RunMonitor, toRunTimeoutMs } from "../../internal/run-monitor.ts";
-import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
-import { backoff, type Timing, WaitDeadline } from "../../internal/waiting.ts";
-import { type BacklogMonitor, checkIntervalMs } from "./backlog-monitor.ts";
-import type { Warn } from "./context.ts";
+import { WaitDeadline } from "../../internal/waiting.ts";
+import { BacklogMonitor, checkIntervalMs } from "./backlog-monitor.ts";
+import type { QueueContext } from "./context.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
-const maxTakeBackoffMs = 10_000;
 /** Handlers that may continue after their worker has moved on. Beyond this, a stuck handler keeps its worker. */
 const maxStuckHandlers = 100;
 
@@ -44,10 +46,7 @@ export interface ConsumerOptions {
 }
 
 export interface ItemSource<T> {
-  readonly timing: Timing;
-  readonly work: GuardedWork;
-  take(warn: Warn, signal: AbortSignal): Promise<QueueItem<T>>;
-  monitor(warn: Warn): BacklogMonitor;
+  take(options: CallOptions): Promise<QueueItem<T>>;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
 }
@@ -65,13 +64,13 @@ export class Consumer<T = string>
     close: [error: SessionLostError | undefined];
     /**
      * The handler threw or exceeded `runTimeout`, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
-     * this becomes a process warning.
+     * this becomes a warning.
      */
     failure: [error: unknown, item: QueueItem<T>];
     /**
      * Taking, decoding or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless
      * the queue's fixed session was lost. The code `RUN_OVERDUE` reports a handler that takes long or ignores its signal,
-     * or an item that has waited for 5 minutes. Without a listener, this becomes a process warning.
+     * or an item that has waited for 5 minutes.
      */
     warning: [error: unknown];
   }>
@@ -79,6 +78,7 @@ export class Consumer<T = string>
 {
   /** The queue name. */
   readonly name: string;
+  readonly #context: QueueContext;
   readonly #source: ItemSource<T>;
   readonly #body: (item: QueueItem<T>) => unknown;
   readonly #gracePeriodMs: number;
@@ -95,7 +95,12 @@ export class Consumer<T = string>
   #stuckHandlers = 0;
 
   /** @internal */
-  constructor(name: string, source: ItemSource<T>, body: (item: QueueItem<T>) => unknown, options: ConsumerOptions) {
+  constructor(
+    context: QueueContext,
+    openSource: (context: QueueContext) => ItemSource<T>,
+    body: (item: QueueItem<T>) => unknown,
+    options: ConsumerOptions,
+  ) {
     super();
     checkOptions(options, ["concurrency", "runTimeout", "gracePeriod", "signal"], "consume");
     const { concurrency = 1, gracePeriod = "15s", signal } = options;
@@ -106,8 +111,10 @@ export class Consumer<T = string>
     this.#runTimeoutMs = toRunTimeoutMs(options.runTimeout);
     // Every worker adds a listener to this signal.
     setMaxListeners(0, this.#closing.signal);
+    const { name, client } = context;
     this.name = name;
-    this.#source = source;
+    this.#context = { ...context, warn: warnFor(client, "QuorateJobWarning", this) };
+    this.#source = openSource(this.#context);
     this.#body = body;
     const job: Job = {
       label: `the consumer of queue ${name}`,
@@ -116,13 +123,13 @@ export class Consumer<T = string>
         return !this.#hasCutOffItems;
       },
     };
-    source.work.jobs.add(job);
+    client.work.jobs.add(job);
     const stopped = createDeferred<void>();
     this.#onStopped = stopped.resolve;
     this.#stopped = stopped.promise.then(() => {
       stopListening();
       this.#closing.abort();
-      source.work.jobs.delete(job);
+      client.work.jobs.delete(job);
       this.#report("closed");
       safeEmit(() => this.emit("close", this.#lostSession));
     });
@@ -130,7 +137,7 @@ export class Consumer<T = string>
     void this.#monitorBacklog();
     const workers = Array.from({ length: concurrency }, () => this.#work());
     void Promise.all(workers)
-      .then(() => source.close())
+      .then(() => this.#source.close())
       .then(this.#onStopped);
   }
 
@@ -154,7 +161,7 @@ export class Consumer<T = string>
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames, "close");
     const { signal, timeout = this.#gracePeriodMs } = options;
-    const deadline = new WaitDeadline(this.#source.timing, `the handlers of queue ${this.name}`, { signal, timeout });
+    const deadline = new WaitDeadline(this.#context.client, `the handlers of queue ${this.name}`, { signal, timeout });
     this.#closing.abort();
     if (this.#state === "running") this.#report("closing");
     void this.#source.close();
@@ -176,8 +183,6 @@ export class Consumer<T = string>
     await this.close();
   }
 
-  readonly #warn: Warn = (error, text) => emitOrWarn(this, "warning", [error], text);
-
   #report(state: Consumer["state"]): void {
     const previous = this.#state;
     this.#state = state;
@@ -196,7 +201,7 @@ export class Consumer<T = string>
     if (unfinished.length > 0) {
       this.#hasCutOffItems = true;
       const text = `${reason.message}: releasing the unfinished items ${unfinished.join(", ")}`;
-      this.#warn(new ClosedError(text), text);
+      this.#context.warn(text, new ClosedError(text));
     }
     await Promise.all([...releasing, this.#source.close()]);
     this.#onStopped();
@@ -204,9 +209,9 @@ export class Consumer<T = string>
 
   async #monitorBacklog(): Promise<void> {
     const { signal } = this.#closing;
-    const monitor = this.#source.monitor(this.#warn);
+    const monitor = new BacklogMonitor(this.#context);
     for (;;) {
-      await sleep(this.#source.timing.clock, checkIntervalMs, signal, { ref: false });
+      await sleep(this.#context.client.clock, checkIntervalMs, signal, { ref: false });
       if (signal.aborted) return;
       await monitor.check(signal);
     }
@@ -214,23 +219,27 @@ export class Consumer<T = string>
 
   async #work(): Promise<void> {
     const { signal } = this.#closing;
-    for (let attempt = 1; !signal.aborted; ) {
+    const { client, warn } = this.#context;
+    const action = `take an item from queue ${this.name}`;
+    // `take` retries outages itself, so any other error, such as a missing permission, lasts until an operator acts.
+    const shouldRetry = (error: unknown): boolean =>
+      !(error instanceof ClosedError || error instanceof SessionLostError);
+    while (!signal.aborted) {
       let item: QueueItem<T>;
       try {
-        item = await this.#source.take(this.#warn, signal);
-        attempt = 1;
+        item = await keepTrying(client, () => this.#source.take({ signal }), {
+          action,
+          warn,
+          signal,
+          shouldRetry,
+          ref: true,
+        });
       } catch (error) {
         // The consumer or the client was closed.
-        if (signal.aborted || error instanceof ClosedError) return;
-        this.#warn(error, `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
+        if (signal.aborted || !(error instanceof SessionLostError)) return;
         // The queue was given a fixed session, which cannot be replaced.
-        if (error instanceof SessionLostError) {
-          this.#lostSession = error;
-          return;
-        }
-        // `take` retries outages itself, so this error, such as a missing permission, lasts until an operator acts.
-        await backoff(this.#source.timing, attempt++ + 3, signal, { maxMs: maxTakeBackoffMs });
-        continue;
+        this.#lostSession = error;
+        return warn(`failed to ${action}: ${error.message}`, error);
       }
       if (signal.aborted) return item.abandon();
       this.#items.add(item);
@@ -247,8 +256,8 @@ export class Consumer<T = string>
     } catch (error) {
       if (this.#isInterrupted) return;
       const text = `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
-      emitOrWarn(this, "failure", [error, item], text);
-      await item.requeue(() => item.fail(error, whileSessionLives), this.#warn, this.#closing.signal);
+      emitFailure(this, this.#context.warn, text, error, item);
+      await item.requeue(() => item.fail(error, whileSessionLives), this.#closing.signal);
     }
   }
 
@@ -256,16 +265,16 @@ export class Consumer<T = string>
   async #run(item: QueueItem<T>): Promise<void> {
     const subject = `the handler of item ${item.id} of queue ${this.name}`;
     const monitor = new RunMonitor({
-      clock: this.#source.timing.clock,
+      clock: this.#context.client.clock,
       kind: "queue",
       name: this.name,
       subject,
       timeoutMs: this.#runTimeoutMs,
       abort: (error) => item.timeOut(error),
-      warn: (warning) => this.#warn(warning, warning.message),
+      warn: this.#context.warn,
     });
     const stopListening = onAbort(item.signal, () => monitor.onAborted());
-    const running = this.#source.work
+    const running = this.#context.client.work
       .within(subject, () => this.#body(item))
       .finally(() => {
         stopListening();

@@ -1,5 +1,6 @@
 // The settings that the parts of a queue share.
 import type { Client } from "../../../sdk/index.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import { connectionError, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import type { RetentionLeases } from "../topic/retention-leases.ts";
@@ -18,12 +19,9 @@ export interface QueueContext {
   readonly retryMs: (failures: number) => number;
   /** The leases that keep the custom IDs of acknowledged items; `undefined` without `idRetention`. */
   readonly idLeases: RetentionLeases | undefined;
+  /** A consumer has a context of its own, in which this also emits its `warning` event. */
+  readonly warn: Warn;
 }
-
-/** Reports a background failure: as `error` to a consumer's listeners, or else as a process warning with `text`. */
-export type Warn = (error: unknown, text: string) => void;
-
-export const warnProcess: Warn = (_error, text) => process.emitWarning(text, "QuorateJobWarning");
 
 /**
  * Returns a writer once there is a connection and a session. A deadline that expires during an outage therefore ends

@@ -7,7 +7,7 @@ import { isPromiseLike } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
 import { pendingWriteError, type WaitDeadline } from "../../internal/waiting.ts";
-import type { QueueContext, Warn } from "./context.ts";
+import type { QueueContext } from "./context.ts";
 import { type Claim, QueueItem, whileSessionLives } from "./item.ts";
 
 /** Bounds of the delay before the next delivery, which is half the time since the first failure. */
@@ -18,7 +18,6 @@ const warningIntervalMs = 60_000;
 /** The call for which an item is decoded. */
 export interface DecodeCall {
   readonly deadline: WaitDeadline;
-  readonly warn: Warn;
   /** A consumer's `runTimeout`, which also limits an asynchronous codec, or `Infinity`. */
   readonly runTimeoutMs: number;
 }
@@ -37,23 +36,23 @@ export class Decoder<T> {
 
   /** Returns `undefined` if the item cannot be decoded. It is then postponed or dead-lettered. */
   async decode(claim: Claim, call: DecodeCall): Promise<QueueItem<T> | undefined> {
-    const { deadline, warn } = call;
+    const { deadline } = call;
     try {
       const decoded = this.#codec.decode(claim.value);
       const value = isPromiseLike(decoded) ? await this.#awaitCodec(claim, decoded, call) : decoded;
       return new QueueItem(this.#context, claim, value);
     } catch (error) {
       if (deadline.cleanupSignal.aborted) {
-        this.#release(claim, warn);
+        this.#release(claim);
         throw pendingWriteError(deadline.error);
       }
-      await raceAbort(this.#reject(claim, error, warn), deadline.cleanupSignal);
+      await raceAbort(this.#reject(claim, error), deadline.cleanupSignal);
       return undefined;
     }
   }
 
   /** The codec may use the cleanup time of the call, so that `timeout: 0` still returns an available item. */
-  async #awaitCodec(claim: Claim, decoded: PromiseLike<T>, { deadline, warn, runTimeoutMs }: DecodeCall): Promise<T> {
+  async #awaitCodec(claim: Claim, decoded: PromiseLike<T>, { deadline, runTimeoutMs }: DecodeCall): Promise<T> {
     const { client, name } = this.#context;
     const timedOut = createDeferred<never>();
     using _monitor = new RunMonitor({
@@ -63,38 +62,38 @@ export class Decoder<T> {
       subject: `the decoding of item ${claim.record.id} of queue ${name}`,
       timeoutMs: runTimeoutMs,
       abort: timedOut.reject,
-      warn: (warning) => warn(warning, warning.message),
+      warn: this.#context.warn,
     });
     return await raceAbort(Promise.race([decoded, timedOut.promise]), deadline.cleanupSignal);
   }
 
   /** Releases an item whose caller has left. At the head of the queue, it would hold up every later call too. */
-  #release(claim: Claim, warn: Warn): void {
+  #release(claim: Claim): void {
     const item = new QueueItem(this.#context, claim, undefined);
     const text = `failed to decode item ${item.id} of queue ${this.#context.name} before the call ended; releasing it`;
-    warn(new CodecError(text), text);
-    void item.requeue(() => item.release(whileSessionLives), warn);
+    this.#context.warn(text, new CodecError(text));
+    void item.requeue(() => item.release(whileSessionLives));
   }
 
-  #reject(claim: Claim, error: unknown, warn: Warn): Promise<void> {
+  #reject(claim: Claim, error: unknown): Promise<void> {
     const { client, name } = this.#context;
     const item = new QueueItem(this.#context, claim, undefined);
     const report = (action: string): void => {
       const text = `failed to decode item ${item.id} of queue ${name}; ${action}: ${reasonOf(error)}`;
-      warn(new CodecError(text, { cause: error }), text);
+      this.#context.warn(text, new CodecError(text, { cause: error }));
     };
     const nowMs = Math.floor(client.clock.wallMs());
     const sinceMs = claim.record.undecodableSinceMs ?? nowMs;
     const remainingMs = sinceMs + this.#timeoutMs - nowMs;
     if (remainingMs <= 0) {
       report("moving it to the dead-letter queue");
-      return item.requeue(() => item.deadLetter(error), warn);
+      return item.requeue(() => item.deadLetter(error));
     }
     if (client.clock.nowMs() - this.#warnedAtMs >= warningIntervalMs) {
       this.#warnedAtMs = client.clock.nowMs();
       report("leaving it to other workers until decodeTimeout elapses");
     }
     const backoffMs = Math.min(Math.max((nowMs - sinceMs) / 2, retryDelay.minMs), retryDelay.maxMs);
-    return item.requeue(() => item.postponeUndecodable(sinceMs, Math.min(backoffMs, remainingMs)), warn);
+    return item.requeue(() => item.postponeUndecodable(sinceMs, Math.min(backoffMs, remainingMs)));
   }
 }

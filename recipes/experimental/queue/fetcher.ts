@@ -3,21 +3,15 @@
 
 import { type Client, ClosedError, compare, op, QuorateError } from "../../../sdk/index.ts";
 import { createDeferred, onAbort } from "../../../sdk/internal/abort.ts";
-import { sleep, type Timer } from "../../../sdk/internal/clock.ts";
+import type { Timer } from "../../../sdk/internal/clock.ts";
+import { BackgroundTask } from "../../internal/background.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
-import {
-  connectionError,
-  isRetryable,
-  pendingWriteError,
-  retry,
-  retryDelayMs,
-  WaitDeadline,
-} from "../../internal/waiting.ts";
+import { connectionError, isRetryable, pendingWriteError, retry, WaitDeadline } from "../../internal/waiting.ts";
 import { type ChangedKey, follow } from "../../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
-import { type QueueContext, warnProcess } from "./context.ts";
+import type { QueueContext } from "./context.ts";
 import { type Candidate, Finder } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
 import { type Claim, QueueItem } from "./item.ts";
@@ -34,11 +28,11 @@ interface Taker {
   hasSeenAll: boolean;
 }
 
-interface FetcherOptions {
+export interface FetcherOptions {
   /** Whether an item that is held for long is reported. A consumer monitors its handlers instead. */
   readonly reportsSlowItems: boolean;
   /** The time limit of a consumer's handler. It is stored in each claim, so that the doctor knows what is normal. */
-  readonly runTimeoutMs?: number;
+  readonly runTimeoutMs: number;
 }
 
 /** Maximum number of items claimed per read. */
@@ -59,15 +53,13 @@ export class Fetcher {
   /** Claims in flight, until their items are delivered or released. */
   readonly #claiming = new Set<Promise<unknown>>();
   /** Set while takers are being served. */
-  #serving: AbortController | undefined;
+  #serving: BackgroundTask | undefined;
   /** Stops the watches of {@link #serving}. */
   #watches: AbortController | undefined;
   #idleTimer: Timer | undefined;
   #sweepTimer: Timer | undefined;
-  #wake: (() => void) | undefined;
   /** Number of items that are being claimed or are not settled yet. */
   #held = 0;
-  #isChanged = true;
   #isSweepDue = true;
   #isClosed = false;
 
@@ -96,8 +88,12 @@ export class Fetcher {
     this.#takers.add(taker);
     this.#idleTimer?.cancel();
     if (this.#serving === undefined) {
-      this.#serving = new AbortController();
-      void this.#run(this.#serving.signal);
+      const task = new BackgroundTask(this.#client, {
+        action: `read queue ${this.#context.name}`,
+        warn: this.#context.warn,
+      });
+      this.#serving = task;
+      void task.run(() => this.#step(task));
     }
     this.#notify();
     const listeners = [onAbort(deadline.signal, onExpiry), onAbort(deadline.cleanupSignal, leave)];
@@ -123,12 +119,11 @@ export class Fetcher {
 
   #stop(): void {
     this.#idleTimer?.cancel();
-    this.#serving?.abort();
+    this.#serving?.close();
     this.#serving = undefined;
     this.#watches?.abort();
     this.#watches = undefined;
     this.#finder.forgetDelayed();
-    this.#notify();
   }
 
   #reject(taker: Taker, error: unknown): void {
@@ -148,10 +143,7 @@ export class Fetcher {
     else this.#stop();
   }
 
-  readonly #notify = (): void => {
-    this.#isChanged = true;
-    this.#wake?.();
-  };
+  readonly #notify = (): void => this.#serving?.wake();
 
   // --- watches ---
 
@@ -161,11 +153,13 @@ export class Fetcher {
     const { signal } = this.#watches;
     // Claims may have expired while nothing was watched.
     this.#isSweepDue = true;
+    const { name, warn } = this.#context;
+    const watchOf = (what: string) => ({ action: `watch the ${what} of queue ${name}`, warn, signal });
     // Ignore unrelated keys in the range.
     const onReady = (changed: readonly ChangedKey[] | undefined): void => {
       if (changed === undefined || changed.some(({ key }) => layout.hasReadyForm(key))) this.#notify();
     };
-    const watching = follow(this.#client, layout.ready, { signal, only: "put", onChange: onReady });
+    const watching = follow(this.#client, layout.ready, { ...watchOf("items"), only: "put", onChange: onReady });
     // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
     void watching.then(() => (signal.aborted ? undefined : this.close()));
     const onWork = (changed: readonly ChangedKey[] | undefined): void => {
@@ -175,8 +169,12 @@ export class Fetcher {
       this.#finder.onDelayed(layout, changed);
       this.#notify();
     };
-    void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
-    void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
+    void follow(
+      this.#client,
+      { prefix: layout.delayed },
+      { ...watchOf("delayed items"), only: "put", onChange: onDelayed },
+    );
+    void follow(this.#client, { prefix: layout.work }, { ...watchOf("claims"), only: "delete", onChange: onWork });
   }
 
   #sweepSoon(): void {
@@ -189,19 +187,12 @@ export class Fetcher {
 
   // --- delivery ---
 
-  async #run(signal: AbortSignal): Promise<void> {
-    for (let attempt = 1; !signal.aborted; ) {
-      this.#isChanged = false;
-      let sleepMs = Number.POSITIVE_INFINITY;
-      try {
-        if (this.#takers.size > 0) sleepMs = await this.#serve(signal);
-        attempt = 1;
-      } catch (error) {
-        if (signal.aborted) return;
-        if (!isRetryable(error)) for (const taker of this.#takers) this.#reject(taker, error);
-        sleepMs = retryDelayMs(this.#client.random, attempt++);
-      }
-      await this.#untilChanged(sleepMs, signal);
+  async #step(task: BackgroundTask): Promise<void> {
+    try {
+      await task.idle({ timeoutMs: this.#takers.size > 0 ? await this.#serve(task.signal) : Infinity });
+    } catch (error) {
+      if (task.signal.aborted || isRetryable(error)) throw error;
+      for (const taker of this.#takers) this.#reject(taker, error);
     }
   }
 
@@ -268,7 +259,7 @@ export class Fetcher {
       .then(...deletes)
       .commit({ signal });
     const text = `deleted ${reasons.length} failure reasons of queue ${this.#context.name} to claim an item: ${error.message}`;
-    process.emitWarning(text, "QuorateJobWarning");
+    this.#context.warn(text, error);
     return undefined;
   }
 
@@ -298,7 +289,7 @@ export class Fetcher {
     if (!(error instanceof QuorateError) || error.code !== "INVALID_ARGUMENT") throw error;
     this.#finder.skip(kv);
     const text = `skipping item ${kv.key} of queue ${this.#context.name}: ${error.message}`;
-    process.emitWarning(text, "QuorateJobWarning");
+    this.#context.warn(text, error);
   }
 
   /**
@@ -361,7 +352,7 @@ export class Fetcher {
       subject: `the processing of item ${id} of queue ${name}`,
       timeoutMs: Number.POSITIVE_INFINITY,
       remedy: "No other worker gets the item until done(), fail() or release() is called",
-      warn: (warning) => warnProcess(warning, warning.message),
+      warn: this.#context.warn,
     });
   }
 
@@ -371,14 +362,6 @@ export class Fetcher {
     if (taker === undefined) return new QueueItem(this.#context, claim, undefined).abandon();
     this.#remove(taker);
     taker.resolve(claim);
-  }
-
-  async #untilChanged(sleepMs: number, serving: AbortSignal): Promise<void> {
-    if (this.#isChanged || serving.aborted) return;
-    const woken = new AbortController();
-    this.#wake = () => woken.abort();
-    await sleep(this.#client.clock, sleepMs, woken.signal, { ref: false });
-    if (!serving.aborted) this.#wake = undefined;
   }
 }
 

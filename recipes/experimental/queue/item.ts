@@ -15,11 +15,12 @@ import {
 import { checkCallOptions } from "../../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../../errors.ts";
-import { anySignal, backoff, retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
+import { keepTrying } from "../../internal/background.ts";
+import { anySignal, retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { lenientText } from "../../ownership/contenders.ts";
 import { rejectElseWrites } from "../../ownership/guarded-commit.ts";
 import type { Session } from "../../session/session.ts";
-import type { QueueContext, Warn } from "./context.ts";
+import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
 export interface Claim {
@@ -37,7 +38,6 @@ type Settlement = "done" | "fail" | "release";
 
 /** Maximum stored length of a failure reason, in characters. */
 const maxReason = 1000;
-const maxRequeueBackoffMs = 10_000;
 /** Ten years. */
 const maxDelayMs = 315_360_000_000;
 
@@ -108,7 +108,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
 
   /**
    * Acknowledges the item and removes it from the queue. While the store is out of space, this still succeeds, but
-   * `idRetention` does not apply to the item and a process warning is emitted.
+   * `idRetention` does not apply to the item and a warning is emitted.
    *
    * @throws {OwnershipLostError} The claim was lost; nothing was written.
    * @throws {QuorateError} `FAILED_PRECONDITION` if the item is already settled.
@@ -142,7 +142,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
         // A full store rejects the put that retains the ID, but accepts deletes, which free space.
         await this.#commit("done", forgetting, deadline);
         const text = `failed to retain the ID of ${this.#subject}: ${error.message}; the item is done, but its ID can be added again`;
-        process.emitWarning(text, "QuorateJobWarning");
+        this.#context.warn(text, error);
       }
     });
   }
@@ -226,7 +226,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /**
-   * @internal Returns the item to the head of the queue, unless a settlement in flight succeeds. Failures become process
+   * @internal Returns the item to the head of the queue, unless a settlement in flight succeeds. Failures become
    * warnings.
    */
   async abandon(): Promise<void> {
@@ -234,7 +234,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     if (this.#isSettled) return;
     await this.#release(this.#claim.record, dueImmediately, whileSessionLives).catch((error) => {
       const text = `failed to release ${this.#subject}: ${reasonOf(error)}; it is redelivered when the session ends`;
-      process.emitWarning(text, "QuorateJobWarning");
+      this.#context.warn(text, error);
     });
   }
 
@@ -248,19 +248,24 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * @internal Repeats `settle` until the item is settled or `signal` aborts. Even permanent errors, such as a full store,
    * are retried, because the item would otherwise stay claimed as long as the session lives.
    */
-  async requeue(settle: () => Promise<void>, warn: Warn, signal?: AbortSignal): Promise<void> {
+  async requeue(settle: () => Promise<void>, signal?: AbortSignal): Promise<void> {
     // The item counts as settled while a settlement is in flight, but that one may still fail.
     if (this.#settling !== undefined) await this.#settling;
-    for (let attempt = 1; !this.#isSettled; attempt++) {
-      try {
-        await settle();
-      } catch (error) {
-        // The claim is gone, so the item is redelivered.
-        if (this.#isSettled) return;
-        warn(error, `failed to requeue ${this.#subject}: ${reasonOf(error)}`);
-        await backoff(this.#context.client, attempt + 3, signal, { maxMs: maxRequeueBackoffMs });
-        if (signal?.aborted) return;
-      }
+    const { client, warn } = this.#context;
+    const action = `requeue ${this.#subject}`;
+    const shouldRetry = (): boolean => !this.#isSettled;
+    try {
+      await keepTrying(client, async () => this.#isSettled || settle(), {
+        action,
+        warn,
+        signal,
+        shouldRetry,
+        ref: true,
+      });
+    } catch (error) {
+      // If it counts as settled, its claim is gone, so it is redelivered at once.
+      if (!this.#isSettled)
+        warn(`failed to ${action}: ${reasonOf(error)}; it is redelivered when the session ends`, error);
     }
   }
 

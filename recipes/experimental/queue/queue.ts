@@ -15,6 +15,7 @@ import {
 } from "../../../sdk/index.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
 import { encodeValue, toMs } from "../../../sdk/internal.ts";
 import { SharedWriters } from "../../internal/batcher.ts";
 import { rollingDeployMs } from "../../internal/rolling-deploy.ts";
@@ -24,11 +25,11 @@ import { checkedName } from "../../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
 import { BacklogMonitor } from "./backlog-monitor.ts";
-import { Consumer, type ConsumerOptions } from "./consumer.ts";
-import { type QueueContext, type Warn, warnProcess } from "./context.ts";
+import { Consumer, type ConsumerOptions, type ItemSource } from "./consumer.ts";
+import type { QueueContext } from "./context.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { Decoder } from "./decoder.ts";
-import { Fetcher } from "./fetcher.ts";
+import { Fetcher, type FetcherOptions } from "./fetcher.ts";
 import { type QueueItem, toDelayMs } from "./item.ts";
 import { defaultPriority, generateId, maxPriority } from "./layout.ts";
 import { removeItem } from "./lookup.ts";
@@ -125,8 +126,8 @@ export class Queue<T = string> {
   readonly #context: QueueContext;
   readonly #producer: Producer;
   readonly #producerName: string;
-  readonly #fetcher: Fetcher;
-  readonly #decoder: Decoder<T>;
+  readonly #decodeTimeoutMs: number;
+  readonly #source: ItemSource<T>;
 
   /**
    * Sends no requests.
@@ -158,11 +159,12 @@ export class Queue<T = string> {
     const layout = new StoredLayout(client, name, options.keyLayout);
     const idLeases =
       idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));
-    this.#context = { name, client, sessions, layout, maxAttempts, retryMs, idLeases };
+    const warn = warnFor(client, "QuorateJobWarning");
+    this.#context = { name, client, sessions, layout, maxAttempts, retryMs, idLeases, warn };
     this.#producer = new Producer(this.#context);
     this.#producerName = `${options.keyLayout} ${name}`;
-    this.#fetcher = new Fetcher(this.#context, { reportsSlowItems: true });
-    this.#decoder = new Decoder(this.#context, this.#codec, toMs(decodeTimeout, "decodeTimeout"));
+    this.#decodeTimeoutMs = toMs(decodeTimeout, "decodeTimeout");
+    this.#source = this.#openSource(this.#context, { reportsSlowItems: true, runTimeoutMs: Infinity });
     this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
   }
 
@@ -211,7 +213,7 @@ export class Queue<T = string> {
       return { record, value: this.#encode(value), dueMs };
     });
     // A producer also checks, because it may be the only process that is left.
-    BacklogMonitor.shared(this.#context, warnProcess).checkIfDue();
+    BacklogMonitor.shared(this.#context).checkIfDue();
     return producers.use(this.#context.sessions, this.#producerName, this.#producer, (producer) =>
       producer.add(items, waitOptions),
     );
@@ -240,8 +242,8 @@ export class Queue<T = string> {
    * @throws {ClosedError} The client is closed.
    */
   take(options: CallOptions = {}): Promise<QueueItem<T>> {
-    BacklogMonitor.shared(this.#context, warnProcess).checkIfDue();
-    return this.#take(this.#fetcher, options, warnProcess, Number.POSITIVE_INFINITY);
+    BacklogMonitor.shared(this.#context).checkIfDue();
+    return this.#source.take(options);
   }
 
   /**
@@ -249,16 +251,8 @@ export class Queue<T = string> {
    * `body` returns and failed when it throws, unless `body` has settled it, for example with {@link QueueItem.release}.
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
-    const runTimeoutMs = toRunTimeoutMs(options.runTimeout);
-    const fetcher = new Fetcher(this.#context, { reportsSlowItems: false, runTimeoutMs });
-    const source = {
-      timing: this.#context.client,
-      work: this.#context.client.work,
-      take: (warn: Warn, signal: AbortSignal) => this.#take(fetcher, { signal }, warn, runTimeoutMs),
-      monitor: (warn: Warn) => new BacklogMonitor(this.#context, warn),
-      close: () => fetcher.close(),
-    };
-    return new Consumer(this.name, source, body, options);
+    const settings = { reportsSlowItems: false, runTimeoutMs: toRunTimeoutMs(options.runTimeout) };
+    return new Consumer(this.#context, (context) => this.#openSource(context, settings), body, options);
   }
 
   /**
@@ -290,15 +284,18 @@ export class Queue<T = string> {
     });
   }
 
-  #take(fetcher: Fetcher, options: CallOptions, warn: Warn, runTimeoutMs: number): Promise<QueueItem<T>> {
+  #openSource(context: QueueContext, settings: FetcherOptions): ItemSource<T> {
+    const { runTimeoutMs } = settings;
+    const fetcher = new Fetcher(context, settings);
+    const decoder = new Decoder(context, this.#codec, this.#decodeTimeoutMs);
     const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
       for (;;) {
-        const item = await this.#decoder.decode(await fetcher.take(deadline), { deadline, warn, runTimeoutMs });
+        const item = await decoder.decode(await fetcher.take(deadline), { deadline, runTimeoutMs });
         if (item !== undefined) return item;
       }
     };
     const subject = `an item in queue ${this.name}`;
-    return waitForOthers(this.#context.client, subject, options, next);
+    return { take: (options) => waitForOthers(context.client, subject, options, next), close: () => fetcher.close() };
   }
 
   #encode(value: T): Uint8Array {

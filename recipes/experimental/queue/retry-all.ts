@@ -44,7 +44,7 @@ export class RetryAll {
         while (page.length > 0) {
           const batch = page.slice(0, maxBatch.items);
           page.splice(0, await this.#step((deadline) => this.#requeue(layout, batch, deadline)));
-          onProgress?.({ retried: this.#retried, total });
+          await onProgress?.({ retried: this.#retried, total });
         }
       }
       return this.#retried;

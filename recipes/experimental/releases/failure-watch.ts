@@ -40,6 +40,7 @@ export class FailureWatch {
       range: key,
       codec: lenientText,
       onBatch,
+      warn: undefined,
       onError,
       onEnd: this.#first.resolve,
     });

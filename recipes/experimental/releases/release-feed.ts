@@ -48,7 +48,7 @@ export class ReleaseFeed implements LiveFeed {
   /** Orders the states that the two watches cause. */
   #delivery: Promise<void> = Promise.resolve();
 
-  constructor(options: FeedOptions, { onState, onError, onEnd }: FollowOptions) {
+  constructor(options: FeedOptions, { onState, onEnd, ...listener }: FollowOptions) {
     const { client, keys, reporter } = options;
     this.#options = options;
     this.#onState = onState;
@@ -57,7 +57,7 @@ export class ReleaseFeed implements LiveFeed {
       range: keys.current,
       codec: codecs.current,
       onBatch: (batch) => this.#onBatch(batch),
-      onError,
+      ...listener,
       onEnd() {
         reporter?.stop();
         onEnd();

@@ -6,9 +6,11 @@ import { createHash } from "node:crypto";
 import { type Client, ClosedError, type Compare, compare, type Op, op, QuorateError } from "../../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import type { SourceOutcome } from "../../config/config-sources.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";
-import { anySignal, backoff, cleanupTimeoutMs, isRepairable, isRetryable, timeLimit } from "../../internal/waiting.ts";
+import { BackgroundTask, keepTrying } from "../../internal/background.ts";
+import { anySignal, cleanupTimeoutMs, isRepairable, isRetryable, timeLimit } from "../../internal/waiting.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import { type HealthCheck, HealthProbe } from "../../registry/registration/health-probe.ts";
 import type { Session } from "../../session/session.ts";
@@ -49,13 +51,6 @@ type Bake =
   | { readonly phase: "checking"; readonly version: number; hasCheckStarted: boolean }
   | { readonly phase: "done"; readonly version: number };
 
-/** The loop that writes the report. */
-type Writer =
-  /** It is writing or backing off. With `isDirty`, the report has changed since the write began. */
-  | { readonly kind: "busy"; isDirty: boolean }
-  /** It waits for a change. `timer` is set once a write is scheduled. */
-  | { readonly kind: "idle"; readonly wake: () => void; timer?: Timer };
-
 /** The last report that was stored. */
 interface Written {
   readonly revision: bigint;
@@ -77,7 +72,11 @@ export class Reporter {
   readonly #key: string;
   readonly #probe: HealthProbe | undefined;
   readonly #stopping = new AbortController();
-  #writer: Writer = { kind: "busy", isDirty: false };
+  readonly #writer: BackgroundTask;
+  /** Set while a write is scheduled. */
+  #writeTimer: Timer | undefined;
+  /** Resolves when the first write has succeeded or was rejected. */
+  readonly #attempted = createDeferred<void>();
   /** The latest state received, which may not have been validated yet. */
   #received = emptyCurrent;
   /** The state that `#outcome` is about. */
@@ -107,6 +106,17 @@ export class Reporter {
     this.#sessions = sessions;
     this.#identity = identity;
     this.#key = `${keys.instances}${identity.id}#${this.#client.random.bytes(6).toString("hex")}`;
+    this.#writer = new BackgroundTask(client, {
+      action: `write ${this.#key}`,
+      effect: "publishers do not see this instance",
+      warn: this.#warn,
+      signal: this.#stopping.signal,
+      maxBackoffMs: maxRetryDelayMs,
+      shouldRetry: (error) => {
+        if (!isRetryable(error) && !(error instanceof SessionLostError)) this.#attempted.resolve();
+        return true;
+      },
+    });
     const { check } = identity;
     this.#health = check === undefined ? "unchecked" : "pending";
     const run: HealthCheck["run"] = (context) => this.#runCheck(context);
@@ -131,19 +141,17 @@ export class Reporter {
     const { id: releaseId, version } = canary.release;
     if (this.#join?.releaseId !== releaseId) this.#join = { releaseId, version, isJoined: false };
     const join = this.#join;
-    for (let attempt = 1; !join.isJoined && !signal.aborted; attempt++) {
-      try {
-        join.isJoined = await this.#commitJoin(version, modRevision, signal);
-        break;
-      } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) break;
-        const isLeaseLost = error instanceof SessionLostError && attempt === 1;
-        if (!isRetryable(error) && !isLeaseLost) {
-          if (!isListed)
-            join.error = `failed to join the canary of version ${version}: ${reasonOf(error)}; using the stable release`;
-          break;
-        }
-        await backoff(this.#client, attempt, signal, { ref: false });
+    let failures = 0;
+    // A lost session is replaced once, because a fixed one would fail forever.
+    const shouldRetry = (error: unknown): boolean =>
+      (++failures === 1 && error instanceof SessionLostError) || isRetryable(error);
+    const action = `join the canary of version ${version}`;
+    try {
+      const commit = () => this.#commitJoin(version, modRevision, signal);
+      join.isJoined ||= await keepTrying(this.#client, commit, { action, warn: this.#warn, signal, shouldRetry });
+    } catch (error) {
+      if (!isListed && !signal.aborted && !(error instanceof ClosedError)) {
+        join.error = `failed to ${action}: ${reasonOf(error)}; using the stable release`;
       }
     }
     return join.isJoined && !isListed ? withJoined(current, [id]) : current;
@@ -191,7 +199,7 @@ export class Reporter {
   report(outcome: SourceOutcome): Promise<void> | undefined {
     if (this.#stopping.signal.aborted) return undefined;
     this.#outcome = outcome;
-    if (this.#join?.error !== undefined) this.#warn(this.#join.error);
+    if (this.#join?.error !== undefined) this.#warnOnce(this.#join.error);
     const target = releaseFor(this.#received, this.#identity.id)?.version ?? 0;
     // A validation that another source triggered may still have used the previous state.
     if (outcome.latest.release?.version === target) this.#current = this.#received;
@@ -211,17 +219,17 @@ export class Reporter {
   }
 
   #start(): { readonly registered: Promise<void>; readonly done: Promise<void> } {
-    const attempted = createDeferred<void>();
-    const registered = attempted.promise.then(() => {
+    const registered = this.#attempted.promise.then(() => {
       // Deferred, so that the check can use the result of `loadConfig`.
       this.#client.clock.nextTurn(() => this.#stopping.signal.aborted || this.#probe?.start());
     });
-    return { registered, done: this.#run(attempted.resolve) };
+    return { registered, done: this.#writer.run(() => this.#step()).then(this.#attempted.resolve) };
   }
 
   /** Stops without a write. */
   stop(): void {
     this.#stopping.abort();
+    this.#writeTimer?.cancel();
     this.#probe?.close();
     if (this.#bake?.phase === "timing") this.#bake.timer.cancel();
   }
@@ -255,25 +263,22 @@ export class Reporter {
   /** The session may be shared and outlive this report, so the delete is retried until the session ends. */
   async #commitClose(ops: readonly Op<unknown>[]): Promise<void> {
     const isLive = (session: Session | undefined): session is Session => session !== undefined && !session.lost;
-    for (let attempt = 1; ; attempt++) {
+    let fence: Op<unknown>[] = [];
+    const commit = () => {
       const unconfirmed = this.#unconfirmed;
-      const fence = isLive(unconfirmed)
-        ? [op.put(this.#keyIn(this.#keys.closed), "", { leaseId: unconfirmed.id })]
-        : [];
-      try {
-        await this.#client
-          .txn()
-          .then(...ops, ...fence)
-          .commit();
-        return;
-      } catch (error) {
-        // A write cannot arrive for a lease that has expired, so it needs no fence.
-        if (fence.length > 0 && error instanceof QuorateError && error.code === "LEASE_NOT_FOUND")
-          this.#unconfirmed = undefined;
-        else if (!isLive(this.#session) || !(isRetryable(error) || this.#blocksDeletion(error))) return;
-        await backoff(this.#client, attempt, undefined, { ref: false });
-      }
-    }
+      fence = isLive(unconfirmed) ? [op.put(this.#keyIn(this.#keys.closed), "", { leaseId: unconfirmed.id })] : [];
+      return this.#client
+        .txn()
+        .then(...ops, ...fence)
+        .commit();
+    };
+    const shouldRetry = (error: unknown): boolean => {
+      // A write cannot arrive for a lease that has expired, so it needs no fence.
+      const isExpired = fence.length > 0 && error instanceof QuorateError && error.code === "LEASE_NOT_FOUND";
+      if (isExpired) this.#unconfirmed = undefined;
+      return isExpired || (isLive(this.#session) && (isRetryable(error) || this.#blocksDeletion(error)));
+    };
+    await keepTrying(this.#client, commit, { action: `delete ${this.#key}`, warn: this.#warn, shouldRetry });
   }
 
   /** Whether the report would outlive an error such as permission denied, if an operator repairs that in time. */
@@ -303,14 +308,10 @@ export class Reporter {
 
   /** Schedules a write. This runs while the release is being delivered, so it does no more than set a timer. */
   #touch(): void {
-    const writer = this.#writer;
-    if (writer.kind === "busy") {
-      writer.isDirty = true;
-      return;
-    }
+    const { clock, random } = this.#client;
     const spreadMs = Math.min(this.#current.instanceCount * spreadMsPerInstance, maxSpreadMs);
-    if (this.#failure !== undefined) writer.wake();
-    else writer.timer ??= this.#client.clock.setTimer((spreadMs * (1 + this.#client.random.next())) / 2, writer.wake);
+    if (this.#failure !== undefined) this.#writer.wake();
+    else this.#writeTimer ??= clock.setTimer((spreadMs * (1 + random.next())) / 2, () => this.#writer.wake());
   }
 
   #fail(version: number, reason: string): void {
@@ -387,45 +388,18 @@ export class Reporter {
 
   // --- writing ---
 
-  async #run(onAttempt: () => void): Promise<void> {
-    const { signal } = this.#stopping;
-    for (let attempt = 1; !signal.aborted; ) {
-      let session: Session | undefined;
-      try {
-        session = await this.#sessions.get(signal);
-        await this.#write(session);
-        attempt = 1;
-        onAttempt();
-        await this.#untilChanged(session);
-      } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) break;
-        // A fixed session cannot be replaced.
-        const isFinal = session === undefined && error instanceof SessionLostError;
-        if (!isRetryable(error) && session?.lost === undefined) {
-          this.#warn(`failed to write ${this.#key}: ${reasonOf(error)}; publishers do not see this instance`);
-          onAttempt();
-        }
-        if (isFinal) break;
-        await backoff(this.#client, attempt++, signal, { maxMs: maxRetryDelayMs, ref: false });
+  async #step(): Promise<void> {
+    const session = await this.#sessions.get(this.#writer.signal).catch((error: unknown) => {
+      // A fixed session cannot be replaced.
+      if (error instanceof SessionLostError) {
+        this.#warn(`failed to write ${this.#key}: ${error.message}; publishers do not see this instance`, error);
+        this.#writer.close();
       }
-    }
-    onAttempt();
-  }
-
-  async #untilChanged(session: Session): Promise<void> {
-    const scope = anySignal(this.#stopping.signal, session.signal);
-    const isDirty = this.#writer.kind === "busy" && this.#writer.isDirty;
-    const woken = createDeferred<void>();
-    const idle: Writer = { kind: "idle", wake: woken.resolve };
-    this.#writer = idle;
-    try {
-      if (isDirty) this.#touch();
-      await raceAbort(woken.promise, scope.signal);
-    } finally {
-      idle.timer?.cancel();
-      this.#writer = { kind: "busy", isDirty: true };
-      scope.stop();
-    }
+      throw error;
+    });
+    await this.#write(session);
+    this.#attempted.resolve();
+    await this.#writer.idle({ signal: session.signal });
   }
 
   async #write(session: Session): Promise<void> {
@@ -437,7 +411,8 @@ export class Reporter {
       let expectedRevision = written?.revision ?? 0n;
       let storedSchema = written?.schema;
       for (;;) {
-        this.#writer = { kind: "busy", isDirty: false };
+        this.#writeTimer?.cancel();
+        this.#writeTimer = undefined;
         const failure = this.#failure;
         const { text, hasSchema } = this.#requirements();
         const schema = createHash("sha256").update(text).digest("hex").slice(0, 32);
@@ -468,7 +443,7 @@ export class Reporter {
     } catch (error) {
       this.#unconfirmed = session;
       throwIfNoLease(session, error);
-      throw error;
+      throw session.lost ?? error;
     } finally {
       scope.stop();
     }
@@ -494,7 +469,9 @@ export class Reporter {
     try {
       jsonSchema ??= exportJsonSchema(schema);
     } catch (error) {
-      this.#warn(`failed to export a JSON Schema: ${reasonOf(error)}; pass \`jsonSchema\` to have releases validated`);
+      this.#warnOnce(
+        `failed to export a JSON Schema: ${reasonOf(error)}; pass \`jsonSchema\` to have releases validated`,
+      );
     }
     const { keyIds } = this.#identity;
     const requirements = {
@@ -507,10 +484,13 @@ export class Reporter {
     return { text: JSON.stringify(requirements satisfies Requirements), hasSchema: jsonSchema !== undefined };
   }
 
+  readonly #warn: Warn = (message, cause) =>
+    (this.#outcome?.warn ?? warnFor(this.#client, "QuorateConfigWarning"))(message, cause);
+
   /** Warns once per kind of failure. */
-  #warn(message: string): void {
+  #warnOnce(message: string): void {
     const kind = message.slice(0, message.indexOf(":"));
-    if (!this.#warnings.has(kind)) this.#outcome?.warn(message);
+    if (!this.#warnings.has(kind)) this.#warn(message);
     this.#warnings.add(kind);
   }
 }

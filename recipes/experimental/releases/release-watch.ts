@@ -3,10 +3,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { TimeoutError } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
+import { warnFor } from "../../../sdk/internal/warn.ts";
 import { toMs } from "../../../sdk/internal.ts";
-import { waitTimeoutError } from "../../errors.ts";
+import { reasonOf, waitTimeoutError } from "../../errors.ts";
+import { callSafely } from "../../internal/callbacks.ts";
 import { Condition } from "../../internal/condition.ts";
-import { safeEmit } from "../../internal/safe-emit.ts";
 import { type WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { follow } from "../../internal/watch-changes.ts";
 import type { Publisher } from "./publisher.ts";
@@ -33,14 +34,20 @@ export async function watchStatus<T>(
     isChanged = true;
     changed.notifyAll();
   };
-  void follow(client, { prefix: keys.prefix }, { signal: done.signal, onChange }).then(onChange);
+  const warn = warnFor(client, "QuorateConfigWarning");
+  const onError = (error: unknown): void => warn(`failed to call onProgress for ${subject}: ${reasonOf(error)}`, error);
+  void follow(
+    client,
+    { prefix: keys.prefix },
+    { action: `watch ${subject}`, warn, signal: done.signal, onChange },
+  ).then(onChange);
   const run = async (deadline: WaitDeadline): Promise<T> => {
     const store = new ReleaseStore(client, keys, deadline);
     for (;;) {
       isChanged = false;
       const snapshot = await store.read();
       const status = statusOf(keys.name, snapshot);
-      if (!isDeepStrictEqual(status, shown)) safeEmit(() => onProgress?.(status));
+      if (!isDeepStrictEqual(status, shown)) callSafely(() => onProgress?.(status), onError);
       shown = status;
       const result = await step(store, snapshot, status);
       if (result !== undefined) return result;

@@ -3,6 +3,9 @@
 
 import type { SessionLostReason } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { warn } from "../../../sdk/internal/warn.ts";
+import { reasonOf } from "../../errors.ts";
+import { callSafely } from "../../internal/callbacks.ts";
 import { type Listeners, listen } from "./listen.ts";
 import { requestCode } from "./status-names.ts";
 
@@ -125,7 +128,14 @@ function createInstruments(prometheus: PrometheusModule, options: NonNullable<Pa
     };
   };
   const grouped = groupOf === undefined ? [] : ["name"];
-  const groupLabel = (name: string): Labels => (groupOf === undefined ? {} : { name: groupOf(name) });
+  let hasWarned = false;
+  const onError = (error: unknown): void => {
+    if (!hasWarned)
+      warn({}, "QuorateRuntimeWarning", `failed to call groupOf: ${reasonOf(error)}; the label is empty`, error);
+    hasWarned = true;
+  };
+  const groupLabel = (name: string): Labels =>
+    groupOf === undefined ? {} : { name: callSafely(() => groupOf(name), onError)?.value ?? "" };
   const removeAll = (): void => {
     for (const name of names) registry.removeSingleMetric(name);
   };

@@ -18,8 +18,10 @@ import {
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../../sdk/internal/clock.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { isPromiseLike } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
+import { keepTrying } from "../../internal/background.ts";
 import { rollingDeployMs } from "../../internal/rolling-deploy.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
 import {
@@ -58,7 +60,7 @@ export interface TopicReadOptions {
   /**
    * Called for messages that the codec cannot decode, which are skipped. Until such a message is 30 minutes old, a named
    * reader does not save a position beyond it, so that a newer version that replaces the reader receives the message.
-   * Default: a process warning.
+   * Default: a warning.
    */
   readonly onInvalid?: (error: unknown, position: bigint) => void;
   /**
@@ -125,6 +127,7 @@ const defaultSaveTimeoutMs = 3000;
  */
 export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessage<T>>, AsyncDisposable {
   readonly #client: Client;
+  readonly #warn: Warn;
   readonly #name: string;
   readonly #codec: Codec<T>;
   readonly #options: TopicReadOptions;
@@ -165,6 +168,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#codec = codec;
     this.#options = options;
     const { signal } = options;
+    this.#warn = warnFor(this.#client, "QuorateTopicWarning");
     this.#deadline = new WaitDeadline(this.#client, `topic ${name}`, { signal: this.#ending.signal });
     const onAbort = (): void => void this.close();
     signal?.addEventListener("abort", onAbort, { once: true });
@@ -216,7 +220,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
 
   /**
    * Stops reading and saves the position of a named reader. If `timeout` (default: 3 s) elapses or `signal` aborts
-   * first, it emits a process warning and resolves; the next reader then receives some messages again. Idempotent.
+   * first, it emits a warning and resolves; the next reader then receives some messages again. Idempotent.
    */
   async close(options: CallOptions = {}): Promise<void> {
     const waitOptions = { ...options, timeout: options.timeout ?? defaultSaveTimeoutMs };
@@ -265,7 +269,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       } catch (error) {
         this.#ending.signal.throwIfAborted();
         this.#hold(before, publishedMsOf(kv.key));
-        this.#reportInvalid(error, kv.createRevision);
+        await this.#reportInvalid(error, kv.createRevision);
       }
     }
   }
@@ -294,7 +298,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       subject: `${subject} of topic ${this.#name}`,
       timeoutMs: Number.POSITIVE_INFINITY,
       remedy: `Later messages may expire meanwhile; ${remedy}`,
-      warn: ({ message }) => warn(message),
+      warn: this.#warn,
     });
   }
 
@@ -302,7 +306,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const { onMissed, name } = this.#options;
     if (onMissed !== undefined) return void (await this.#awaitCallback("onMissed", onMissed(count)));
     const reader = name === undefined ? "a reader" : `reader ${name}`;
-    warn(
+    this.#warn(
       `${reader} of topic ${this.#name} missed ${count} expired message(s); increase the retention, or handle onMissed`,
     );
   }
@@ -317,10 +321,10 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     if (last === undefined || untilMs - last.untilMs >= holdSpacingMs) this.#holds.push({ cursor, untilMs });
   }
 
-  #reportInvalid(error: unknown, position: bigint): void {
+  async #reportInvalid(error: unknown, position: bigint): Promise<void> {
     const { onInvalid } = this.#options;
-    if (onInvalid !== undefined) onInvalid(error, position);
-    else warn(`failed to decode message ${position} of topic ${this.#name}: ${reasonOf(error)}`);
+    if (onInvalid !== undefined) await this.#awaitCallback("onInvalid", onInvalid(error, position));
+    else this.#warn(`failed to decode message ${position} of topic ${this.#name}: ${reasonOf(error)}`);
   }
 
   #keyOf(kind: "readers" | "counts"): string {
@@ -478,21 +482,18 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
 
   async #save(): Promise<void> {
     const { signal } = this.#closed;
-    for (let attempt = 1; !this.#isSaved && !signal.aborted; ) {
+    const save = async (): Promise<void> => {
       const cursor = this.#cursorToSave()!;
-      try {
-        await this.#store(cursor, signal);
-        this.#saved = cursor;
-        this.#hasSaveFailed = false;
-      } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) break;
-        if (!isRetryable(error)) {
-          // Retried with the next message.
-          this.#warnUnsaved(error);
-          break;
-        }
-        await backoff(this.#client, attempt++, signal, { ref: false });
-      }
+      await this.#store(cursor, signal);
+      this.#saved = cursor;
+      this.#hasSaveFailed = false;
+    };
+    const action = `save the position of reader ${this.#options.name} of topic ${this.#name}`;
+    try {
+      while (!this.#isSaved) await keepTrying(this.#client, save, { action, warn: this.#warn, signal });
+    } catch (error) {
+      // Retried with the next message.
+      if (!signal.aborted && !(error instanceof ClosedError)) this.#warnUnsaved(error);
     }
     this.#saving = undefined;
   }
@@ -502,8 +503,6 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     if (this.#hasSaveFailed) return;
     this.#hasSaveFailed = true;
     const text = `failed to save the position of reader ${this.#options.name} of topic ${this.#name}: ${reasonOf(error)}`;
-    warn(`${text}; messages will be redelivered after a restart`);
+    this.#warn(`${text}; messages will be redelivered after a restart`);
   }
 }
-
-const warn = (text: string): void => process.emitWarning(text, "QuorateTopicWarning");

@@ -162,6 +162,7 @@ export class SharedValue<T = string> {
         else if (last === undefined ? isFullState : last.type === "delete")
           queue.offer({ value: undefined, modRevision: 0n });
       },
+      warn: undefined,
       onError: (error) => {
         if (!isRetryable(error)) queue.fail(error);
       },

@@ -11,17 +11,18 @@ import {
   type Op,
   op,
   QuorateError,
-  type Watch,
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import { isDenied } from "../../../sdk/internal.ts";
-import { SessionLostError } from "../../errors.ts";
+import { isUnconfirmed, reasonOf, SessionLostError } from "../../errors.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../../ownership/local-queue.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
+import { BackgroundTask, keepTrying } from "../background.ts";
 import { Condition } from "../condition.ts";
-import { anySignal, backoff, isFull, isRepairable, isRetryable } from "../waiting.ts";
+import { isFull, isRepairable, isRetryable } from "../waiting.ts";
 import { DesiredValue, isRejection } from "./desired-value.ts";
 
 /** Whether a stored value is our current write, an earlier write of ours, or another process's. */
@@ -54,8 +55,9 @@ export interface ReconcilerOptions<C> {
   readonly onError: (error: unknown) => void;
   /** Whether a caller waits for the first write. An error that needs an operator is then final until that write. */
   readonly isFirstWriteAwaited: boolean;
-  /** Called, before `onError`, on the first of a series of errors that last until an operator acts. */
-  readonly onBlocked: (error: unknown) => void;
+  /** What the key stands for in warnings, such as `the registration of billing`. */
+  readonly subject: string;
+  readonly warn: Warn;
   /** Called on an error that is not retried. Final. */
   readonly onFailed: (error: unknown) => void;
 }
@@ -81,13 +83,12 @@ type State =
   | { readonly kind: "closing" }
   | { readonly kind: "stopped"; readonly error: unknown; readonly isClosed: boolean };
 
-/** Longest backoff while the cluster rejects the key. Each attempt may cost a login. */
-const maxBlockedBackoffMs = 5000;
-
 export class LeasedKeyReconciler<C> {
   readonly #options: ReconcilerOptions<C>;
-  readonly #ending = new AbortController();
-  readonly #running: Promise<void>;
+  readonly #writer: BackgroundTask;
+  /** Without the watch, an external delete would go unnoticed. */
+  readonly #watcher: BackgroundTask;
+  readonly #running: Promise<unknown>;
   #state: State = { kind: "unpublished" };
   /** Serializes content changes, so that a rejection is attributed to the right one. */
   #updating: Promise<unknown> = Promise.resolve();
@@ -101,16 +102,20 @@ export class LeasedKeyReconciler<C> {
   #retained: { readonly session: Session; readonly release: () => void } | undefined;
   /** Revision of the last deletion that the watch has delivered since the last write was sent, or `0n`. */
   #deletedRevision = 0n;
-  #watch: Watch<Uint8Array> | undefined;
-  #wake: (() => void) | undefined;
   #isOutOfSessions = false;
-  #isChanged = false;
   readonly #changed = new Condition();
 
   constructor(options: ReconcilerOptions<C>) {
     this.#options = options;
     this.#desired = new DesiredValue(options.content);
-    this.#running = this.#run();
+    const { sessions, subject, warn } = options;
+    this.#writer = new BackgroundTask(sessions.client, {
+      action: `update ${subject}`,
+      warn: (message, error) => this.#isAwaited || warn(message, error),
+      shouldRetry: (error) => this.#shouldRetry(error),
+    });
+    this.#watcher = new BackgroundTask(sessions.client, { action: `watch ${subject}`, warn, maxBackoffMs: 1000 });
+    this.#running = Promise.all([this.#writer.run(() => this.#step()), this.#watcher.run(() => this.#follow())]);
   }
 
   get epoch(): number {
@@ -158,7 +163,7 @@ export class LeasedKeyReconciler<C> {
     // Encode first, so that unserializable content changes nothing.
     this.#options.value(content, this.#epoch, this.#desired.version);
     this.#desired.change(content);
-    this.#notify();
+    this.#writer.wake();
     const { version } = this.#desired;
     const isRejected = (): boolean => (this.#rejected?.version ?? 0) >= version;
     await this.#until(() => isRejected() || this.#hasWritten(version), undefined);
@@ -173,7 +178,7 @@ export class LeasedKeyReconciler<C> {
   /** Requests a rewrite of the current content. */
   #renew(): void {
     this.#desired.renew();
-    this.#notify();
+    this.#writer.wake();
   }
 
   /** Whether `version` has been written. Also true for an unpublished key, which has no write to wait for. */
@@ -188,7 +193,7 @@ export class LeasedKeyReconciler<C> {
     if (this.#state.kind === "published") this.#state = { kind: "unpublished" };
     // Wake callers that are waiting for a write.
     this.#changed.notifyAll();
-    this.#notify();
+    this.#writer.wake();
     await this.#until(() => this.#isGone || this.#isWanted, signal);
     if (this.#isWanted) throw new QuorateError("CONFLICT", `${this.#options.key} was resumed concurrently`);
   }
@@ -234,9 +239,8 @@ export class LeasedKeyReconciler<C> {
 
   async #end(): Promise<void> {
     this.#retain(undefined);
-    this.#ending.abort();
-    this.#notify();
-    await this.#watch?.close();
+    this.#writer.close();
+    this.#watcher.close();
     await this.#running;
   }
 
@@ -245,45 +249,39 @@ export class LeasedKeyReconciler<C> {
     return this.#changed.until(isReached, signal, () => this.#failure);
   }
 
-  #notify(): void {
-    this.#isChanged = true;
-    this.#wake?.();
-  }
-
   // --- reconciliation ---
 
-  async #run(): Promise<void> {
-    const { signal } = this.#ending;
-    let isBlocked = false;
-    for (let attempt = 1; !signal.aborted; ) {
-      try {
-        this.#isChanged = false;
-        await this.#reconcile();
-        attempt = 1;
-        isBlocked = false;
-        this.#changed.notifyAll();
-        await this.#untilChanged();
-      } catch (error) {
-        if (signal.aborted) return;
-        if (this.#isFinal(error)) {
-          this.#fail(error);
-          this.#options.onFailed(error);
-        }
-        if (this.#failure !== undefined) return;
-        if (!isBlocked && isRejection(error)) {
-          isBlocked = true;
-          this.#options.onBlocked(error);
-        }
-        this.#options.onError(error);
-        await this.#pause(attempt++, isBlocked ? { maxMs: maxBlockedBackoffMs } : {});
-      }
+  async #step(): Promise<void> {
+    await this.#reconcile();
+    this.#changed.notifyAll();
+    await this.#writer.idle({ signal: this.#localLock?.session.signal });
+  }
+
+  #shouldRetry(error: unknown): boolean {
+    if (this.#isFinal(error)) {
+      this.#fail(error);
+      this.#options.onFailed(error);
     }
+    if (this.#failure !== undefined) return false;
+    this.#options.onError(error);
+    return true;
+  }
+
+  /** Reports a failure that is retried within a step. */
+  readonly #onRetry = (error: unknown): void => {
+    this.#options.onError(error);
+    if (isRetryable(error)) this.#writer.onFailure(error);
+  };
+
+  /** Whether a caller waits for the first write, and therefore reports its failure. */
+  get #isAwaited(): boolean {
+    return this.#options.isFirstWriteAwaited && !this.hasBeenWritten;
   }
 
   #isFinal(error: unknown): boolean {
     if (this.#isOutOfSessions) return true;
     if (!isRejection(error)) return false;
-    return !isRepairable(error) || (this.#options.isFirstWriteAwaited && !this.hasBeenWritten);
+    return !isRepairable(error) || this.#isAwaited;
   }
 
   #retain(session: Session | undefined): void {
@@ -308,10 +306,7 @@ export class LeasedKeyReconciler<C> {
     if (!this.#isWanted) return this.#remove();
     await this.#acquireLocalLock(session);
     const written = this.#written;
-    if (written?.session === session && written.version >= this.#desired.version) {
-      if (this.#watch === undefined) void this.#follow(session, written.modRevision + 1n);
-      return;
-    }
+    if (written?.session === session && written.version >= this.#desired.version) return;
     // A new session starts a new epoch, even if the key still exists under the old one.
     if (written !== undefined && written.session !== session) this.#epoch += 1;
     const { content, version } = this.#desired;
@@ -324,6 +319,10 @@ export class LeasedKeyReconciler<C> {
       if (instead === "none") throw error;
       this.#rejected = { version, error };
       this.#options.onError(error);
+      this.#options.warn(
+        `failed to update ${this.#options.subject}: ${reasonOf(error)}; the change is discarded`,
+        error,
+      );
       this.#renew();
       // The accepted content is still stored, unless the session has changed.
       const isThere = instead === "accepted" && this.#written?.session === session;
@@ -333,7 +332,7 @@ export class LeasedKeyReconciler<C> {
 
   async #session(): Promise<Session> {
     try {
-      return await this.#options.sessions.get(this.#ending.signal, this.#options.onError);
+      return await this.#options.sessions.get(this.#writer.signal, this.#onRetry);
     } catch (error) {
       // A fixed session cannot be replaced, so this is permanent.
       if (error instanceof SessionLostError) this.#isOutOfSessions = true;
@@ -457,18 +456,15 @@ export class LeasedKeyReconciler<C> {
 
   /** Commits with retries, which is safe because each transaction is conditional on the revision it replaces. */
   async #send<T>(txn: { commitUrgently(options: { signal: AbortSignal }): Promise<T> }, session: Session): Promise<T> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await txn.commitUrgently({ signal: session.signal });
-      } catch (error) {
-        if (error instanceof QuorateError && error.outcome === "unknown") this.#localLock?.lock.markUnknownWrite();
-        throwIfNoLease(session, error);
-        session.throwIfLost();
-        if (!isRetryable(error)) throw error;
-        this.#options.onError(error);
-        await backoff(session.client, attempt, session.signal, { ref: false });
-      }
-    }
+    const { client, signal } = session;
+    const shouldRetry = (error: unknown): boolean => {
+      if (isUnconfirmed(error)) this.#localLock?.lock.markUnknownWrite();
+      throwIfNoLease(session, error);
+      session.throwIfLost();
+      if (isRetryable(error)) this.#onRetry(error);
+      return isRetryable(error);
+    };
+    return keepTrying(client, () => txn.commitUrgently({ signal }), { warn: undefined, signal, shouldRetry });
   }
 
   #onWritten(session: Session, content: C, version: number, modRevision: bigint): void {
@@ -476,7 +472,7 @@ export class LeasedKeyReconciler<C> {
     this.#key = { kind: "written", session, version, modRevision };
     this.#retain(session);
     this.#options.onWritten(session, modRevision);
-    if (this.#watch === undefined) void this.#follow(session, modRevision + 1n);
+    this.#watcher.wake();
     // Watch events are not ordered with responses, so the deletion of this write may have arrived first.
     this.#onDeleted(this.#deletedRevision);
   }
@@ -488,33 +484,34 @@ export class LeasedKeyReconciler<C> {
 
   // --- watching the key ---
 
-  async #follow(session: Session, startRevision: bigint): Promise<void> {
-    const watch = session.client.watch(this.#options.key, { startRevision, codec: bytesCodec, ref: false });
-    this.#watch = watch;
+  async #follow(): Promise<void> {
+    const written = this.#written;
+    // The revision of a lost session's write may belong to a store that has since been replaced.
+    if (written === undefined || written.session.lost !== undefined) return this.#watcher.idle();
+    const startRevision = written.modRevision + 1n;
+    const { signal } = this.#watcher;
+    const watch = written.session.client.watch(this.#options.key, {
+      startRevision,
+      codec: bytesCodec,
+      signal,
+      ref: false,
+    });
     // The key's revision according to the watch, which can lag behind the responses to our writes.
     let seenRevision = startRevision - 1n;
-    try {
-      for await (const { kind, events, isFullState, revision } of watch) {
-        // A resync has no event for a key that is as the watch last saw it.
-        seenRevision = events.at(-1)?.modRevision ?? seenRevision;
-        const isUndoneByRestore = kind === "resync" && seenRevision < this.#key.modRevision;
-        if (isUndoneByRestore || (isFullState && events.length === 0)) {
-          this.#onDeleted(revision);
-          continue;
-        }
-        for (const event of events) {
-          if (event.type === "put") this.#onPut(event.kv);
-          else this.#onDeleted(event.modRevision);
-        }
+    for await (const { kind, events, isFullState, revision } of watch) {
+      // A resync has no event for a key that is as the watch last saw it.
+      seenRevision = events.at(-1)?.modRevision ?? seenRevision;
+      const isUndoneByRestore = kind === "resync" && seenRevision < this.#key.modRevision;
+      if (isUndoneByRestore || (isFullState && events.length === 0)) {
+        this.#onDeleted(revision);
+        continue;
       }
-    } catch (error) {
-      if (this.#ending.signal.aborted) return;
-      // Restart the watch after a delay; without it, external deletes go unnoticed.
-      this.#options.onError(error);
-      void backoff(session.client, 10, this.#ending.signal, { ref: false }).then(() => this.#notify());
-    } finally {
-      this.#watch = undefined;
+      for (const event of events) {
+        if (event.type === "put") this.#onPut(event.kv);
+        else this.#onDeleted(event.modRevision);
+      }
     }
+    this.#watcher.close();
   }
 
   #onPut(kv: KeyValue<Uint8Array>): void {
@@ -523,7 +520,7 @@ export class LeasedKeyReconciler<C> {
     if (!isForeign) this.#options.onExternalWrite(kv.value);
     if (!isForeign || !this.#isWanted) return;
     this.#onReplaced();
-    this.#notify();
+    this.#writer.wake();
   }
 
   #onDeleted(revision: bigint): void {
@@ -535,28 +532,5 @@ export class LeasedKeyReconciler<C> {
     this.#options.onVanished(written.session);
     // The lease may have expired unnoticed, which affects all users of the session.
     void written.session.verifyLease();
-  }
-
-  async #untilChanged(): Promise<void> {
-    const scope = anySignal(this.#ending.signal, this.#localLock?.session.signal);
-    try {
-      await new Promise<void>((resolve) => {
-        if (this.#isChanged || scope.signal.aborted) return resolve();
-        this.#wake = resolve;
-        scope.signal.addEventListener("abort", () => resolve(), { once: true });
-      });
-    } finally {
-      this.#wake = undefined;
-      scope.stop();
-    }
-  }
-
-  async #pause(attempt: number, limit: { readonly maxMs?: number }): Promise<void> {
-    const woken = new AbortController();
-    this.#wake = () => woken.abort();
-    const scope = anySignal(woken.signal, this.#ending.signal);
-    await backoff(this.#options.sessions.client, attempt, scope.signal, { ...limit, ref: false });
-    scope.stop();
-    this.#wake = undefined;
   }
 }

@@ -19,7 +19,7 @@ export type PresenceEnd = "replaced" | "failed" | "closed";
 
 type Layout<C> = Pick<
   ReconcilerOptions<C>,
-  "sessions" | "key" | "others" | "content" | "value" | "tombstone" | "authorOf" | "onBlocked"
+  "sessions" | "key" | "others" | "content" | "value" | "tombstone" | "authorOf" | "subject" | "warn"
 >;
 
 export interface PresenceOptions<C> extends Layout<C> {
@@ -28,8 +28,6 @@ export interface PresenceOptions<C> extends Layout<C> {
   readonly onExternalWrite?: (value: Uint8Array) => void;
   /** Called when `state` or `end` may have changed, with the error that ended the presence, if any. */
   readonly onChange: (error: unknown) => void;
-  /** Called when an operation failed and will be retried, or when a content change was rejected. */
-  readonly onError: (error: unknown) => void;
 }
 
 export class Presence<C> {
@@ -45,10 +43,9 @@ export class Presence<C> {
   readonly #onSession = (): void => this.#options.onChange(undefined);
 
   constructor(options: PresenceOptions<C>) {
-    const { sessions, key, others, content, value, tombstone, authorOf, onBlocked } = options;
     this.#options = options;
     this.reconciler = new LeasedKeyReconciler({
-      ...{ sessions, key, others, content, value, tombstone, authorOf, onBlocked },
+      ...options,
       isFirstWriteAwaited: true,
       onWritten: (session) => this.#onWritten(session),
       // Not reported unless the rewrite fails: this happens whenever another process starts at the same address.
@@ -149,6 +146,5 @@ export class Presence<C> {
     this.#lastError = error;
     if (this.#isMissing) this.#isListed = false;
     this.#options.onChange(undefined);
-    this.#options.onError(error);
   }
 }

@@ -27,4 +27,8 @@ export class FetchError extends TypeError implements QuorateError {
     const isInstanceFailure = code === "ATTEMPT_TIMEOUT" || code === "CONNECTION_FAILED";
     this.retryable = !isSent && (isInstanceFailure || (cause instanceof QuorateError && cause.retryable));
   }
+
+  toJSON(): object {
+    return QuorateError.prototype.toJSON.call(this);
+  }
 }

@@ -6,6 +6,7 @@ import type { ConnectionOptions } from "node:tls";
 import { ClosedError, type Duration, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { checkedService } from "../records/endpoint-record.ts";
@@ -129,6 +130,7 @@ class FetchClient {
   }
 
   async fetch(input: string | URL | Request, init: ServiceRequestInit | undefined): Promise<Response> {
+    checkUrl(input);
     const request = new Request(input, init);
     const url = new URL(request.url);
     let service = this.#route(url, false);
@@ -306,9 +308,20 @@ function endOf(exchange: Exchange): AttemptEnd {
   return exchange.failure === "timeout" ? "timeout" : "reset";
 }
 
+/** Rejects what `Request` would, whose error quotes the URL with its password. */
+function checkUrl(input: string | URL | Request): void {
+  const text = String(input);
+  if (!text.includes("@")) return;
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url?.host && url.username === "" && url.password === "") return;
+  throw new TypeError(`invalid URL ${redactUrl(text)}: expected no user or password; use the Authorization header`);
+}
+
 /** Returns a host name as `URL` normalizes it. */
 function checkedHost(host: string): string {
   const url = URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : undefined;
   if (url !== undefined && url.href === `http://${url.hostname}/`) return url.hostname;
-  throw new InvalidArgumentError(`invalid host ${JSON.stringify(host)}: expected no scheme, port or path`);
+  throw new InvalidArgumentError(
+    `invalid host ${JSON.stringify(redactUrl(String(host)))}: expected no scheme, port or path`,
+  );
 }

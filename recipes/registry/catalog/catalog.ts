@@ -2,9 +2,9 @@
 
 import { EventEmitter } from "node:events";
 import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
-import { WatchWarnings } from "../../internal/registry-warnings.ts";
-import { safeEmit } from "../../internal/safe-emit.ts";
 import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
 import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
@@ -51,7 +51,7 @@ export class Catalog
   extends EventEmitter<{
     /** Emitted after each change has been applied. */
     change: [change: CatalogChange];
-    /** The watch failed and is being retried. Without a listener, this becomes a process warning. */
+    /** The watch failed and is being retried. */
     warning: [error: QuorateError];
     /** The catalog or its client was closed. Emitted once. `error` is `undefined` in both cases. */
     close: [error: QuorateError | undefined];
@@ -65,7 +65,6 @@ export class Catalog
   /** Cache of endpoints by service, filled on demand. */
   readonly #endpoints = new Map<string, readonly ServiceEndpoint[]>();
   readonly #merged = new Map<string, readonly MergedInstance[]>();
-  readonly #warnings = new WatchWarnings(this, "the catalog");
   #revision = 0n;
   #isClosed = false;
 
@@ -73,7 +72,7 @@ export class Catalog
   constructor(
     client: Client,
     { startsWith: namePrefix = "", includeParent = false }: CatalogOptions = {},
-    onRead?: (bytes: number) => void,
+    owner: { readonly onRead?: (bytes: number) => void; readonly warn?: Warn } = {},
   ) {
     super();
     this.#namePrefix = namePrefix;
@@ -86,11 +85,13 @@ export class Catalog
       range: { prefix: client.servicePrefix + namePrefix },
       codec: bytesCodec,
       select: (value) => {
-        onRead?.(value.length);
+        owner.onRead?.(value.length);
         return mayBeEntry(value);
       },
       onBatch: (batch) => this.#apply(batch),
-      onError: (error) => this.#warnings.onError(error),
+      action: "update the catalog",
+      effect: "the last list stays in use",
+      warn: owner.warn ?? warnFor(client, "QuorateRegistryWarning", this),
       onEnd: () => void this.close(),
     });
   }
@@ -191,7 +192,6 @@ export class Catalog
   }
 
   #apply(batch: WatchBatch<Uint8Array>): void {
-    this.#warnings.onList();
     const deltas = this.#instances.apply(batch);
     const services = [...deltas.keys()];
     for (const service of services) {

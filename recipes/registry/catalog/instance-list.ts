@@ -2,6 +2,8 @@
 // resolver.
 
 import type { Client, Codec, KeyValue, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
+import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import type { InvalidEvent } from "../../../sdk/internal.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import {
@@ -50,8 +52,7 @@ export interface InstanceListOptions<M> {
   readonly onChange: (state: InstanceState<M>) => void;
   /** Called for a malformed record or one that the codec rejects. The key's last valid version is kept. */
   readonly onInvalid: (key: string, error: QuorateError) => void;
-  /** Called when the watch fails. The watch is then retried. */
-  readonly onError: (error: QuorateError) => void;
+  readonly warn: Warn;
   /** Called when the client is closed. */
   readonly onEnd: () => void;
 }
@@ -59,12 +60,15 @@ export interface InstanceListOptions<M> {
 export class InstanceList<M> {
   readonly #options: InstanceListOptions<M>;
   readonly #scope: RegistryScope;
-  readonly #instances = new Map<string, StoredInstance<M>>();
+  readonly #mirror = new RangeMirror<EndpointRecord<M>, StoredInstance<M>>((kv) =>
+    this.#isOurs(kv.key, kv.value) && kv.value.instance?.state !== "leaving" ? kv : undefined,
+  );
+  readonly #instances = this.#mirror.entries;
   #hasAnswer = false;
   readonly range: ListWatch<EndpointRecord<M>>;
 
   constructor(client: Client, options: InstanceListOptions<M>) {
-    const { codec, onError, onEnd } = options;
+    const { codec, warn, onEnd } = options;
     this.#options = options;
     this.#scope = client;
     this.range = new ListWatch(client, {
@@ -72,7 +76,9 @@ export class InstanceList<M> {
       codec,
       onBatch: (batch) =>
         batch.events.some(({ type }) => type === "invalid") ? this.#applyMixed(batch) : this.#apply(batch),
-      onError,
+      action: `update the instances of ${options.service}`,
+      effect: "the last list stays in use",
+      warn,
       onEnd,
     });
   }
@@ -115,28 +121,13 @@ export class InstanceList<M> {
   #apply(batch: WatchBatch<EndpointRecord<M>>): void {
     this.#hasAnswer = true;
     const vanished = new Set<string>();
-    const vanish = (key: string): void => {
-      const instance = this.#instances.get(key);
-      if (instance === undefined) return;
-      this.#instances.delete(key);
-      vanished.add(placeKeyOf(key, instance.value));
-    };
-    if (batch.isFullState) {
-      const kept = new Set(batch.events.map(({ key }) => key));
-      for (const key of [...this.#instances.keys()]) if (!kept.has(key)) vanish(key);
-    }
     const rejected: InvalidEvent[] = [];
-    for (const event of batch.events) {
-      const { key } = event;
-      if (event.type === "delete") vanish(key);
-      else if (event.type === "invalid") {
-        if (this.#isInstanceKey(event)) rejected.push(event);
-      } else if (this.#isOurs(key, event.kv.value) && event.kv.value.instance?.state !== "leaving") {
-        this.#instances.set(key, event.kv);
-      } else {
-        this.#instances.delete(key);
-        vanished.delete(placeKeyOf(key, event.kv.value));
-      }
+    for (const { key, before, after, event } of this.#mirror.apply(batch)) {
+      if (event?.type === "invalid" && this.#isInstanceKey(event)) rejected.push(event);
+      if (after !== undefined) continue;
+      // A graceful deregistration writes a tombstone before it deletes the key.
+      if (event?.type === "put") vanished.delete(placeKeyOf(key, event.kv.value));
+      else if (before !== undefined) vanished.add(placeKeyOf(key, before.value));
     }
     const instances = [...this.#instances.values()];
     this.#options.onChange({ instances, revision: batch.revision, vanished, savedAt: undefined });

@@ -1,5 +1,6 @@
 // Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
 import type { WatchBatch } from "../../../sdk/index.ts";
+import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
 import { placeKeyOf, type RegistryScope } from "../records/endpoint-record.ts";
 import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 
@@ -22,15 +23,16 @@ interface Touching {
 type Instances = Map<string, RegistryEntry>;
 
 export class InstancesByService {
-  readonly #scope: RegistryScope;
-  readonly #isIncluded: (service: string) => boolean;
-  readonly #serviceByKey = new Map<string, string>();
+  readonly #mirror: RangeMirror<Uint8Array, RegistryEntry>;
   readonly #services = new Map<string, Instances>();
 
   /** Tracks only services for which `isIncluded` returns `true`. */
   constructor(scope: RegistryScope, isIncluded: (service: string) => boolean) {
-    this.#scope = scope;
-    this.#isIncluded = isIncluded;
+    this.#mirror = new RangeMirror((kv) => {
+      const entry = toEntry(scope, kv);
+      if (entry === undefined || !isIncluded(entry.service) || !isRegistration(scope, entry)) return undefined;
+      return entry.type === "endpoint" && entry.value.instance?.state === "leaving" ? undefined : entry;
+    });
   }
 
   /** Names of the services that have instances in any state, unsorted. */
@@ -59,12 +61,10 @@ export class InstancesByService {
       touched.set(service, touching);
       return touching;
     };
-    const remove = (key: string, revision: bigint, isGraceful: boolean): void => {
-      const service = this.#serviceByKey.get(key);
-      if (service === undefined) return;
+    const remove = (entry: RegistryEntry, revision: bigint, isGraceful: boolean): void => {
+      const { key, service } = entry;
       const instances = this.#services.get(service)!;
       const { vanished, removed } = touch(service, revision);
-      const entry = instances.get(key)!;
       if (entry.type === "endpoint") {
         const place = placeKeyOf(key, entry.value);
         // A key that is missing from a full snapshot may have been lost by the store rather than deleted.
@@ -73,31 +73,17 @@ export class InstancesByService {
         if (isGraceful) vanished.delete(place);
         else vanished.add(place);
       }
-      this.#serviceByKey.delete(key);
       instances.delete(key);
       if (instances.size === 0) this.#services.delete(service);
     };
-    if (batch.isFullState) {
-      const kept = new Set(batch.events.map(({ key }) => key));
-      for (const key of [...this.#serviceByKey.keys()]) if (!kept.has(key)) remove(key, batch.revision, false);
-    }
-    for (const event of batch.events) {
-      const { key } = event;
+    for (const { key, before, after, event } of this.#mirror.apply(batch)) {
       // A restore can lower the revision of a key; the service still changed at the revision of the resync.
-      const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
-      const entry = event.type === "put" ? toEntry(this.#scope, event.kv) : undefined;
-      const isLeaving = entry?.type === "endpoint" && entry.value.instance?.state === "leaving";
-      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service) || !isRegistration(this.#scope, entry)) {
-        remove(key, modRevision, event.type === "put");
-        continue;
-      }
-      const { service } = entry;
-      if (this.#serviceByKey.get(key) !== service) remove(key, modRevision, true);
-      touch(service, modRevision);
-      this.#serviceByKey.set(key, service);
-      const instances: Instances = this.#services.get(service) ?? new Map();
-      instances.set(key, entry);
-      this.#services.set(service, instances);
+      const revision = event === undefined || batch.kind === "resync" ? batch.revision : event.modRevision;
+      if (before !== undefined && before.service !== after?.service) remove(before, revision, event?.type === "put");
+      if (after === undefined) continue;
+      touch(after.service, revision);
+      const instances: Instances = this.#services.get(after.service) ?? new Map();
+      this.#services.set(after.service, instances.set(key, after));
     }
     for (const [service, { vanished, removed }] of touched) {
       if (vanished.size > 0) for (const place of this.#placesOf(service)) vanished.delete(place);

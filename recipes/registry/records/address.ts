@@ -2,6 +2,7 @@
 import { isIPv6 } from "node:net";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import { listInterfaces } from "../../../sdk/internal/own-address.ts";
+import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 
 /**
  * Returns the normalized address of an instance: `host`, `host:port` (IPv6 hosts in brackets) or `unix:PATH`.
@@ -10,16 +11,18 @@ import { listInterfaces } from "../../../sdk/internal/own-address.ts";
  */
 export function advertisedAddress(address: string, port: number | undefined): string {
   const reject = (why: string): never => {
-    throw new InvalidArgumentError(`invalid address ${JSON.stringify(address)}: ${why}`);
+    const shown = /[@?#]/.test(address) ? redactUrl(String(address)) : address;
+    throw new InvalidArgumentError(`invalid address ${JSON.stringify(shown)}: ${why}`);
   };
   if (typeof address !== "string") reject('expected host:port, such as "10.0.0.7:8443"');
   if (address.startsWith("unix:")) {
     if (port !== undefined) reject("a Unix socket cannot have a port");
     return /^unix:(\/\/)?$/.test(address) ? reject("missing socket path") : address;
   }
+  if (address.includes("@")) reject("expected host:port without a user or password");
   const url = /^[a-z][a-z0-9+.-]*:\/\/([^/?#]*)/i.exec(address);
   if (url !== null) reject(`expected host:port, not a URL; use "${url[1]}" and put the rest in metadata`);
-  if (/[\s/?#@"]/.test(address)) reject('expected host:port, such as "10.0.0.7:8443"');
+  if (/[\s/?#"]/.test(address)) reject('expected host:port, such as "10.0.0.7:8443"');
   const { host, portText } = parts(address);
   if (host === undefined) return reject('an IPv6 address with a port needs brackets, such as "[2001:db8::7]:8443"');
   if (host === "") reject(`missing host; ${reachable()}`);

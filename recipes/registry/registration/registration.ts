@@ -6,13 +6,13 @@ import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
-import { reasonOf, toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
+import { toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence } from "../../internal/leased-key/presence.ts";
-import { warnOfRegistry } from "../../internal/registry-warnings.ts";
-import { safeEmit } from "../../internal/safe-emit.ts";
 import { defaultTimeoutMs, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
@@ -116,14 +116,11 @@ export class Registration
   extends EventEmitter<{
     /** Emitted on every state transition. */
     state: [state: RegistrationState, previous: RegistrationState];
-    /**
-     * An operation failed and is being retried, or an update was rejected. Without a listener, a failure that needs an
-     * operator, such as permission denied, becomes a process warning.
-     */
+    /** An operation keeps failing and is being retried, an update was rejected, or the registration has ended unobserved. */
     warning: [error: QuorateError];
     /**
      * Emitted once, on the first final state. `error` is set for `failed`, and has the code `REPLACED` for `replaced`.
-     * Without a listener for this event or `state`, the error becomes a process warning.
+     * Without a listener for this event or `state`, the error becomes a warning.
      */
     close: [error: QuorateError | undefined];
   }>
@@ -138,6 +135,7 @@ export class Registration
   /** @internal A random UUID that distinguishes this registration from others with the same instance ID. */
   readonly registrationId: string;
   readonly #client: Client;
+  readonly #warn: Warn;
   /** The part of the key after the service name, without the per-process suffix. */
   readonly #place: string;
   readonly #presence: Presence<Content>;
@@ -161,6 +159,7 @@ export class Registration
   constructor(client: Client, sessions: Sessions, options: RegisterOptions) {
     super();
     this.#client = client;
+    this.#warn = warnFor(client, "QuorateRegistryWarning", this);
     this.registrationId = randomUuid(client.random);
     this.service = checkedService(options.service);
     this.address = advertisedAddress(options.address, options.port);
@@ -186,17 +185,14 @@ export class Registration
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),
       onChange: (error) => this.#report(error),
-      onBlocked: (error) => {
-        if (this.listenerCount("warning") > 0) return;
-        warnOfRegistry(`failed to update the registration of ${this.service}: ${reasonOf(error)}; retrying`);
-      },
-      onError: (error) => safeEmit(() => this.emit("warning", toQuorateError(error))),
+      subject: `the registration of ${this.service}`,
+      warn: this.#warn,
     });
     this.#statusKey = new StatusKey({
       sessions,
       key: statusKey(client, this.service, this.registrationId),
       onRequest: (request) => this.#onRequest(request),
-      onError: (error) => safeEmit(() => this.emit("warning", toQuorateError(error))),
+      warn: this.#warn,
     });
     this.#probe =
       options.check === undefined
@@ -465,7 +461,7 @@ export class Registration
     const cause =
       state === "replaced" ? new QuorateError("REPLACED", `${this.key} was replaced by another process`) : failure;
     if (cause !== undefined && this.#isStarted && !isObserved) {
-      warnOfRegistry(`failed to keep ${this.service} registered at ${this.address}: ${cause.message}`);
+      this.#warn(`failed to keep ${this.service} registered at ${this.address}: ${cause.message}`, cause);
     }
     safeEmit(() => this.emit("close", cause));
   }

@@ -1,6 +1,8 @@
 // Shows operators why a process has no endpoint key. Without this key, an unhealthy or drained instance would look like
 // one that has exited.
 
+import type { Warn } from "../../../sdk/internal/warn.ts";
+import { reasonOf } from "../../errors.ts";
 import { LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { encodeState, readStatus, type StatusRecord } from "../records/state-record.ts";
@@ -12,8 +14,8 @@ export interface StatusKeyOptions {
   readonly key: string;
   /** Called when another client has written a request into the key. */
   readonly onRequest: (record: StatusRecord) => void;
-  /** Called when a write fails. The registration does not depend on this key, so no error is fatal to it. */
-  readonly onError: (error: unknown) => void;
+  /** Reports failed writes. The registration does not depend on this key, so no error is fatal to it. */
+  readonly warn: Warn;
 }
 
 export class StatusKey {
@@ -30,7 +32,7 @@ export class StatusKey {
   async show(status: Status, signal?: AbortSignal): Promise<void> {
     this.#status = status;
     this.#reconciler ??= this.#createReconciler();
-    // Failures are reported through `onError`.
+    // Failures are reported as warnings.
     await this.#reconciler.publish(signal).catch(() => undefined);
   }
 
@@ -45,7 +47,7 @@ export class StatusKey {
   }
 
   #createReconciler(): LeasedKeyReconciler<undefined> {
-    const { sessions, key, onRequest, onError } = this.#options;
+    const { sessions, key, onRequest, warn } = this.#options;
     const ignore = (): void => undefined;
     return new LeasedKeyReconciler({
       ...{ sessions, key, others: [], content: undefined, tombstone: undefined, isFirstWriteAwaited: false },
@@ -56,7 +58,13 @@ export class StatusKey {
         const record = readStatus(value);
         if (record?.ask !== undefined) onRequest(record);
       },
-      ...{ onWritten: ignore, onVanished: ignore, onReplaced: ignore, onBlocked: ignore, onError, onFailed: onError },
+      onWritten: ignore,
+      onVanished: ignore,
+      onReplaced: ignore,
+      onError: ignore,
+      onFailed: (error) => sessions.client.isClosing || warn(`failed to update ${key}: ${reasonOf(error)}`, error),
+      subject: key,
+      warn,
     });
   }
 }

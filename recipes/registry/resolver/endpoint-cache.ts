@@ -10,6 +10,7 @@ import { dirname, join } from "node:path";
 import type { Codec } from "../../../sdk/index.ts";
 import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file.ts";
 import { repeat, sleep, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import { reasonOf } from "../../errors.ts";
 import { addressesOf } from "../catalog/endpoint.ts";
 import type { CachedEndpoints, StoredInstance } from "../catalog/instance-list.ts";
@@ -35,6 +36,7 @@ export class EndpointCache<M> {
   #text: string | undefined;
   #writing: Promise<void> | undefined;
   #isFailing = false;
+  readonly #warn: Warn;
   readonly #touchTimer: Timer;
 
   /** `keyPrefix` is the `instancePrefix` of the service. `staleForMs` is that of the watch on the list. */
@@ -45,6 +47,7 @@ export class EndpointCache<M> {
     isNested: boolean,
     codec: Codec<EndpointRecord<M>, never>,
     staleForMs: () => number,
+    warn: Warn,
   ) {
     const service = keyPrefix.slice(0, -1);
     // A percent-encoded name never contains "+" or "@". The namespace is kept apart, because the stored keys lack it.
@@ -53,6 +56,7 @@ export class EndpointCache<M> {
     this.path = join(folder, `${name}${isNested ? "@nested" : ""}.json`);
     this.#service = service;
     this.#codec = codec;
+    this.#warn = warn;
     this.#staleForMs = staleForMs;
     this.#touchTimer = repeat(systemClock, touchIntervalMs, () => void this.#touch());
   }
@@ -146,11 +150,7 @@ export class EndpointCache<M> {
   #onFailure(error: unknown): void {
     if (this.#isFailing) return;
     this.#isFailing = true;
-    const reason = reasonOf(error);
-    process.emitWarning(
-      `failed to write the endpoint cache of ${this.#service}: ${reason}`,
-      "QuorateEndpointCacheWarning",
-    );
+    this.#warn(`failed to write the endpoint cache of ${this.#service}: ${reasonOf(error)}`, error);
   }
 }
 

@@ -111,7 +111,7 @@ async function loadCatalog(client: Client, ending: AbortController): Promise<Cat
   try {
     if ((await client.kv.count({ prefix: client.servicePrefix }, { signal })) > maxWatchedKeys || signal.aborted)
       return undefined;
-    const catalog = new Catalog(client, {}, onRead).setMaxListeners(0);
+    const catalog = new Catalog(client, {}, { onRead }).setMaxListeners(0);
     signal.addEventListener("abort", () => void catalog.close());
     await catalog.start({ signal });
     return catalog;

@@ -7,7 +7,10 @@ import type { LoadBalancingStrategy } from "./pick.ts";
 
 /** Which endpoints of a service are listed, and how calls are spread over them. `M` is the type of their metadata. */
 export interface LoadBalancingOptions<M = unknown> {
-  /** Only endpoints for which this returns `true` are listed and called. Evaluated again on every change. */
+  /**
+   * Only endpoints for which this returns `true` are listed and called. Evaluated again on every change. If it throws, the
+   * endpoint is excluded, with a warning.
+   */
   filter?(endpoint: ServiceEndpoint<M>): boolean;
   /**
    * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both

@@ -13,11 +13,12 @@ import {
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { ageMsOf, type Instant, instantOf } from "../../../sdk/internal/instant.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
+import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
+import { callSafely } from "../../internal/callbacks.ts";
 import { LiveValue } from "../../internal/live-value.ts";
-import { WatchWarnings } from "../../internal/registry-warnings.ts";
-import { safeEmit } from "../../internal/safe-emit.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { type ServiceEndpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
@@ -72,7 +73,7 @@ export class Resolver<M = unknown>
     change: [change: ResolverChange<M>];
     /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
     invalid: [key: string, error: QuorateError];
-    /** The watch failed and is being retried. Without a listener, this becomes a process warning. */
+    /** The watch failed and is being retried, `filter` threw, or the endpoint cache could not be written. */
     warning: [error: QuorateError];
     /** The resolver or its client was closed. Emitted once. `error` is `undefined` in both cases. */
     close: [error: QuorateError | undefined];
@@ -84,7 +85,8 @@ export class Resolver<M = unknown>
   /** @internal */
   readonly client: Client;
   readonly #instances: InstanceList<M>;
-  readonly #warnings: WatchWarnings;
+  readonly #warn: Warn;
+  readonly #warnOfCache: Warn;
   readonly #keepLastMs: number;
   readonly #maxStaleMs: number;
   readonly #balancer: Balancer<M>;
@@ -94,6 +96,7 @@ export class Resolver<M = unknown>
   #revision = 0n;
   /** Number of endpoints excluded by `filter`. */
   #excluded = 0;
+  #isFilterFailing = false;
   readonly #file: EndpointCache<M> | undefined;
   #isClosed = false;
   /** Set while the list comes from the endpoint cache. */
@@ -106,7 +109,8 @@ export class Resolver<M = unknown>
     super();
     this.service = checkedService(service);
     this.client = client;
-    this.#warnings = new WatchWarnings(this, `the instances of ${this.service}`);
+    this.#warn = warnFor(client, "QuorateRegistryWarning", this);
+    this.#warnOfCache = warnFor(client, "QuorateEndpointCacheWarning", this);
     const { keepLastMs, maxStaleMs } = readListOptions(options);
     this.#keepLastMs = keepLastMs;
     this.#maxStaleMs = maxStaleMs;
@@ -124,6 +128,7 @@ export class Resolver<M = unknown>
         nested,
         codec,
         staleForMs,
+        this.#warnOfCache,
       );
     }
     this.#instances = new InstanceList(client, {
@@ -132,7 +137,7 @@ export class Resolver<M = unknown>
       nested,
       onChange: (state) => this.#onList(state),
       onInvalid: (key, error) => safeEmit(() => this.emit("invalid", key, error)),
-      onError: (error) => this.#warnings.onError(error),
+      warn: this.#warn,
       onEnd: () => void this.close(),
     });
   }
@@ -163,11 +168,11 @@ export class Resolver<M = unknown>
       if (!this.#instances.begin(saved)) return true;
       const seconds = Math.round(this.staleForMs() / 1000);
       const found = `${saved.instances.length} instances, ${seconds} s old`;
-      this.#warn(`cluster unavailable, using the endpoint cache ${path} (${found}): ${reason}`);
+      this.#warnOfCache(`${this.service}: cluster unavailable, using the endpoint cache ${path} (${found}): ${reason}`);
       this.#publish("last-good");
       return true;
     } catch (error) {
-      this.#warn(`failed to read the endpoint cache ${path}: ${reasonOf(error)}`);
+      this.#warnOfCache(`${this.service}: failed to read the endpoint cache ${path}: ${reasonOf(error)}`);
       return false;
     }
   }
@@ -330,7 +335,6 @@ export class Resolver<M = unknown>
 
   #onList(state: InstanceState<M>): void {
     const { instances, revision, vanished, savedAt } = state;
-    this.#warnings.onList();
     const keepMs = this.#keepMs();
     if (savedAt === undefined) {
       this.#file?.save(instances, revision);
@@ -341,7 +345,7 @@ export class Resolver<M = unknown>
         since: instantOf(this.client.clock, Math.max(0, this.client.clock.wallMs() - savedAt.getTime())),
       };
     const all = toEndpoints(this.client, this.service, instances);
-    const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
+    const endpoints = this.#filter === undefined ? all : this.#applyFilter(all);
     this.#excluded = all.length - endpoints.length;
     this.#revision = revision;
     if (vanished.size > 0 && !this.#instances.range.isAfterOutage) {
@@ -377,12 +381,19 @@ export class Resolver<M = unknown>
     this.#show(expired);
   }
 
-  #passesFilter(endpoint: ServiceEndpoint<M>): boolean {
-    let passes = false;
-    safeEmit(() => {
-      passes = this.#filter!(endpoint);
+  /** The filter runs for all endpoints on each change, so only the first of a series of failures is reported. */
+  #applyFilter(all: readonly ServiceEndpoint<M>[]): readonly ServiceEndpoint<M>[] {
+    const wasFailing = this.#isFilterFailing;
+    this.#isFilterFailing = false;
+    return all.filter((endpoint) => {
+      const onError = (error: unknown): void => {
+        const text = `failed to filter instance ${endpoint.id} of ${this.service}: ${reasonOf(error)}`;
+        if (!wasFailing && !this.#isFilterFailing)
+          this.#warn(`${text}; instances for which the filter throws are excluded`, error);
+        this.#isFilterFailing = true;
+      };
+      return callSafely(() => this.#filter!(endpoint), onError)?.value;
     });
-    return passes;
   }
 
   #show(endpoints: readonly ServiceEndpoint<M>[]): void {
@@ -402,10 +413,6 @@ export class Resolver<M = unknown>
     if (!isChanged) return;
     this.#publish("change");
     safeEmit(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, updated }));
-  }
-
-  #warn(text: string): void {
-    process.emitWarning(`${this.service}: ${text}`, "QuorateEndpointCacheWarning");
   }
 
   #publish(event: ResolutionDiagnostics["event"]): void {

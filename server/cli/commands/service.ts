@@ -135,9 +135,9 @@ async function registerUntilInterrupted(context: CommandContext, options: Regist
 
 async function registerProgram(context: CommandContext, options: RegisterOptions): Promise<void> {
   const { args, flags } = context;
-  const drainMs = toDrainDelayMs(flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
   // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
   const client = await context.connect(await context.endpoints(), { lazy: true, followMembership: true });
+  const drainMs = toDrainDelayMs(client, flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
   using signals = new SignalForwarder();
   const program = await Program.start(args.slice(1), {
     environment: programEnvironment(context),

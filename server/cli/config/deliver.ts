@@ -89,11 +89,7 @@ async function subscribe(
     lazy: isLongRunning || cacheFile !== "",
     followMembership: true,
   });
-  let lastLogged: string | undefined;
-  const warn = (_: object, message: string): void => {
-    lastLogged = message;
-    context.warn(escapeControls(message));
-  };
+  const warn = (_: object, message: string): void => context.warn(escapeControls(message));
   const logger: Logger = { debug() {}, info() {}, warn, error: warn };
   let failure: unknown;
   const config = await loadConfig({
@@ -111,10 +107,6 @@ async function subscribe(
   }).catch((error: unknown) => {
     // If `apply` failed for another reason than invalid values, report that error and its exit status.
     throw failure instanceof CommandError ? failure : error;
-  });
-  config.on("warning", ({ message }) => {
-    // Some warnings have just been logged.
-    if (message !== lastLogged) context.warn(escapeControls(message));
   });
   config.on("recovered", () => context.warn("the configuration is valid again"));
   return { config, client };

@@ -12,6 +12,38 @@ export type RecipeMutant = Mutant & { readonly killedBy: WorkloadName | readonly
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
 export const recipeMutants: readonly RecipeMutant[] = [
   {
+    name: "recipes/mirror-keeps-missing-keys",
+    description: "A key that a full state lacks stays in the mirror.",
+    file: "sdk/internal/range-mirror.ts",
+    line: "if (!present.has(key))",
+    broken: "if (false)",
+    killedBy: ["../sdk/range-mirror", "the mirror shows each state"],
+  },
+  {
+    name: "recipes/password-in-error",
+    description: "The error about an invalid endpoint quotes its password.",
+    file: "sdk/connection/address.ts",
+    line: "redactUrl(endpoint)",
+    broken: "endpoint",
+    killedBy: ["logging", "no error contains the password"],
+  },
+  {
+    name: "recipes/secret-in-selector-warning",
+    description: "The warning about a selector quotes a secret of the configuration.",
+    file: "recipes/config/config.ts",
+    line: "this.#redact(reasonOf(error))",
+    broken: "reasonOf(error)",
+    killedBy: ["warnings", "QuorateConfigWarning: failed to select"],
+  },
+  {
+    name: "recipes/watch-never-yields",
+    description: "A backlog of watch events blocks the event loop.",
+    file: "sdk/internal/time-slice.ts",
+    line: "await yieldIfBusy(clock);",
+    broken: "",
+    killedBy: ["time-slices", "a resolver yields"],
+  },
+  {
     name: "recipes/bound-socket-closed",
     description: "The SDK closes an unresponsive connection that has a lease binding, which looks like a crash.",
     file: "sdk/connection/connection.ts",

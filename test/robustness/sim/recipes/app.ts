@@ -53,7 +53,7 @@ export async function runIsolated(
     // Recipes store these two, and their lengths affect when a member starts a new WAL segment.
     [process, "pid", 1],
     [os, "hostname", () => "host"],
-    [process, "emitWarning", (warning: unknown, type: unknown) => onWarning(`${type}: ${warning}`)],
+    [process, "emitWarning", (warning: unknown) => onWarning(String(warning))],
     // A crashed client would keep the real process alive forever.
     [systemClock, "setTimer", () => ({ cancel: () => undefined })],
     [AsyncLocalStorage.prototype, "run", recordAndRun],

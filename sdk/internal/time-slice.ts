@@ -1,0 +1,34 @@
+// Awaiting a promise does not yield to the event loop. A large snapshot or a backlog of watch events would therefore
+// delay keepalives and the application's requests until all of it has been processed.
+
+import { type Clock, nextIoTurn, systemClock } from "./clock.ts";
+
+const sliceMs = 10;
+/** The number of items between two readings of the clock. */
+const chunkSize = 128;
+
+/** Lasts from the first work in an iteration of the event loop to its end. All watches of the process share it. */
+let slice: { readonly startMs: number; readonly ended: Promise<void> } | undefined;
+
+/** Await this before each unit of work. It waits for pending I/O once the current slice is used up. */
+export function yieldIfBusy(clock: Clock): Promise<void> | undefined {
+  // Virtual time must not depend on how long the work really takes.
+  if (clock !== systemClock) return undefined;
+  slice ??= {
+    startMs: clock.nowMs(),
+    ended: new Promise<void>((resolve) => nextIoTurn(resolve)).then(() => {
+      slice = undefined;
+    }),
+  };
+  return clock.nowMs() - slice.startMs < sliceMs ? undefined : slice.ended.then(() => yieldIfBusy(clock));
+}
+
+/** Like `Promise.all(items.map(map))`, but yields to the event loop. */
+export async function mapInSlices<A, B>(clock: Clock, items: readonly A[], map: (item: A) => B | Promise<B>) {
+  const results: B[] = [];
+  for (let start = 0; start < items.length; start += chunkSize) {
+    await yieldIfBusy(clock);
+    results.push(...(await Promise.all(items.slice(start, start + chunkSize).map(map))));
+  }
+  return results;
+}

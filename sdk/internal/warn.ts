@@ -1,0 +1,75 @@
+// The only way in which the SDK and the recipes report a problem that no caller receives as an error.
+
+import type { EventEmitter } from "node:events";
+import { bigintsToStrings, InvalidArgumentError, QuorateError } from "../errors.ts";
+import type { Logger } from "../logger.ts";
+import { safeEmit } from "./safe-emit.ts";
+
+/** The `name` of a process warning, and the field `warning` of a log entry. docs/guide/logging.md lists them. */
+type WarningType = `Quorate${string}Warning`;
+
+/** What a warning is about. A client is a source. */
+export interface WarningSource {
+  /** The object's own logger, or else that of its client. */
+  readonly logger?: Logger | undefined;
+  /** The object, if it has a `warning` event. */
+  readonly emitter?: EventEmitter | undefined;
+}
+
+/** {@link warn} for one source and type. */
+export type Warn = (message: string, cause?: unknown) => void;
+
+/**
+ * Logs `message` and emits `warning`. If there is neither a logger nor a listener, it emits a process warning. Never
+ * throws.
+ *
+ * @param message Complete without `cause`, and free of secrets.
+ * @param cause A `QuorateError` is passed to the listeners as it is, so that they can check its class.
+ */
+export function warn({ logger, emitter }: WarningSource, type: WarningType, message: string, cause?: unknown): void {
+  const isOurs = cause instanceof QuorateError;
+  const code = isOurs && { code: cause.code };
+  // The application's error is not logged itself, because its properties may hold a request with its credentials.
+  const stack = !isOurs && cause instanceof Error && { stack: cause.stack };
+  logger?.warn({ warning: type, ...code, ...stack }, message);
+  if (emitter?.listenerCount("warning")) {
+    safeEmit(() => emitter.emit("warning", isOurs ? cause : new QuorateError("INTERNAL", message, { cause })));
+  } else if (logger === undefined) {
+    process.emitWarning(Object.assign(new Error(message, { cause }), { name: type, ...code }));
+  }
+}
+
+/** Binds {@link warn} to a client's logger, a type, and the object that emits `warning`, if there is one. */
+export function warnFor({ logger }: WarningSource, type: WarningType, emitter?: EventEmitter): Warn {
+  return (message, cause) => warn({ logger, emitter }, type, message, cause);
+}
+
+/**
+ * Wraps the application's logger in one that never throws, and whose fields `JSON.stringify` accepts.
+ *
+ * @throws {InvalidArgumentError} It lacks a method.
+ */
+export function adaptLogger(logger: Logger): Logger {
+  const adapt = (level: Exclude<keyof Logger, "child">): Logger["info"] => {
+    if (typeof logger?.[level] !== "function") {
+      throw new InvalidArgumentError("invalid logger: expected the methods debug, info, warn and error");
+    }
+    return (fields, message) => {
+      const entry = bigintsToStrings(fields);
+      try {
+        // winston discards a message that follows an object, so it gets both as one object.
+        if ("transports" in logger) Reflect.apply(logger[level], logger, [{ ...entry, message }]);
+        else logger[level](entry, message);
+      } catch (error) {
+        warn({}, "QuorateRuntimeWarning", `failed to log "${message}": ${String(error)}`, error);
+      }
+    };
+  };
+  return {
+    debug: adapt("debug"),
+    info: adapt("info"),
+    warn: adapt("warn"),
+    error: adapt("error"),
+    child: (bindings) => adaptLogger(logger.child?.(bindings) ?? logger),
+  };
+}

@@ -1,0 +1,57 @@
+// A view of a range must yield to the event loop while it works through a snapshot or a backlog. The test controls the
+// clock: each unit of work advances it by a millisecond, and nothing else does.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { clusterSource, Group, loadConfig, Registry } from "../../recipes/index.ts";
+import { type Client, connect, jsonCodec, type StandardSchema } from "../../sdk/index.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
+import { startTestServer } from "../../server/testing/index.ts";
+import { waitFor } from "../support/wait.ts";
+
+const prefix = "services/s/";
+const keyCount = 600;
+
+type Open = (client: Client, schema: StandardSchema) => AsyncDisposable | Promise<AsyncDisposable>;
+
+const views: { readonly [name: string]: Open } = {
+  collection: (client, schema) => client.watchCollection({ prefix }, { codec: jsonCodec(schema) }),
+  resolver: (client, metadataSchema) => new Registry(client).resolve("s", { metadataSchema }),
+  group: (client, schema) => new Group(client, "services/s", { schema }).members(),
+  configuration: (client, schema) => loadConfig({ schema, sources: [clusterSource(client, { prefix })] }),
+};
+
+for (const [name, open] of Object.entries(views)) {
+  // A configuration validates a snapshot as a whole.
+  for (const input of name === "configuration" ? ["backlog"] : ["snapshot", "backlog"]) {
+    test(`a ${name} yields to the event loop during a ${input}`, async (t) => {
+      await using server = await startTestServer();
+      await using client = await connect(server.endpoint);
+      const startMs = systemClock.nowMs();
+      let [units, unitsInTurn, mostUnitsInTurn] = [0, 0, 0];
+      t.mock.method(systemClock, "nowMs", () => startMs + units);
+      let turn = setImmediate(function onTurn() {
+        unitsInTurn = 0;
+        turn = setImmediate(onTurn);
+      });
+      t.after(() => clearImmediate(turn));
+      let written: Promise<unknown> | undefined;
+      const validate = async (value: unknown) => {
+        // Holds the reader back, so that all events are waiting for it.
+        await written;
+        units++;
+        mostUnitsInTurn = Math.max(mostUnitsInTurn, ++unitsInTurn);
+        return { value };
+      };
+      const put = (_: unknown, at: number) => client.kv.put(`${prefix}h${at}:1`, `{"Addr":"h${at}:1","Metadata":{}}`);
+      const write = () => Promise.all(Array.from({ length: keyCount }, put));
+      if (input === "snapshot") await write();
+      await using _view = await open(client, { "~standard": { version: 1, vendor: "test", validate } });
+      if (input === "backlog") {
+        const isReceived = () => client.inspect().watches.every(({ received }) => received === String(client.revision));
+        written = write().then(() => waitFor("all events are buffered", isReceived));
+      }
+      await waitFor("all keys are processed", () => units >= keyCount);
+      assert(mostUnitsInTurn <= keyCount / 4, `${mostUnitsInTurn} units in one turn`);
+    });
+  }
+}
