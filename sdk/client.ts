@@ -570,11 +570,31 @@ export async function connect(options: string | readonly string[] | ClientOption
 }
 
 const optionNames = Object.keys({
-  ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
-  ...{ requestTimeout: true, connectTimeout: true, storeReplacedPolicy: true, lazy: true, liveness: true, retry: true },
-  ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
-  ...{ pipeline: true, logger: true, clock: true, random: true, dial: true, followMembership: true },
-  ...{ servicePrefix: true, session: true },
+  endpoints: true,
+  tls: true,
+  credentials: true,
+  token: true,
+  namespace: true,
+  loadBalancingPolicy: true,
+  requestTimeout: true,
+  connectTimeout: true,
+  storeReplacedPolicy: true,
+  lazy: true,
+  liveness: true,
+  retry: true,
+  electionTimeout: true,
+  maxReceiveBytes: true,
+  middleware: true,
+  channelOptions: true,
+  proxy: true,
+  pipeline: true,
+  logger: true,
+  clock: true,
+  random: true,
+  dial: true,
+  followMembership: true,
+  servicePrefix: true,
+  session: true,
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {

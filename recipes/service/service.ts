@@ -95,9 +95,22 @@ export type ServiceState = "running" | "draining" | "stopping" | "closed";
 const reminderDelayMs = 10_000;
 
 const optionNames = Object.keys({
-  ...{ name: true, address: true, connection: true, config: true, fetch: true, signals: true, logger: true },
-  ...{ metadata: true, zone: true, weight: true, id: true, check: true },
-  ...{ session: true, cacheDir: true, drainDelay: true, gracePeriod: true },
+  name: true,
+  address: true,
+  connection: true,
+  config: true,
+  fetch: true,
+  signals: true,
+  logger: true,
+  metadata: true,
+  zone: true,
+  weight: true,
+  id: true,
+  check: true,
+  session: true,
+  cacheDir: true,
+  drainDelay: true,
+  gracePeriod: true,
 } satisfies { readonly [Name in keyof Required<ServiceOptions>]: true });
 
 /**
@@ -463,7 +476,8 @@ export class QuorateService<T = unknown>
     const registration = await this.registry.register({
       service,
       ...(bound === undefined ? { address: configured! } : await detectAddress(bound, configured, clusterHosts)),
-      ...{ metadata, zone },
+      metadata,
+      zone,
       ...(weight === undefined ? {} : { weight }),
       ...(id === undefined ? {} : { id }),
       ...(check === undefined ? {} : { check }),

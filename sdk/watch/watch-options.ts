@@ -45,8 +45,18 @@ export interface WatchOptions<T> {
 }
 
 const optionNames = Object.keys({
-  ...{ codec: true, snapshot: true, startRevision: true, only: true, previous: true, progress: true },
-  ...{ resync: true, overflow: true, maxBufferedEvents: true, select: true, signal: true, ref: true },
+  codec: true,
+  snapshot: true,
+  startRevision: true,
+  only: true,
+  previous: true,
+  progress: true,
+  resync: true,
+  overflow: true,
+  maxBufferedEvents: true,
+  select: true,
+  signal: true,
+  ref: true,
   acknowledge: true,
 } satisfies { readonly [Name in keyof Required<WatchOptions<unknown>>]: true });
 

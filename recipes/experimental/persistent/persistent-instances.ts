@@ -114,13 +114,16 @@ export class PersistentInstances {
         if (heartbeat !== undefined) heartbeats.set(check.id, heartbeat);
       }
       const record = {
-        ...{
-          instanceId: before?.instanceId ?? randomUuid(this.#client.random),
-          generation: (before?.generation ?? 0) + 1,
-        },
-        ...{ address, metadata, weight: weight ?? before?.weight ?? 1, annotations, checks: entries },
+        instanceId: before?.instanceId ?? randomUuid(this.#client.random),
+        generation: (before?.generation ?? 0) + 1,
+        address,
+        metadata,
+        weight: weight ?? before?.weight ?? 1,
+        annotations,
+        checks: entries,
         since: before?.since ?? new Date(this.#client.clock.wallMs()).toISOString(),
-        ...{ isDrained: before?.isDrained ?? false, drainReason: before?.drainReason },
+        isDrained: before?.isDrained ?? false,
+        drainReason: before?.drainReason,
       };
       return { record, heartbeats };
     });

@@ -130,7 +130,10 @@ async function probeHttp(attempt: Attempt): Promise<Outcome | undefined> {
   const { check, target, address, signal } = attempt;
   const url = new URL(check.http!);
   const request = (target.isTls ? httpsRequest : httpRequest)({
-    ...{ host: address, port: target.port, path: target.path, method: check.method ?? "GET" },
+    host: address,
+    port: target.port,
+    path: target.path,
+    method: check.method ?? "GET",
     // Later headers replace earlier ones, regardless of case.
     headers: { host: url.host, "user-agent": "quorate-health-check", ...check.headers },
     auth: url.username === "" ? undefined : decodeURIComponent(`${url.username}:${url.password}`),
@@ -176,8 +179,10 @@ async function probeGrpc(attempt: Attempt): Promise<undefined> {
     });
     try {
       const stream = session.request({
-        ...{ ":method": "POST", ":path": "/grpc.health.v1.Health/Check" },
-        ...{ "content-type": "application/grpc", te: "trailers" },
+        ":method": "POST",
+        ":path": "/grpc.health.v1.Health/Check",
+        "content-type": "application/grpc",
+        te: "trailers",
       });
       const headers: IncomingHttpHeaders = {};
       let body = Buffer.alloc(0);

@@ -52,7 +52,12 @@ export interface ServiceCallOptions extends LoadBalancingOptions {
 }
 
 export const serviceCallOptionNames: readonly string[] = [
-  ...["attemptTimeout", "connectTimeout", "connectionAttemptDelay", "retry", "resolveTimeout", "portName"],
+  "attemptTimeout",
+  "connectTimeout",
+  "connectionAttemptDelay",
+  "retry",
+  "resolveTimeout",
+  "portName",
   ...loadBalancingOptionNames,
 ];
 

@@ -194,7 +194,10 @@ function statusMember(service: string, entry: Stored<StatusRecord>): Member {
   return {
     stored: unlisted(entry, { id, epoch: 0, version: 0, weight, place, since: new Date(since), state: "listed" }),
     health: {
-      ...{ ...noChecks, service, kind: "process", state: isDrained ? "drained" : "unhealthy" },
+      ...noChecks,
+      service,
+      kind: "process",
+      state: isDrained ? "drained" : "unhealthy",
       reason: isDrained ? undefined : failure,
       checks: failure === undefined ? [] : [{ ...check, output: failure }],
     },
@@ -229,7 +232,11 @@ function persistentMember(
         ? withWeight(endpoint!.stored, record.weight)
         : unlisted({ ...entry, key: instancePrefix(scope, service) + id }, toInstance(id, record, 0)),
     health: {
-      ...{ service, kind: "persistent", state, checks, annotations: record.annotations },
+      service,
+      kind: "persistent",
+      state,
+      checks,
+      annotations: record.annotations,
       reason: state === "drained" ? record.drainReason : state === "unhealthy" ? failure : undefined,
       isCheckerMissing: !hasChecker && record.checks.some(({ check }) => ttlOf(check) === undefined),
     },

@@ -124,9 +124,22 @@ const types = ["http", "tcp", "grpc", "ttl"] as const;
 export const checkStatuses: readonly CheckStatus[] = ["passing", "warning", "critical"];
 
 const optionNames = [
-  ...["id", "name", ...types, "method", "headers", "tlsSkipVerify", "tlsServerName"],
-  ...["interval", "timeout", "failureThreshold", "initialStatus", "deregisterAfter"],
-  ...["followRedirects", "warningThreshold", "successThreshold", "runOn"],
+  "id",
+  "name",
+  ...types,
+  "method",
+  "headers",
+  "tlsSkipVerify",
+  "tlsServerName",
+  "interval",
+  "timeout",
+  "failureThreshold",
+  "initialStatus",
+  "deregisterAfter",
+  "followRedirects",
+  "warningThreshold",
+  "successThreshold",
+  "runOn",
 ];
 
 export const typeOfCheck = (check: CheckFields): (typeof types)[number] =>
@@ -205,10 +218,24 @@ export function checkedCheck(options: CheckFields): Check {
     throw new InvalidArgumentError(`invalid check.${field}: expected a finite duration above 0`);
   };
   const check = {
-    ...{ id: id!, name, http, method, headers, tcp, grpc, tlsSkipVerify, tlsServerName, failureThreshold },
-    ...{ ttl: duration("ttl"), interval: duration("interval"), timeout: duration("timeout") },
+    id: id!,
+    name,
+    http,
+    method,
+    headers,
+    tcp,
+    grpc,
+    tlsSkipVerify,
+    tlsServerName,
+    failureThreshold,
+    ttl: duration("ttl"),
+    interval: duration("interval"),
+    timeout: duration("timeout"),
     deregisterAfter: duration("deregisterAfter"),
-    ...{ followRedirects, warningThreshold, successThreshold, runOn },
+    followRedirects,
+    warningThreshold,
+    successThreshold,
+    runOn,
   };
   return { id: check.id, ...Object.fromEntries(Object.entries(check).filter(([, value]) => value !== undefined)) };
 }

@@ -433,9 +433,15 @@ export class Registration
     this.#statusAtMs = this.#client.clock.nowMs();
     const { registrationId: instanceId, address, metadata, weight } = this;
     const status: Status = {
-      ...{ instanceId, address, metadata, weight, since: this.#since.toISOString() },
-      ...{ name: this.key.slice(instancePrefix(this.#client, this.service).length), place: this.#place },
-      ...{ isDrained: this.#drainedBy === "operator", failure: this.#failure },
+      instanceId,
+      address,
+      metadata,
+      weight,
+      since: this.#since.toISOString(),
+      name: this.key.slice(instancePrefix(this.#client, this.service).length),
+      place: this.#place,
+      isDrained: this.#drainedBy === "operator",
+      failure: this.#failure,
     };
     await this.#statusKey.show(status, timeoutSignal(this.#client.clock, statusWaitMs));
   }

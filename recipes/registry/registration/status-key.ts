@@ -50,7 +50,12 @@ export class StatusKey {
     const { sessions, key, onRequest, warn } = this.#options;
     const ignore = (): void => undefined;
     return new LeasedKeyReconciler({
-      ...{ sessions, key, others: [], content: undefined, tombstone: undefined, isFirstWriteAwaited: false },
+      sessions,
+      key,
+      others: [],
+      content: undefined,
+      tombstone: undefined,
+      isFirstWriteAwaited: false,
       value: (_, epoch, version) => encodeState({ ...this.#status, write: `${epoch}/${version}` }),
       // The key is named after a random ID, so it has no other owner.
       authorOf: (value, epoch, version) => (readStatus(value)?.write === `${epoch}/${version}` ? "this" : "earlier"),
