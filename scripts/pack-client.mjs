@@ -18,8 +18,11 @@ const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
 /** Examples import each other, so a link to one copies all of them. */
 const examples = "recipes/examples";
 
+/** Excludes the source files that the design pages link to. */
 const isPackaged = (path) =>
-  /^(?:sdk|recipes|docs\/guide)(\/|$)/.test(path) || ["CHANGELOG.md", "LICENSE"].includes(path);
+  /^(?:recipes\/examples|docs\/guide)(\/|$)/.test(path) ||
+  /^(?:sdk|recipes)\/.*\.md$/.test(path) ||
+  ["CHANGELOG.md", "LICENSE"].includes(path);
 
 function filesAt(path) {
   const isDir = statSync(join(root, path)).isDirectory();
