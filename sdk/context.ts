@@ -124,6 +124,7 @@ export function parseContext(text: string, dir: string): ContextFile {
   if (file?.version !== 1) {
     throw new InvalidArgumentError('expected "version": 1; a later version needs a later release of Quorate');
   }
+  // A reader that ignored an unknown field could connect with weaker settings.
   const fields = ["version", "endpoints", "namespace", "servicePrefix", "tls", "username", "password", "token"];
   checkOptions(file, fields, "context");
   const { version: _, endpoints, tls, ...texts } = file;

@@ -105,7 +105,7 @@ export class Op<Result> {
     brand(Op, "Op");
   }
 
-  /** Carries the result type. It has no value. */
+  /** Carries the result type, and keeps other objects from passing as operations. It has no value. */
   declare protected readonly result: Result;
   /** @internal True if the operation does not modify the store and is therefore safe to retry. */
   readonly isReadOnly: boolean;

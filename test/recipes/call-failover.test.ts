@@ -44,6 +44,8 @@ for (const end of ["unreachable", "connectTimeout"] as const) {
   });
 }
 
+// Attempts limit the load on instances, and a failed connection causes none. A response tells the caller more than a
+// later refused connection.
 simulate("only requests that were sent use up attempts, and the last response is returned", async (simulation) => {
   const hosts = ["a-dead", "b-busy", "c-dead", "d-dead", "e-busy", "f-dead", "g-busy", "h-busy"];
   const { call, visited } = await startCaller(simulation, hosts, { strategy: inOrder });
@@ -190,6 +192,9 @@ async function startZones(simulation: Simulation, sizes: Readonly<Record<string,
 
 const zoneShares = (resolver: Resolver) => tally(100, () => resolver.run(async ({ zone }) => zone!));
 
+// The other zones are the measure, so a zone that is much smaller by design spills too. A remembered peak would be
+// unknown to a new client, and would take a scale-down for a loss. The zone is picked before the instance, so that
+// strategies that ignore weights obey the shares.
 simulate("calls spill over in proportion to lost capacity, also for a client that starts later", async (simulation) => {
   const { registrations, resolve } = await startZones(simulation, { a: 10, b: 10 });
   const resolver = await resolve();

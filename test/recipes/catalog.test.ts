@@ -1,4 +1,5 @@
 // Tests of the catalog and instance inspection.
+// A catalog mirrors the store, so unlike a resolver it becomes empty when an outage expires all leases.
 import assert from "node:assert/strict";
 import type { EventEmitter } from "node:events";
 import { test } from "node:test";

@@ -90,6 +90,7 @@ test("a document to publish is rejected if a value would lose its text", async (
   assert.deepEqual(await parseConfigDocument(`{"a": [1.0, 1e-07, 2.5E10, ${id}]}`), { a: [1, 1e-7, 2.5e10, id] });
 });
 
+// JSON with comments and `.env` files are not accepted, because a release could not return them.
 test("a malformed document is rejected with the line and the reason, and is not quoted", async () => {
   for (const [text, expected] of [
     ["# app\nexport PASSWORD=hunter2\nB=1", /line 2: .*\.env file/],

@@ -1,4 +1,5 @@
 // Tests of Registry.drain and Registry.resume.
+// The request is in the instance's own key, because every registration would have to watch a list of drained instances.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

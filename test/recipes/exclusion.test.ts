@@ -48,6 +48,8 @@ eachTarget((world) => {
       await assert.rejects(create(b, name).acquire({ timeout: 100 }), { code: "TIMEOUT" });
     });
 
+    // For a mutex, this covers keys that end in 14 to 16 hexadecimal digits, and not shorter, explicitly chosen lease
+    // IDs. In return, updated data with such a name blocks the lock, as any data does in etcd's Go client.
     test(`a ${kind} stays held when a put detaches its lease`, async () => {
       const { a, b, name } = await setUp();
       const held = await create(a, name).acquire();

@@ -1,4 +1,6 @@
 // Tests of `createFetch` with real HTTP servers: routing, conformance with the global fetch, retries and ejection.
+// It uses node:http, so it has its own redirects and content decoding, and no HTTP/2. An undici dispatcher would not
+// do: its interface differs between Node.js versions, and other runtimes ignore it, so service names would reach DNS.
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";

@@ -1,4 +1,5 @@
 // Tests of `createGrpcChannel` with real grpc-js servers, and with grpc-js and nice-grpc clients.
+// The channel retries calls itself: nice-grpc uses no interceptors, and a retry policy commits on the response headers.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";

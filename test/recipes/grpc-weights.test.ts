@@ -1,4 +1,5 @@
 // Tests of weight emulation by repeated entries.
+// A custom load balancer would depend on interfaces that change between minor versions of grpc-js.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { repeatByWeight } from "../../recipes/registry/grpc-resolver/grpc-weights.ts";

@@ -59,6 +59,7 @@ simulate("runTimeout aborts a run, which fails and can no longer commit", async 
   assert.deepEqual(world.warnings, []);
 });
 
+// Only a schedule abandons a run. Copies of a singleton's task would accumulate, and a `runOnce` task must not overlap.
 simulate("a run that ignores its timeout is reported and fenced before the next one starts", async (world) => {
   const client = await world.connect();
   const runs: ScheduleContext[] = [];
@@ -133,6 +134,7 @@ class Fleet {
 
 const led = (jobs: readonly Schedule[]): number => jobs.filter(({ state }) => state === "running").length;
 
+// Hashing is uneven for a dozen schedules, and resigning after every run moves those with the same pattern together.
 simulate("schedules spread over instances that start one after another, and then stay", async (world) => {
   const fleet = new Fleet();
   const instances: (readonly Schedule[])[] = [];

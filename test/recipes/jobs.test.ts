@@ -301,6 +301,8 @@ simulate("a singleton runs on one instance at a time and fails over on close, er
   assert.deepEqual(running, []);
 });
 
+// Slots are timestamps, and a started one is not started again. A clock that is an hour ahead therefore suspends the
+// schedule for that hour, which the next leader reports.
 simulate("a schedule runs each slot once in the cluster", async (world) => {
   const name = "tick";
   const slots: number[] = [];

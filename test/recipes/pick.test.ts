@@ -1,4 +1,5 @@
 // Unit tests of the load-balancing strategies and of outlier detection.
+// After an ejection, an instance gets one probe at a time, because a frozen one takes a whole timeout to fail again.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OutlierDetector, type Verdict } from "../../recipes/registry/resolver/outlier-detection.ts";

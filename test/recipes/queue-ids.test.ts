@@ -1,4 +1,5 @@
 // Tests of item IDs, deduplication and cancellation.
+// A custom ID has an index key that follows its item. Generated IDs have none, so that they cost no writes.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -192,6 +193,8 @@ eachTarget((world) => {
 });
 
 eachTarget((world) => {
+  // These are normally exactly-once writes, because a missing item may also have been processed. A full store rejects
+  // the idempotency key, so they send only their deletes, and a lost response is an `IndeterminateError`.
   test("items can be discarded and canceled while the store is out of space", async () => {
     const client = await world.connect();
     const queue = new Queue(client, `${world.prefix()}mails`, { retry: { maxAttempts: 1 } });

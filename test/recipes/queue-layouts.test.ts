@@ -46,6 +46,8 @@ async function useQueue(queue: Queue): Promise<void> {
 }
 
 eachTarget((world) => {
+  // The marker stays when the queue is empty. Otherwise a Go producer's tail key would select the `go` layout, which
+  // some roles cannot read.
   test("a new queue keeps all keys under its name, and Go producers cannot overwrite its items", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;

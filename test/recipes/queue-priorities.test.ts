@@ -1,4 +1,5 @@
 // Priorities apply among all items that are due, however many there are.
+// Due items are not moved to the ready range, because that would write each of them once more.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { generateId, QueueLayout } from "../../recipes/experimental/queue/layout.ts";

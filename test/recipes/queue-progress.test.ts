@@ -124,6 +124,7 @@ simulate("take() dead-letters an item that no worker has decoded within decodeTi
   }
 });
 
+// Stopping the reader instead would let one invalid message block the topic.
 simulate("a named topic reader leaves a message that it cannot decode to its successor", async (world) => {
   const client = await world.connect();
   const updated = new Topic(client, "events", { codec: newCodec });
@@ -163,6 +164,7 @@ simulate("a named topic reader that restarts often gets past a message that nobo
   assert.deepEqual([await runBatch(), await runBatch()], [positions[1], positions[2]]);
 });
 
+// Running a suspect alone would stop the queue for as long as it runs.
 simulate("a suspect neither waits for other items nor stops them", async (world) => {
   const client = await world.connect();
   const queue = new Queue(client, "jobs");
@@ -277,6 +279,7 @@ simulate("an item that is released after every timeout becomes a dead letter", a
   assert.match((await queue.deadLetters.list())[0]?.reason ?? "", /exceeded its runTimeout/);
 });
 
+// Keeping the claim forever would turn one missing `signal` into a stopped worker.
 simulate("a handler that ignores its signal is reported before the consumer moves on", async (world) => {
   const queue = new Queue(await world.connect(), "jobs");
   await queue.addAll(["hangs", "next"]);

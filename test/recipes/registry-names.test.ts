@@ -1,4 +1,6 @@
 // Which keys are instances, and of which service.
+// The service prefix is an option of the client, so that all its registries and tools agree. It is not a nested
+// namespace, because the key of an instance would then not be a key of the client.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Queue, Registry, Topic } from "../../recipes/index.ts";

@@ -63,6 +63,9 @@ eachTarget((world) => {
     assert.equal(await count(), 0);
   });
 
+  // Neither a lease's age nor a process ID, which means nothing across containers, reveals a recent crash. A new
+  // process therefore deletes all other keys in its first transaction, and live processes recreate theirs. That costs
+  // about n²/2 small writes when n workers start together.
   test("a new process replaces a crashed one at its address and keeps the live ones", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;

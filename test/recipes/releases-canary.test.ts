@@ -69,6 +69,8 @@ eachTarget((world) => {
     assert.deepEqual([state, reason?.startsWith("b rejected it"), b.current.n], ["rolledBack", true, 1]);
   });
 
+  // The instance adds its ID itself, because a canary outlives its publisher. If it took the canary without storing its
+  // ID, it could reject a release that is already being promoted.
   test("a recreated instance with the canary's labels starts with the canary", async () => {
     const { client, name, shop, passed } = await setUp();
     const first = await startInstance(client, name, "pod-1", { labels });

@@ -39,6 +39,8 @@ eachTarget((world) => {
     assert.equal((await shop.get())?.version, 3);
   });
 
+  // A path is never resolved against the data, so it means the same in every release. The data only decides whether
+  // `set` rejects it as ambiguous.
   test("a printed path can be set, and a path that lacks its quotes is rejected", async () => {
     const { shop } = await environment();
     const names = ["a.example.com", "*", "", 'x"\\y', "0]", "é \u007f"];
@@ -138,6 +140,7 @@ eachTarget((world) => {
     await assertFails(production.shop.copy(staging.shop), "CONFIG_INVALID", /is rejected by a/);
   });
 
+  // A staging password is rarely intended for production, and a ciphertext is bound to its configuration.
   test("copy keeps the target's secrets, and encrypts the ones that it is told to copy", async () => {
     const [staging, production] = [await environment(), await environment()];
     const from = { n: 2, debug: true, license: "hunter-l", db: { host: "s", password: "hunter-s", pin: "hunter-p" } };

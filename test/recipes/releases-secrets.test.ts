@@ -42,6 +42,7 @@ eachTarget((world) => {
     await assertHidden();
   });
 
+  // Keeping the new password could send it to the old host, and the old one may have leaked.
   test("a rollback past a password change needs a decision, even with force", async () => {
     const { shop, keyless, assertHidden } = await setUp();
     const revealed = async () => (await shop.get({ secretFormat: "decrypted" }))?.values;
@@ -209,6 +210,7 @@ eachTarget((world) => {
     assert.equal((await shop.get())?.version, 3);
   });
 
+  // It has no caller that could decide about each secret, so it restores all of them.
   test("an automatic return to earlier values names the old secrets that it makes live", async () => {
     const { client, encryptionKeys, name, shop } = await setUp();
     await shop.publish({ db }, { secrets });
@@ -222,6 +224,7 @@ eachTarget((world) => {
     assert.match(warnings.join(), expected);
   });
 
+  // A publisher without keys recognizes a secret only by name. Stored hashes would let readers guess passwords offline.
   test("a secret that is moved, renamed or embedded is rejected, even by force, and masked", async () => {
     const { shop, keyless, assertHidden } = await setUp();
     const kept = { db: { password: "***" }, peers: [{ token: "***" }] };

@@ -56,6 +56,7 @@ eachTarget((world) => {
     );
   });
 
+  // `current` holds the earlier releases, because compaction removes its old revisions.
   test("without the history, an instance finds the release that the others run, also after a promotion", async () => {
     const { client, name, shop } = await setUp();
     await shop.publish({ n: 1 });

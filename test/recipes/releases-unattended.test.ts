@@ -42,6 +42,8 @@ const start = (client: Client, id: string, options: ReleaseSourceOptions = {}) =
 const states = async (shop: ConfigReleases) =>
   (await shop.history()).map(({ version, state }) => `${version} ${state}`);
 
+// An elected process for this would need a deployment and a publisher's permissions. The rollback has no version of its
+// own, because a concurrent publisher could take that number.
 simulate("a rejected release is rolled back although no publisher waits", async ({ connect }) => {
   const client = await connect();
   const shop = new ConfigReleases(client, name);

@@ -128,6 +128,7 @@ eachServer(
       await Promise.all(others.map((config) => config.close()));
     });
 
+    // An instance registers only their paths, at which the publisher relaxes the schema.
     test("values of other sources are taken into account without being disclosed", async () => {
       const { client, name, shop } = await setUp();
       const pool = z.strictObject({ size: z.number(), idleMs: z.number() }).meta({ id: "Pool" });

@@ -40,6 +40,8 @@ eachTarget((world) => {
     }),
   );
 
+  // Mass expiry is no evidence of an outage, because a failed deploy looks the same. In return, instances that are
+  // partitioned from a cluster that their callers can reach get no calls.
   test("instances that expire on a healthy cluster are removed from the list and the cache", async (t) => {
     const cacheDir = tempDir(t);
     await using context = await setUp("a:1", "b:1");

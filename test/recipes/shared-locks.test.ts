@@ -79,6 +79,7 @@ eachTarget((world) => {
     await (await new Semaphore(client, name, { permits: 3 }).acquire()).release();
   });
 
+  // Each contender's key holds the limit. A leased key for it would expire with one of several holders.
   test("a semaphore leaves no key after a release or a crash, nor does a double barrier after a release", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
@@ -253,6 +254,7 @@ eachTarget((world) => {
   });
 });
 
+// Every waiter sees every release. A lock in front of the semaphore would avoid that, but is a second queue to lose.
 simulate("a semaphore admits up to permits holders in FIFO order", async (world) => {
   const client = await world.connect();
   const name = "exports";
@@ -321,6 +323,7 @@ simulate("readers hold together, a writer alone; a reader waits for a writer tha
   assert.deepEqual(await keysBelow(client, prefix), []);
 });
 
+// The transaction that joins also reads the other keys, so the later caller sees the conflict.
 simulate("of two concurrent callers with different limits, only one holds the semaphore", async (world) => {
   const client = await world.connect();
   const outcomes = await Promise.allSettled(

@@ -130,6 +130,7 @@ eachTarget((world) => {
   });
 
   // These wait for the default attempt timeout of 10 s, at the same time.
+  // A caller's limit replaces it, because silence does not distinguish a slow request from a frozen instance.
   describe("a caller's own limit", { concurrency: true }, () => {
     test("a slow GET with a signal runs once, while later requests avoid its silent instance", async (t) => {
       const pending: (() => void)[] = [];
@@ -219,6 +220,7 @@ eachTarget((world) => {
     });
   });
 
+  // A call stops counting as pending at its headers, but succeeds only when its body or stream has ended.
   describe("after the headers", { concurrency: true }, () => {
     const cuts = {
       closed: (socket: Socket) => socket.end(),

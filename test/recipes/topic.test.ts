@@ -177,6 +177,7 @@ eachTarget((world) => {
     return { topic, expire, publish };
   }
 
+  // This is why a topic's count is permanent, even when all its messages have expired.
   test("a named reader is told once how many messages expired while it was offline", async () => {
     const { topic, expire, publish } = await expiringTopic();
     await publish("expired before the start");

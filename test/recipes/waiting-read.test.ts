@@ -1,4 +1,6 @@
 // Handoffs through the read that waits in the member (proto/internal/quoratepb/wait.proto).
+// Its result is judged like that of any other read, so the rules of the queue stay in the client. A waiter watches
+// instead on etcd, behind a proxy, and for a semaphore with several permits.
 
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";

@@ -1,4 +1,5 @@
 // Store identity checks: members of another cluster, or with data older than the client has seen.
+// A restore is recognized by its lineage ID. A list of ancestor cluster IDs would miss two restores of one snapshot.
 
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";

@@ -100,6 +100,7 @@ simulate("calls that an HTTP/2 proxy gives to a hung member end within 4 s", asy
   assert.deepEqual(new Set(await Promise.all(reads)), new Set([undefined]));
 });
 
+// A shorter timeout would find a hung member too, but would fail calls that are only slow.
 simulate("an HTTP/2 proxy does not shorten the time that a working member has for a call", async (simulation) => {
   const { endpoint } = simulation.balancer("http2", followersOf(simulation));
   const client = await simulation.connect({ endpoints: endpoint, followMembership: false });
@@ -173,6 +174,8 @@ for (const [topology, optionsFor] of Object.entries(topologies)) {
 }
 
 for (const roundTripMs of [80, 250]) {
+  // Only health checks carry `hasleader`, not unary calls, so a member can hold a write through an election. It also
+  // acknowledges a call without contact with a quorum, because it cannot tell a partition from a slow election.
   simulate(`an election fails no write if the members are ${roundTripMs} ms apart`, async (simulation) => {
     const { world, route, connect } = simulation;
     const clients = [];

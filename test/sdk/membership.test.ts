@@ -1,4 +1,5 @@
 // The client learns fallback endpoints from the member list, and trusts them less than the configured ones.
+// It polls, because etcd reports no membership change to clients, and a client's own member may be replaced last.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { AuthenticateResponse, MemberListResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";

@@ -1,4 +1,6 @@
 // The SDK's side of a pipeline: against a scripted stream on a manual clock, and against real servers.
+// A pipeline opens with its connection and is used from the member's first message, so it needs no version check.
+// Keepalives use etcd's own stream, so they still need the batched writes of http2-session.ts.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,5 @@
 // An HTTP/2 proxy that has no member fails calls itself. Calls then wait as they would for a connection.
+// The connection stays open, because members also fail `/readyz` during an election, while their streams keep working.
 
 import assert from "node:assert/strict";
 import { constants } from "node:http2";

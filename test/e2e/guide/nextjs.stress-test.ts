@@ -1,5 +1,6 @@
 // Builds the application of docs/guide/nextjs.md with Next.js, and runs its standalone output through restarts of the
 // store and a deploy. Next.js bundles one copy of the client package for `instrumentation.ts` and another for the route.
+// The shutdown does not use `NEXT_MANUAL_SIG_HANDLE`, which gives no access to the server or pending `after` callbacks.
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
