@@ -20,13 +20,13 @@ import { guardHttp, requireListedHost } from "../services/http/http-access.ts";
 import { createRouter, type Mounts } from "../services/http/router.ts";
 import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
-import { StepPacer } from "../services/step-pacer.ts";
 import { createDisabledV2 } from "../services/v2/disabled.ts";
 import { createV2 } from "../services/v2/v2.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
 import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
 import { completeLimits } from "../transport/limits.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
+import { Pacer, stepAllowance } from "../transport/pacer.ts";
 import type { MemberMemory } from "./memory.ts";
 
 export interface ClientHttpHandlerOptions {
@@ -57,7 +57,7 @@ const unavailable: HttpResponse = {
 
 export function createClientHttpHandler(options: ClientHttpHandlerOptions): HttpHandler {
   const { config, memory, services, observer, routes, isStarting, clusterId, appliedIndex, clock, random } = options;
-  const pacer = new StepPacer(clock, () => false);
+  const pacer = new Pacer(clock, stepAllowance());
   const calls = new LocalCalls(services, { observer, pacer, clock });
   const maxMessageBytes = config.maxRequestBytes + grpcOverheadBytes;
   const callers = new HttpCallers(
@@ -79,7 +79,7 @@ export function createClientHttpHandler(options: ClientHttpHandlerOptions): Http
   for (const [name, handler] of Object.entries(mounts)) {
     mounts[name] = async (request) => {
       // One read can carry thousands of requests, whose handlers run outside the transport's time slice.
-      if (request.protocol === "HTTP/2") await pacer.wait(request.connection);
+      if (request.protocol === "HTTP/2") await pacer.wait(request.connection.account);
       return isStarting() ? unavailable : handler(request);
     };
   }

@@ -4,7 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
 import type { TransportLimits } from "../transport/limits.ts";
-import { SendPacer } from "../transport/send-pacer.ts";
+import { fanOutAllowance, Pacer } from "../transport/pacer.ts";
 import { SendQuota, type ServerSendQuota } from "../transport/send-quota.ts";
 import type { Access } from "./auth/access.ts";
 import { wireStatusOf } from "./grpc/errors.ts";
@@ -27,11 +27,11 @@ export class HttpCallers {
   readonly #limits: TransportLimits;
   readonly #server: ServerSendQuota;
   readonly #access: Access;
-  readonly #pacer: SendPacer;
+  readonly #pacer: Pacer;
   readonly #sendQuotas = new WeakMap<ConnectionInfo, SendQuota>();
 
   constructor(limits: TransportLimits, server: ServerSendQuota, access: Access, clock: Clock) {
-    this.#pacer = new SendPacer(clock);
+    this.#pacer = new Pacer(clock, fanOutAllowance());
     this.#access = access;
     this.#limits = limits;
     this.#server = server;

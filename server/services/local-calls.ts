@@ -8,10 +8,10 @@ import type { CallObserver, ObservedCall } from "../transport/grpc/call-observer
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
 import { abortKindOf, CallAborted, type GrpcStatus, statusOfError } from "../transport/grpc/grpc-status.ts";
 import { undecodableRequest } from "../transport/grpc/request-errors.ts";
+import type { Pacer } from "../transport/pacer.ts";
 import type { ClientSendQuota } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
 import type { RateTicket } from "./quota/request-kinds.ts";
-import type { StepPacer } from "./step-pacer.ts";
 
 /** The client on whose behalf a local call is made. */
 export interface LocalCaller {
@@ -30,14 +30,14 @@ export interface LocalCallsOptions {
   /** Observes local calls like remote ones. Default: none. */
   readonly observer?: CallObserver;
   /** Paces the cancellation of streams, and their responses unless the caller has a send quota. Default: none. */
-  readonly pacer?: StepPacer;
+  readonly pacer?: Pacer;
   readonly clock: Clock;
 }
 
 export class LocalCalls {
   readonly #methods: ReadonlyMap<string, GrpcMethod>;
   readonly #observer: CallObserver;
-  readonly #pacer: StepPacer | undefined;
+  readonly #pacer: Pacer | undefined;
   readonly #clock: Clock;
 
   constructor(services: readonly BoundService[], { observer, pacer, clock }: LocalCallsOptions) {
@@ -88,7 +88,7 @@ export class LocalCalls {
     const ended = new AbortController();
     // Not AbortSignal.any: Node.js 20 retains its result for as long as it has a listener, even after it has aborted.
     const forwardAbort = async (): Promise<void> => {
-      if (this.#pacer !== undefined) await this.#pacer.wait(caller.connection);
+      if (this.#pacer !== undefined) await this.#pacer.wait(caller.connection.account);
       ended.abort(caller.signal.reason);
     };
     if (caller.signal.aborted) ended.abort(caller.signal.reason);
@@ -101,7 +101,8 @@ export class LocalCalls {
       if (requests instanceof Uint8Array) context.request = request;
       for await (const response of method.handler(request, context)) {
         // A send quota paces responses before they are built. Here they would hold memory that no pool counts.
-        if (this.#pacer !== undefined && caller.sendQuota === undefined) await this.#pacer.wait(caller.connection);
+        if (this.#pacer !== undefined && caller.sendQuota === undefined)
+          await this.#pacer.wait(caller.connection.account);
         yield this.#encode(method, response);
       }
       end();

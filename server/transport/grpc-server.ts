@@ -5,7 +5,6 @@ import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { systemClock } from "../lib/system/system-clock.ts";
-import { BacklogGate } from "./backlog-gate.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
 import type { SharedResource } from "./connection-account.ts";
@@ -30,8 +29,8 @@ import { InputQueue } from "./http2/input-queue.ts";
 import { defaultKeepalive, type KeepaliveOptions } from "./http2/keepalive.ts";
 import { completeLimits, guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { SlabPool } from "./output-buffer.ts";
+import { confirmationAllowance, fanOutAllowance, Pacer } from "./pacer.ts";
 import { createPools, type TransportPools } from "./pools.ts";
-import { SendPacer } from "./send-pacer.ts";
 import { SendQuota } from "./send-quota.ts";
 
 export interface GrpcServerOptions {
@@ -82,8 +81,8 @@ export class GrpcServer {
   readonly #timers: CallTimers;
   readonly #flushQueue: FlushQueue;
   readonly #inputQueue: InputQueue;
-  readonly #pacer: SendPacer;
-  readonly #gate: BacklogGate;
+  readonly #pacer: Pacer;
+  readonly #gate: Pacer;
   readonly #pools: TransportPools;
   #isSweeping = false;
   #isDraining = false;
@@ -101,8 +100,10 @@ export class GrpcServer {
     this.#flushQueue = new FlushQueue(this.#clock);
     this.#pools = options.pools ?? createPools(this.limits);
     this.#inputQueue = new InputQueue(this.#clock, this.#pools.input);
-    this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
-    this.#gate = new BacklogGate(this.#clock, () => this.#inputQueue.isBacklogged || this.#flushQueue.isBacklogged);
+    const fanOut = fanOutAllowance(() => this.#slabs.unflushedBytes);
+    this.#pacer = new Pacer(this.#clock, fanOut);
+    const confirmations = confirmationAllowance(() => this.#inputQueue.isBacklogged || this.#flushQueue.isBacklogged);
+    this.#gate = new Pacer(this.#clock, confirmations);
   }
 
   /** Whether buffered responses fill at least half of either server-wide response pool. */

@@ -8,10 +8,9 @@
 
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import type { WaitableShare } from "../lib/share.ts";
-import type { BacklogGate } from "./backlog-gate.ts";
 import type { ConnectionAccount } from "./connection-account.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
-import { type SendPacer, turnBytes } from "./send-pacer.ts";
+import { type Pacer, turnBytes } from "./pacer.ts";
 
 /** Responses above this size are charged to the large budget. */
 const minLargeBytes = 1024 * 1024;
@@ -32,6 +31,42 @@ export interface SendCharge {
   release(): void;
 }
 
+/** What a stream sends next: confirmations of new watches, which are not urgent, or a message with events. */
+type NextResponse =
+  | "confirmations"
+  | {
+      readonly bytes: number;
+      /** Whether sending it takes memory from the response pools. */
+      readonly isCopied: boolean;
+      /** Whether many streams send the same data. Other small messages, such as the release of a lock, overtake them. */
+      readonly isFanOut: boolean;
+    };
+
+/** What one stream is waiting for. See {@link ClientSendQuota.mustWait}. */
+export class PacedStream {
+  readonly wake: () => void;
+  /** Whether its next message waits for memory or for a turn. */
+  isDelayed = false;
+  /** Reserves the first message of its turn, so that another stream of the connection cannot use up the turn. */
+  hasTurn = false;
+  /** A waiting stream keeps its place if its confirmations are sent early. */
+  confirmations: "ready" | "waiting" | "admitted" = "ready";
+
+  constructor(wake: () => void) {
+    this.wake = wake;
+  }
+
+  readonly endDelay = (): void => {
+    this.isDelayed = false;
+    this.wake();
+  };
+
+  /** Call when the stream has nothing to send. Until then, its confirmations wait only once. */
+  onEmpty(): void {
+    if (this.confirmations === "admitted") this.confirmations = "ready";
+  }
+}
+
 /** The handler's view of a connection's send quota. */
 export interface ClientSendQuota {
   /** Whether so much is buffered that no response of unknown size should be started for this client. */
@@ -46,18 +81,10 @@ export interface ClientSendQuota {
   hasSpaceFor(bytes: number): boolean;
   /** Charges a response that already exists, even if that exceeds the quota. */
   charge(bytes: number): SendCharge;
-  /**
-   * Returns whether a stream must let others send first. If so, calls `callback` once when its turn has come. A stream always
-   * passes the same function.
-   * @param isFanOut Whether many streams send the same data. Other small messages, such as the release of a lock, overtake them.
-   */
-  shouldYield(bytes: number, isFanOut: boolean, callback: () => void): boolean;
-  /** Returns whether a response that is not urgent must wait for other clients. If so, calls `callback` once when it may go. */
-  shouldPostpone(callback: () => void): boolean;
+  /** Returns whether a stream must wait, for memory or for other clients. If so, wakes it when it can try again. */
+  mustWait(stream: PacedStream, next: NextResponse): boolean;
   /** Calls `callback` once, when the congestion may have cleared. */
   onceUncongested(callback: () => void): void;
-  /** Returns whether a stream should delay a message of this size. If so, calls `callback` once when it can retry. */
-  shouldDelay(bytes: number, callback: () => void): boolean;
 }
 
 /** The server-wide pools for small and large responses. */
@@ -83,25 +110,23 @@ export class SendQuota implements ClientSendQuota {
   readonly #smallShare: WaitableShare | undefined;
   readonly #largeShare: WaitableShare | undefined;
   readonly #account: ConnectionAccount | undefined;
-  readonly #pacer: SendPacer | undefined;
-  readonly #gate: BacklogGate | undefined;
+  readonly #pacer: Pacer | undefined;
+  readonly #gate: Pacer | undefined;
   /** What the connection may still send in the turn that the pacer gave it, and the pacer's round of that turn. */
   #allowanceBytes = 0;
   #allowanceRound = 0;
-  /** The streams whose turn has come. Their first message is reserved, so that another stream cannot use up the turn. */
-  #admitted: WeakSet<() => void> | undefined;
   #slowSweepsLeft = 0;
 
   /**
-   * @param pacer Default: streams never yield.
-   * @param gate Default: responses are never postponed.
+   * @param pacer Paces fan-out. Default: streams never yield.
+   * @param gate Paces confirmations. Default: they are never postponed.
    * @param account Default: the client may use all of the pools.
    */
   constructor(
     limits: TransportLimits,
     server: ServerSendQuota,
-    pacer?: SendPacer,
-    gate?: BacklogGate,
+    pacer?: Pacer,
+    gate?: Pacer,
     account?: ConnectionAccount,
   ) {
     this.#smallShare = account?.shareOf("small_responses");
@@ -170,15 +195,37 @@ export class SendQuota implements ClientSendQuota {
     else callback();
   }
 
-  shouldYield(bytes: number, isFanOut: boolean, callback: () => void): boolean {
+  mustWait(stream: PacedStream, next: NextResponse): boolean {
+    if (next === "confirmations") return this.#postpone(stream);
+    const { bytes, isCopied, isFanOut } = next;
+    stream.isDelayed ||= (isCopied && this.#waitForMemory(stream, bytes)) || this.#waitForTurn(stream, bytes, isFanOut);
+    return stream.isDelayed;
+  }
+
+  #postpone(stream: PacedStream): boolean {
+    if (stream.confirmations === "ready" && this.#gate?.tryAdmit() === false) {
+      stream.confirmations = "waiting";
+      this.#gate.enqueue(this.#account?.tenant, () => {
+        stream.confirmations = "admitted";
+        stream.wake();
+      });
+    }
+    return stream.confirmations === "waiting";
+  }
+
+  #waitForTurn(stream: PacedStream, bytes: number, isFanOut: boolean): boolean {
     const pacer = this.#pacer;
-    if (this.#admitted?.delete(callback) === true) return false;
-    if (pacer === undefined || (!isFanOut && bytes <= maxSmallMessageBytes && pacer.hasSpace)) return false;
+    if (stream.hasTurn) {
+      stream.hasTurn = false;
+      return false;
+    }
+    if (pacer === undefined || (!isFanOut && bytes <= maxSmallMessageBytes && !pacer.isBlocked)) return false;
     if (this.#allowanceBytes > 0 && this.#allowanceRound === pacer.round) {
       this.#allowanceBytes -= bytes;
       return false;
     }
-    if (pacer.tryAdmit(bytes)) {
+    const turns = Math.max(1, bytes / turnBytes);
+    if (pacer.tryAdmit(turns)) {
       this.#allowanceRound = pacer.round;
       this.#allowanceBytes = turnBytes - bytes;
       return false;
@@ -186,18 +233,14 @@ export class SendQuota implements ClientSendQuota {
     const onTurn = (): void => {
       this.#allowanceRound = pacer.round;
       this.#allowanceBytes = turnBytes - bytes;
-      (this.#admitted ??= new WeakSet()).add(callback);
-      callback();
+      stream.hasTurn = true;
+      stream.endDelay();
     };
-    pacer.wait(bytes, onTurn, this.#account?.tenant);
+    pacer.enqueue(this.#account?.tenant, onTurn, turns);
     return true;
   }
 
-  shouldPostpone(callback: () => void): boolean {
-    return this.#gate?.shouldPostpone(callback, this.#account?.tenant) === true;
-  }
-
-  shouldDelay(bytes: number, callback: () => void): boolean {
+  #waitForMemory(stream: PacedStream, bytes: number): boolean {
     if (bytes <= maxSmallMessageBytes) return false;
     const own = this.budgetFor(bytes);
     const pool = this.#poolOf(own);
@@ -209,7 +252,7 @@ export class SendQuota implements ClientSendQuota {
     if (own.isUnderPressure) congested = own;
     else if (isShareShort) congested = share;
     else if (isPoolShort) congested = pool;
-    congested?.onPressureRelieved(callback);
+    congested?.onPressureRelieved(stream.endDelay);
     return congested !== undefined;
   }
 

@@ -6,7 +6,7 @@ import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { CallContext } from "../../transport/call-context.ts";
-import { StepPacer } from "../step-pacer.ts";
+import { Pacer, stepAllowance } from "../../transport/pacer.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
 
 /** Beside a longer wait, a watch costs little. The SDK also takes a call for slow after twice this time. */
@@ -26,11 +26,12 @@ export class DeletionWaits {
   readonly #options: DeletionWaitsOptions;
   readonly #countByUser = new Map<string | undefined, number>();
   #count = 0;
-  readonly #pacer: StepPacer;
+  readonly #pacer: Pacer;
 
   constructor(options: DeletionWaitsOptions) {
     this.#options = options;
-    this.#pacer = new StepPacer(options.clock, () => options.waitingCalls.isStopped);
+    const steps = stepAllowance(() => options.waitingCalls.isStopped);
+    this.#pacer = new Pacer(options.clock, steps);
   }
 
   /** Resolves at the next deletion of `key`, after {@link maxWaitMs}, or earlier. */
@@ -41,7 +42,7 @@ export class DeletionWaits {
     try {
       await this.#watch(key, context);
       // One deletion can end many waits, as when readers wait for a writer.
-      await this.#pacer.wait(context.connection);
+      await this.#pacer.wait(context.connection.account);
     } finally {
       this.#addToCount(user, -1);
     }

@@ -24,16 +24,16 @@ import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
+import type { Pacer } from "../../transport/pacer.ts";
 import { isRateLimited, toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
-import type { StepPacer } from "../step-pacer.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
 
 export interface WaitQueuesOptions {
   readonly store: LocalStore;
   /** Paces the start of a call. Its later steps follow a watch of `store`, which must be paced too. */
-  readonly pacer: StepPacer;
+  readonly pacer: Pacer;
   readonly calls: WaitingCalls;
   readonly clock: Clock;
   /** Returns the caller's user name, or undefined if it is not authenticated. */
@@ -125,7 +125,7 @@ export class WaitQueues {
 
   /** Waits until the caller owns the name. On failure, the caller's key is deleted in the background. */
   async own(claim: Claim, context: CallContext): Promise<Owned> {
-    await this.#options.pacer.wait(context.connection);
+    await this.#options.pacer.wait(context.connection.account);
     return this.#options.calls.run(context, claim.name.length, async (caller) => {
       // A call that was cancelled before its turn must not claim the key, which a retry may have written by now.
       caller.signal.throwIfAborted();

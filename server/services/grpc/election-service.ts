@@ -8,12 +8,12 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { ElectionDefinition, type LeaderKey, type LeaderResponse } from "../../../proto/gen/v3electionpb/v3election.ts";
+import type { Pacer } from "../../transport/pacer.ts";
 import { toConcurrencyError, withConcurrencyErrors } from "../concurrency/errors.ts";
 import { type Queue, queueOf } from "../concurrency/wait-queues.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, type LocalStore, operation } from "../local-store.ts";
-import type { StepPacer } from "../step-pacer.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { ConcurrencyServiceOptions } from "./lock-service.ts";
 
@@ -24,7 +24,7 @@ const notLeader = "election: not leader";
 const noLeader = "election: no leader";
 
 interface ElectionServiceOptions extends ConcurrencyServiceOptions {
-  readonly pacer: StepPacer;
+  readonly pacer: Pacer;
 }
 
 export function createElectionService(options: ElectionServiceOptions): BoundService {
@@ -90,7 +90,7 @@ async function* observe(
   queue: Queue,
   caller: LocalCaller,
 ): AsyncIterable<LeaderResponse> {
-  await pacer.wait(caller.connection);
+  await pacer.wait(caller.connection.account);
   try {
     for (;;) {
       const { header, kv } = await findLeader(store, queue, caller);

@@ -9,7 +9,7 @@ import type { EventsMessage, WatchMessage, WatchStream } from "../../core/watch/
 import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import type { ClientSendQuota } from "../../transport/send-quota.ts";
+import { type ClientSendQuota, PacedStream } from "../../transport/send-quota.ts";
 import type { Header } from "./header.ts";
 import { fragmentsOf, toEventsResponse, toSharedEventsResponse, toWatchResponse } from "./response-encoder.ts";
 import type { WatchAuthorizer } from "./watch-authorizer.ts";
@@ -36,13 +36,7 @@ export class WatchSender {
   readonly #sendQuota: ClientSendQuota | undefined;
   /** In-process calls, such as those of the JSON gateway, copy every response. */
   readonly #canShare: boolean;
-  readonly #endDelay: () => void;
-  #isDelayed = false;
-  readonly #endPostponement: () => void;
-  /** Whether the stream has a place in the backlog gate. It keeps that place if its confirmations are sent early. */
-  #isPostponed = false;
-  /** Set from the stream's turn at that gate until its queue is empty, so that its confirmations wait only once. */
-  #hasPassedGate = false;
+  readonly #paced: PacedStream;
   /** Unsent fragments of the current message. Each is encoded only when it is sent, because encoding copies it. */
   #fragments: { readonly message: EventsMessage; readonly events: Uint8Array[] }[] = [];
   /** The message that is being sent. */
@@ -63,15 +57,7 @@ export class WatchSender {
     this.#sendQuota = context.sendQuota;
     this.#canShare = isTransportContext(context);
     if (isTransportContext(context)) context.holdsContendedMemory = () => stream.holdsContendedMemory;
-    this.#endDelay = () => {
-      this.#isDelayed = false;
-      wake();
-    };
-    this.#endPostponement = () => {
-      this.#isPostponed = false;
-      this.#hasPassedGate = true;
-      wake();
-    };
+    this.#paced = new PacedStream(wake);
   }
 
   /** Returns the next response, if any may be sent now. Call it only after the previous one has left the send buffer. */
@@ -83,10 +69,12 @@ export class WatchSender {
       return toEventsResponse(this.#options.header, fragment.message, fragment.events, this.#fragments.length > 0);
     }
     this.#stream.releaseRetained();
-    if (this.#mustPostpone() || this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
+    // Responses are sent in order, so a confirmation may wait only as long as no other response is queued behind it.
+    if (this.#stream.hasOnlyConfirmations && this.#sendQuota?.mustWait(this.#paced, "confirmations")) return undefined;
+    if (this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
     const message = this.#authorizer.take();
     if (message === undefined) {
-      this.#hasPassedGate = false;
+      this.#paced.onEmpty();
       return undefined;
     }
     const { header, sendMetrics, fragmentBytes } = this.#options;
@@ -104,21 +92,12 @@ export class WatchSender {
     this.#sending = undefined;
   }
 
-  /** Responses are sent in order, so a confirmation may wait only as long as no other response is queued behind it. */
-  #mustPostpone(): boolean {
-    if (this.#hasPassedGate || !this.#stream.hasOnlyConfirmations) return false;
-    this.#isPostponed ||= this.#sendQuota?.shouldPostpone(this.#endPostponement) === true;
-    return this.#isPostponed;
-  }
-
   #mustWait(bytes: number, isCopied: boolean): boolean {
-    const quota = this.#sendQuota;
-    if (quota === undefined || bytes === 0) return false;
-    this.#isDelayed ||= isCopied && quota.shouldDelay(bytes, this.#endDelay);
-    this.#isDelayed ||= this.#canShare
-      ? quota.shouldYield(bytes, this.#stream.nextHolders >= minFanOut, this.#endDelay)
-      : quota.shouldYield(Math.max(bytes, minJsonBytes), true, this.#endDelay);
-    return this.#isDelayed;
+    if (this.#sendQuota === undefined || bytes === 0) return false;
+    const next = this.#canShare
+      ? { bytes, isCopied, isFanOut: this.#stream.nextHolders >= minFanOut }
+      : { bytes: Math.max(bytes, minJsonBytes), isCopied, isFanOut: true };
+    return this.#sendQuota.mustWait(this.#paced, next);
   }
 
   #encode(message: EventsMessage): EncodedMessage {

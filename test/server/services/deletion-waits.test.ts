@@ -5,9 +5,9 @@ import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { DeletionWaits, maxWaitMs, maxWaits } from "../../../server/services/concurrency/deletion-waits.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../server/services/concurrency/waiting-calls.ts";
-import { maxStepsPerTurn } from "../../../server/services/step-pacer.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import type { ConnectionAccount } from "../../../server/transport/connection-account.ts";
+import { maxStepsPerTurn } from "../../../server/transport/pacer.ts";
 import { microtasks, VirtualClock } from "../../support/virtual-clock.ts";
 import { StoreBench } from "../core/state/store-bench.ts";
 

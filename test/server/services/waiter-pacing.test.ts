@@ -16,8 +16,7 @@ import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { WaiterCleanup } from "../../../server/services/concurrency/waiting-calls.ts";
 import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
 import { LocalStore } from "../../../server/services/local-store.ts";
-import { maxStepsPerTurn, StepPacer } from "../../../server/services/step-pacer.ts";
-import type { ConnectionInfo } from "../../../server/transport/call-context.ts";
+import { maxStepsPerTurn, Pacer, stepAllowance } from "../../../server/transport/pacer.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -108,25 +107,37 @@ test("the start, events and cancellation of watches over HTTP are paced", async 
   await assertPaced(closed, count);
 });
 
-const newConnection = () => ({ account: {} }) as ConnectionInfo;
+const newAccount = () => ({});
 
 test("a connection's steps keep their order, and another connection does not wait for them", async () => {
-  const pacer = new StepPacer(systemClock, () => false);
-  const busy = newConnection();
+  const pacer = new Pacer(systemClock, stepAllowance());
+  const busy = newAccount();
   const indexes = Array.from({ length: waiters }, (_, index) => index);
   const resumed: number[] = [];
   const steps = indexes.map((index) => pacer.wait(busy).then(() => resumed.push(index)));
-  await pacer.wait(newConnection());
+  await pacer.wait(newAccount());
   assert.equal(resumed.length, maxStepsPerTurn + 1);
   await Promise.all(steps);
   assert.deepEqual(resumed, indexes);
 });
 
+test("steps within the allowance of each iteration never wait", async () => {
+  const pacer = new Pacer(systemClock, stepAllowance());
+  for (let iteration = 0; iteration < 3; iteration++) {
+    for (let step = 0; step < maxStepsPerTurn; step++) assert(pacer.tryAdmit());
+    assert(!pacer.tryAdmit());
+    await new Promise(setImmediate);
+  }
+});
+
 test("a shutdown ends the pacing", async () => {
   let isStopping = false;
-  const pacer = new StepPacer(systemClock, () => isStopping);
+  const pacer = new Pacer(
+    systemClock,
+    stepAllowance(() => isStopping),
+  );
   let resumed = 0;
-  for (let index = 0; index < waiters; index++) void pacer.wait(newConnection()).then(() => resumed++);
+  for (let index = 0; index < waiters; index++) void pacer.wait(newAccount()).then(() => resumed++);
   isStopping = true;
   await new Promise(setImmediate);
   assert.equal(resumed, waiters);

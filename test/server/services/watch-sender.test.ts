@@ -7,6 +7,9 @@ import { MemoryStore } from "../../../server/core/storage/memory-store.ts";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
 import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
+import { defaultLimits } from "../../../server/transport/limits.ts";
+import { createPools } from "../../../server/transport/pools.ts";
+import { SendQuota } from "../../../server/transport/send-quota.ts";
 import { putOf } from "../core/state/store-bench.ts";
 
 /** A stream on a member whose backlog gate lets nothing pass until the test says so. */
@@ -27,11 +30,11 @@ class BackloggedStream {
       if (message !== undefined) this.#sent.push(`${message.kind} ${message.watchId}`);
       return message;
     };
-    const sendQuota = {
-      shouldPostpone: (onTurn: () => void) => this.waitingAtGate.push(onTurn) > 0,
-      shouldDelay: () => false,
-      shouldYield: () => false,
+    const gate = {
+      tryAdmit: () => false,
+      enqueue: (_: unknown, onTurn: () => void) => this.waitingAtGate.push(onTurn),
     };
+    const sendQuota = new SendQuota(defaultLimits, createPools(defaultLimits).sendQuota, undefined, gate as never);
     this.#sender = new WatchSender(options, this.stream, { take } as never, { sendQuota } as never, () => this.#wake());
   }
 

@@ -7,13 +7,12 @@ import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { MemberMemory } from "../../../server/member/memory.ts";
 import { WatchDriver } from "../../../server/member/watch-driver.ts";
 import { UserShares, type UserSharesOptions } from "../../../server/services/quota/user-shares.ts";
-import { BacklogGate } from "../../../server/transport/backlog-gate.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { frameFlag, frameType } from "../../../server/transport/http2-constants.ts";
 import { completeLimits } from "../../../server/transport/limits.ts";
+import { confirmationAllowance, fanOutAllowance, Pacer } from "../../../server/transport/pacer.ts";
 import { createPools } from "../../../server/transport/pools.ts";
-import { SendPacer } from "../../../server/transport/send-pacer.ts";
-import { SendQuota } from "../../../server/transport/send-quota.ts";
+import { PacedStream, SendQuota } from "../../../server/transport/send-quota.ts";
 import { MemorySocket } from "./support/memory-link.ts";
 import { frame, parseFrames, preface } from "./support/wire.ts";
 
@@ -84,9 +83,14 @@ const hasPong = ({ taken }: MemorySocket): boolean =>
 test("responses wait only during a backlog, in order, and one passes in every iteration", () => {
   const clock = new SteppedClock();
   let isBacklogged = false;
-  const gate = new BacklogGate(clock, () => isBacklogged);
+  const gate = new Pacer(
+    clock,
+    confirmationAllowance(() => isBacklogged),
+  );
   const passed: number[] = [];
-  const send = (id: number): boolean => gate.shouldPostpone(() => passed.push(id));
+  const limits = completeLimits({});
+  const quota = new SendQuota(limits, createPools(limits).sendQuota, undefined, gate);
+  const send = (id: number): boolean => quota.mustWait(new PacedStream(() => passed.push(id)), "confirmations");
   const iterate = (): number => {
     clock.iterate();
     return passed.length;
@@ -138,13 +142,18 @@ test("a user's events and confirmations do not wait behind those of another", ()
   const clock = new SteppedClock();
   const accountOf = accountsOn(clock);
   const limits = completeLimits({});
-  const [pacer, gate] = [new SendPacer(clock), new BacklogGate(clock, () => true)];
+  const pacer = new Pacer(clock, fanOutAllowance());
+  const gate = new Pacer(
+    clock,
+    confirmationAllowance(() => true),
+  );
   const passed = new Set<string>();
   const send = (user: string, count: number): void => {
     const quota = new SendQuota(limits, createPools(limits).sendQuota, pacer, gate, accountOf(user));
     for (let i = 0; i < count; i++) {
-      quota.shouldYield(100_000, false, () => passed.add(`event of ${user}`));
-      quota.shouldPostpone(() => passed.add(`confirmation of ${user}`));
+      const event = { bytes: 100_000, isCopied: false, isFanOut: false };
+      quota.mustWait(new PacedStream(() => passed.add(`event of ${user}`)), event);
+      quota.mustWait(new PacedStream(() => passed.add(`confirmation of ${user}`)), "confirmations");
     }
   };
   send("staging", 1000);

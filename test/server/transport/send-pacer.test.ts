@@ -2,9 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { completeLimits } from "../../../server/transport/limits.ts";
+import { fanOutAllowance, Pacer } from "../../../server/transport/pacer.ts";
 import { createPools } from "../../../server/transport/pools.ts";
-import { SendPacer } from "../../../server/transport/send-pacer.ts";
-import { SendQuota } from "../../../server/transport/send-quota.ts";
+import { PacedStream, SendQuota } from "../../../server/transport/send-quota.ts";
+
+const event = (bytes: number, isFanOut: boolean) => ({ bytes, isCopied: false, isFanOut });
 
 /** Wakes 1,000 connections for one small event. */
 function fanOut() {
@@ -16,11 +18,15 @@ function fanOut() {
     setTimer: () => assert.fail("the pacer must add no delay"),
     nextTurn: (callback: () => void) => void turns.push(callback),
   };
-  const pacer = new SendPacer(clock, () => state.unwrittenBytes);
+  const pacer = new Pacer(
+    clock,
+    fanOutAllowance(() => state.unwrittenBytes),
+  );
   const limits = completeLimits({});
   const connect = () => new SendQuota(limits, createPools(limits).sendQuota, pacer);
   const served: number[] = [];
-  for (let i = 0; i < 1000; i++) if (!connect().shouldYield(200, true, () => served.push(i))) served.push(i);
+  for (let i = 0; i < 1000; i++)
+    if (!connect().mustWait(new PacedStream(() => served.push(i)), event(200, true))) served.push(i);
   /** Runs an event loop iteration that takes `ms`, and returns the number of connections that it served. */
   const iterate = (ms: number): number => {
     const before = served.length;
@@ -40,7 +46,7 @@ test("a few connections are served per iteration, in order, and more after a lon
 
 test("a small event with few watchers overtakes the fan-out, while the output buffers have space", () => {
   const { state, connect } = fanOut();
-  const waits = (bytes: number): boolean => connect().shouldYield(bytes, false, () => undefined);
+  const waits = (bytes: number): boolean => connect().mustWait(new PacedStream(() => undefined), event(bytes, false));
   assert.deepEqual([waits(200), waits(100_000)], [false, true]);
   state.unwrittenBytes = 4 * 1024 * 1024;
   assert.equal(waits(200), true);
@@ -52,9 +58,9 @@ test("a stream with a backlog does not use up the turn of another stream on its 
   const woken: (() => void)[] = [];
   const streams = [Infinity, 1].map((left) => {
     const stream = { sent: 0 };
-    const wake = (): void => void woken.push(send);
+    const paced = new PacedStream(() => woken.push(send));
     const send = (): void => {
-      while (stream.sent < left && !quota.shouldYield(4000, true, wake)) stream.sent++;
+      while (stream.sent < left && !quota.mustWait(paced, event(4000, true))) stream.sent++;
     };
     send();
     return stream;

@@ -11,6 +11,7 @@ import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import { isTransportContext } from "../../../transport/call-context.ts";
 import type { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
+import { PacedStream } from "../../../transport/send-quota.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import type { UpstreamStream } from "./upstream-stream.ts";
 import type { Receiver, WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
@@ -68,20 +69,13 @@ export class ClientWatches {
     if (isTransportContext(options.context)) {
       options.context.holdsContendedMemory = () => options.queuePool.isFull && this.#queueBytes > maxReducedQueueBytes;
     }
-    let isDelayed = false;
-    const endDelay = (): void => {
-      isDelayed = false;
-      this.responseStream.wake();
-    };
+    const paced = new PacedStream(() => this.responseStream.wake());
     this.responseStream = new ResponseStream({
       signal: options.context.signal,
       next: () => {
         // Queued events are shared between clients, but sending copies them or charges them to each client.
         const bytes = this.#queue[0]?.message.sizeBytes ?? 0;
-        if (sendQuota !== undefined && bytes > 0) {
-          isDelayed ||= sendQuota.shouldDelay(bytes, endDelay) || sendQuota.shouldYield(bytes, true, endDelay);
-        }
-        if (isDelayed) return undefined;
+        if (bytes > 0 && sendQuota?.mustWait(paced, { bytes, isCopied: true, isFanOut: true })) return undefined;
         const queued = this.#queue.shift();
         this.#queueBytes -= bytes;
         queued?.charge?.release(options.queuePool);
