@@ -16,6 +16,11 @@ type Rule = { readonly prefix: string; readonly may: readonly string[] };
 // The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
 // "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
+  // The server shares the SDK's timers and deferred promises through these files.
+  { prefix: "server/lib/clock.ts", may: ["sdk/internal/clock.ts"] },
+  { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
+  { prefix: "server/lib/deferred.ts", may: ["sdk/internal/abort.ts"] },
+  { prefix: "server/lib/system/system-clock.ts", may: ["sdk/internal/clock.ts", "node:"] },
   { prefix: "server/lib/system/", may: ["server/lib/", "sdk/internal/own-address.ts", "node:"] },
   // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
@@ -552,12 +557,12 @@ test("pure modules use no clocks, promises or randomness", () => {
 
 test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
-  const others = ["server/lib/system/system-timer.ts", "server/tools/console/app/"];
+  const others = ["server/lib/system/system-clock.ts", "server/tools/console/app/"];
   const files = sources.filter((name) => name.startsWith("server/") && !others.some((other) => name.startsWith(other)));
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
   );
-  assert.deepEqual(bare, [], "use a Clock, or SystemTimer: Node.js timers fire immediately for delays above 24.8 days");
+  assert.deepEqual(bare, [], "use a Clock: Node.js timers fire immediately for delays above 24.8 days");
 });
 
 /** Returns the files of the SDK and the recipes whose code matches `pattern`. The examples are applications. */

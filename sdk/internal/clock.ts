@@ -1,5 +1,5 @@
 // Time for the SDK and the recipes. They read it and set timers only through their client's clock, so that a test or the
-// simulator can replace it.
+// simulator can replace it. The server shares these helpers through server/lib, but has its own system clock.
 
 import * as timers from "node:timers";
 import type { Clock } from "../clock.ts";
@@ -16,20 +16,26 @@ export type { Clock };
 /** Longest delay that `setTimeout` accepts. A longer one would fire immediately. */
 export const maxTimerMs = 2 ** 31 - 1;
 
-/** The real clock. It looks up the global functions on each use, so the fake timers of a test runner apply to it. */
-export const systemClock: Clock = {
-  nowMs: () => performance.now(),
-  wallMs: () => Date.now(),
-  setTimer(delayMs, callback, options) {
+/** Returns a `setTimer` that uses the timers of `host`. It splits delays above {@link maxTimerMs} into stages. */
+export function longTimersOf(host: Pick<typeof globalThis, "setTimeout" | "clearTimeout">): Clock["setTimer"] {
+  return (delayMs, callback, options) => {
     let timer: NodeJS.Timeout;
     const start = (leftMs: number): void => {
-      timer = leftMs > maxTimerMs ? setTimeout(start, maxTimerMs, leftMs - maxTimerMs) : setTimeout(callback, leftMs);
+      if (leftMs > maxTimerMs) timer = host.setTimeout(start, maxTimerMs, leftMs - maxTimerMs);
+      else timer = host.setTimeout(callback, leftMs);
       if (!options?.ref) timer.unref();
     };
     // A deadline may have passed, and Node.js 22 and later warn about a negative delay.
     start(Math.max(0, delayMs));
-    return { cancel: () => clearTimeout(timer) };
-  },
+    return { cancel: () => host.clearTimeout(timer) };
+  };
+}
+
+/** The real clock. It looks up the global functions on each use, so the fake timers of a test runner apply to it. */
+export const systemClock: Clock = {
+  nowMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  setTimer: longTimersOf(globalThis),
   nextTurn: (callback) => void setImmediate(callback),
 };
 
@@ -87,7 +93,8 @@ export function waitAtMost<T>(
 }
 
 /** Resolves after pending I/O has been handled. */
-export const nextTurn = (clock: Clock): Promise<void> => new Promise((resolve) => clock.nextTurn(resolve));
+export const nextTurn = (clock: Pick<Clock, "nextTurn">): Promise<void> =>
+  new Promise((resolve) => clock.nextTurn(resolve));
 
 /** Calls `callback` every `intervalMs` until the timer is canceled, like `setInterval`. */
 export function repeat(clock: Clock, intervalMs: number, callback: () => void, { ref = false } = {}): Timer {

@@ -1,8 +1,8 @@
 // Logging and graceful shutdown for long-running server commands: console, registry serve, gateway and grpc-proxy.
 
 import type { Logger } from "../../lib/logger.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
 import { createSystemLogger } from "../../lib/system/system-logger.ts";
-import { SystemTimer } from "../../lib/system/system-timer.ts";
 import { notifyReady } from "../serve/notify.ts";
 import { exitBySignal, onStopSignal } from "../serve/signals.ts";
 import { CommandError } from "./command-error.ts";
@@ -49,7 +49,7 @@ export async function runService(
   await new Promise<never>((_, reject) => {
     onStopSignal((signal) => {
       logger.child("cli/service").log("info", "received signal, stopping", { signal });
-      new SystemTimer(maxStopMs + lateMs, () => exitBySignal(signal), { keepsProcessAlive: true });
+      systemClock.setTimer(maxStopMs + lateMs, () => exitBySignal(signal), { ref: true });
       service.close(maxStopMs).then(() => exitBySignal(signal), reject);
     });
   });

@@ -4,7 +4,6 @@ import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "../../lib/system/system-descriptors.ts";
-import { SystemTimer } from "../../lib/system/system-timer.ts";
 import { TcpGateway } from "../../tools/proxy/tcp/tcp-gateway.ts";
 import { allowedHostsFlag, readAllowedHosts } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
@@ -109,7 +108,7 @@ async function keepTrusted(
         socket.destroy();
         resolve(isValid);
       };
-      const timer = new SystemTimer(timeoutMs, () => end(false), { keepsProcessAlive: true });
+      const timer = systemClock.setTimer(timeoutMs, () => end(false), { ref: true });
       socket.once("secureConnect", () => end(true)).on("error", () => end(false));
     });
   const verdicts = await Promise.all(endpoints.map((url) => (url.startsWith("https://") ? isTrusted(url) : true)));

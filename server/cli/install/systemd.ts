@@ -1,7 +1,7 @@
 // Runs systemd's tools, and waits for the unit to become ready.
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { SystemTimer } from "../../lib/system/system-timer.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { CommandError } from "../client/command-error.ts";
 import { unitName } from "./unit.ts";
 
@@ -65,7 +65,7 @@ export async function waitForUnit(
 ): Promise<"ready" | "exited" | "sidecar failed" | "timed out"> {
   const seen = new Set<string>();
   for (const deadlineMs = performance.now() + timeoutMs; performance.now() < deadlineMs; ) {
-    await new Promise<void>((resolve) => new SystemTimer(pollIntervalMs, resolve, { keepsProcessAlive: true }));
+    await sleep(systemClock, pollIntervalMs);
     const state = await unitState();
     const { ActiveState: active, SubState: sub, Job: job } = state;
     const hasExited = sub.includes("auto-restart") || (job === "" && (active === "failed" || active === "inactive"));

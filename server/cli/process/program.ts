@@ -4,8 +4,7 @@ import { type ChildProcess, type StdioOptions, spawn } from "node:child_process"
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { constants } from "node:os";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
-import { SystemTimer } from "../../lib/system/system-timer.ts";
+import { sleep, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { aborted } from "../client/until-signal.ts";
@@ -144,7 +143,7 @@ export class Program {
   readonly #tree: ProgramTree;
   readonly #witness: Witness | undefined;
   readonly #killing = new AbortController();
-  readonly #timers: SystemTimer[] = [];
+  readonly #timers: Timer[] = [];
   /** The last termination signal that the program received. */
   #stopSignal: NodeJS.Signals | undefined;
   #hasExited = false;
@@ -226,7 +225,7 @@ export class Program {
       this.#killing.abort();
       this.#tree.signal("SIGKILL");
     };
-    this.#timers.push(new SystemTimer(timeoutMs, kill, { keepsProcessAlive: true }));
+    this.#timers.push(systemClock.setTimer(timeoutMs, kill, { ref: true }));
   }
 
   async #supervise(): Promise<number> {

@@ -11,7 +11,6 @@ import { MutableLogLevel } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import type { LogFormat } from "../../lib/system/system-logger.ts";
 import { createSystemLogger } from "../../lib/system/system-logger.ts";
-import { SystemTimer } from "../../lib/system/system-timer.ts";
 import type { RunningMember } from "../../server.ts";
 import { gitSha, productVersion } from "../../version.ts";
 import { programName } from "../program-name.ts";
@@ -118,7 +117,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
       own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": limitMs });
       exitBySignal(signal);
     };
-    new SystemTimer(limitMs, onLate, { keepsProcessAlive: true });
+    systemClock.setTimer(limitMs, onLate, { ref: true });
     stopped.then(
       () => {
         own.log("info", "stopped", { signal });

@@ -1,18 +1,16 @@
-// The real clock. Its timers are unref'd; only open sockets and files keep the process alive.
+// The real clock. Its timers are unref'd by default; only open sockets and files keep the process alive.
 import { performance } from "node:perf_hooks";
+import { longTimersOf } from "../../../sdk/internal/clock.ts";
 import type { Clock } from "../clock.ts";
-import { SystemTimer } from "./system-timer.ts";
 
 // Captured at load time, so that fake timers do not affect the server; see microtask.ts.
-const { setImmediate } = globalThis;
+const { clearTimeout, setImmediate, setTimeout } = globalThis;
 const monotonicMs = performance.now.bind(performance);
 
 export const systemClock: Clock = {
   nowMs: monotonicMs,
   wallMs: () => Date.now(),
-  setTimer(delayMs, callback) {
-    return new SystemTimer(delayMs, callback, { keepsProcessAlive: false });
-  },
+  setTimer: longTimersOf({ setTimeout, clearTimeout }),
   nextTurn(callback) {
     setImmediate(callback);
   },
@@ -20,6 +18,6 @@ export const systemClock: Clock = {
 
 /** Keeps the process alive while only unref'd timers are pending. Returns a function that releases it. */
 export function keepProcessAlive(): () => void {
-  const timer = new SystemTimer(Number.MAX_SAFE_INTEGER, () => undefined, { keepsProcessAlive: true });
+  const timer = systemClock.setTimer(Infinity, () => undefined, { ref: true });
   return () => timer.cancel();
 }

@@ -22,8 +22,8 @@ import {
 import { dirname } from "node:path";
 import { promisify } from "node:util";
 import type { Disk, DiskFile } from "../disk.ts";
+import { systemClock } from "./system-clock.ts";
 import { readAt } from "./system-read-file.ts";
-import { SystemTimer } from "./system-timer.ts";
 
 const closeDescriptor = promisify(close);
 const syncData = promisify(fdatasync);
@@ -183,7 +183,7 @@ export async function renameAsync(from: string, to: string, platform = process.p
     } catch (error) {
       if (platform !== "win32" || !shouldRetryRename(error, attempt)) throw error;
     }
-    await new Promise<void>((resolve) => new SystemTimer(renameBackoffMs, resolve, { keepsProcessAlive: true }));
+    await new Promise<void>((resolve) => systemClock.setTimer(renameBackoffMs, resolve, { ref: true }));
   }
 }
 

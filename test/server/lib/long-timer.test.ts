@@ -6,11 +6,11 @@ const dayMs = 24 * 60 * 60 * 1000;
 
 test("a long timer fires once after its full delay, and not if it is cancelled", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const { SystemTimer } = await import("../../../server/lib/system/system-timer.ts");
+  const { systemClock } = await import("../../../server/lib/system/system-clock.ts");
   let fired = 0;
   let cancelledFired = 0;
-  new SystemTimer(60 * dayMs, () => fired++, { keepsProcessAlive: false });
-  const cancelled = new SystemTimer(60 * dayMs, () => cancelledFired++, { keepsProcessAlive: true });
+  systemClock.setTimer(60 * dayMs, () => fired++, { ref: false });
+  const cancelled = systemClock.setTimer(60 * dayMs, () => cancelledFired++, { ref: true });
   for (let day = 1; day <= 90; day++) {
     t.mock.timers.tick(dayMs);
     if (day === 40) cancelled.cancel();
