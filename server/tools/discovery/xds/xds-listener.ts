@@ -32,14 +32,12 @@ const drainTimeoutMs = 5_000;
 export const evictionGraceMs = 100;
 /** A client reconnects within this time after its first failure. */
 const reconnectMs = 2_000;
-const certificateIntervalMs = 5_000;
 
 const addressOf = (peer: string): string => peer.slice(0, peer.lastIndexOf(":"));
 
 export class XdsListener {
   readonly #options: XdsListenerOptions;
   readonly #server = createServer((socket) => this.#onConnection(socket));
-  readonly #credentials: ServerCredentials;
   /** All connections, keyed by `ADDRESS:PORT`, which is how grpc-js names a peer. */
   readonly #sockets = new Map<string, Socket>();
   /** The peers whose connection has no stream. */
@@ -52,13 +50,14 @@ export class XdsListener {
   readonly #rejections = new Map<string, { count: number; readonly expiry: Timer }>();
   /** The connections that were handed to gRPC since the last drain. */
   readonly #serving = new Set<Socket>();
-  #injector: ConnectionInjector;
+  /** One for each certificate since the last drain, because their credentials are fixed. The last gets new connections. */
+  readonly #injectors: ConnectionInjector[] = [];
+  #keyPair: KeyPair | undefined;
 
   constructor(options: XdsListenerOptions) {
-    const { grpc, tls, clock } = options;
     this.#options = options;
-    this.#credentials = tls === undefined ? ServerCredentials.createInsecure() : new ReloadingCredentials(tls, clock);
-    this.#injector = grpc.createConnectionInjector(this.#credentials);
+    // Unusable TLS settings must fail the start, not the first connection.
+    this.#currentInjector();
   }
 
   /** @throws The Node.js error if listening fails. */
@@ -89,8 +88,7 @@ export class XdsListener {
   /** Sends GOAWAY on all connections, so that the next stream of each client needs a new one. */
   drain(): void {
     // The injector's own `drain` would also destroy the connections that arrive during its grace period.
-    this.#injector.destroy();
-    this.#injector = this.#options.grpc.createConnectionInjector(this.#credentials);
+    for (const injector of this.#injectors.splice(0)) injector.destroy();
     for (const socket of this.#serving) this.#destroyAfter(socket, drainTimeoutMs);
     this.#serving.clear();
   }
@@ -112,8 +110,7 @@ export class XdsListener {
   /** Stops listening and sends GOAWAY. Connections that remain after `timeoutMs` are destroyed. */
   async close(timeoutMs: number): Promise<void> {
     const closed = new Promise((resolve) => this.#server.close(resolve));
-    this.#injector.destroy();
-    if (this.#credentials instanceof ReloadingCredentials) this.#credentials.close();
+    for (const injector of this.#injectors.splice(0)) injector.destroy();
     for (const { expiry } of this.#rejections.values()) expiry.cancel();
     for (const socket of this.#delayed) socket.destroy();
     for (const socket of this.#sockets.values()) this.#destroyAfter(socket, timeoutMs);
@@ -173,31 +170,22 @@ export class XdsListener {
     // The client has given up, and the socket is about to close.
     if (!socket.writable) return;
     this.#serving.add(socket);
-    this.#injector.injectConnection(socket);
+    this.#currentInjector().injectConnection(socket);
+  }
+
+  #currentInjector(): ConnectionInjector {
+    const keyPair = this.#options.tls?.();
+    if (this.#injectors.length === 0 || keyPair !== this.#keyPair) {
+      this.#injectors.push(this.#options.grpc.createConnectionInjector(credentialsOf(keyPair)));
+      this.#keyPair = keyPair;
+    }
+    return this.#injectors.at(-1)!;
   }
 }
 
-/** Server credentials that follow a renewed certificate. Those of `createSsl` are fixed. */
-class ReloadingCredentials extends ServerCredentials {
-  #timer: Timer | undefined;
-
-  constructor(source: KeyPairSource, clock: Clock) {
-    super({});
-    let current: KeyPair | undefined;
-    const reload = (): void => {
-      const next = source();
-      if (next !== current) this.updateSecureContextOptions(next);
-      current = next;
-      this.#timer = clock.setTimer(certificateIntervalMs, reload);
-    };
-    reload();
-  }
-
-  _equals(other: ServerCredentials): boolean {
-    return other === this;
-  }
-
-  close(): void {
-    this.#timer?.cancel();
-  }
+function credentialsOf(pair: KeyPair | undefined): ServerCredentials {
+  if (pair === undefined) return ServerCredentials.createInsecure();
+  return ServerCredentials.createSsl(null, [
+    { cert_chain: Buffer.from(pair.cert), private_key: Buffer.from(pair.key) },
+  ]);
 }
