@@ -34,6 +34,8 @@ interface Exchange {
   isStreaming: boolean;
   /** When the streaming response became blocked by backpressure. Undefined if it is not blocked. */
   blockedSinceMs: number | undefined;
+  /** Called once, when the response is complete or its connection has closed. */
+  readonly onEnd: Set<() => void>;
 }
 
 interface Connection {
@@ -80,7 +82,11 @@ export class Http1Adapter {
     socket.once("close", () => {
       this.#connections.delete(socket);
       // Node.js emits `close` only on the response that has the socket, not on pipelined ones that wait for it.
-      for (const { response } of exchanges) if (response.socket === null) response.destroy().emit("close");
+      for (const exchange of exchanges) {
+        if (exchange.response.socket !== null) continue;
+        exchange.response.destroy();
+        endExchange(exchange);
+      }
     });
     this.#startSweeping();
     this.#server.emit("connection", socket);
@@ -113,7 +119,6 @@ export class Http1Adapter {
     const connection = this.#connections.get(socket)!;
     // A pipelined request must not run if it cannot get a response.
     if (connection.isLingering) return;
-    if (!chargeExchange(connection, message, response)) return;
     const exchange: Exchange = {
       message,
       response,
@@ -121,9 +126,12 @@ export class Http1Adapter {
       controller: new AbortController(),
       isStreaming: false,
       blockedSinceMs: undefined,
+      onEnd: new Set(),
     };
+    if (!chargeExchange(connection, exchange)) return;
     connection.exchanges.add(exchange);
-    response.on("close", () => {
+    response.on("close", () => endExchange(exchange));
+    exchange.onEnd.add(() => {
       connection.exchanges.delete(exchange);
       connection.idleSinceMs = clock.nowMs();
       connection.idleTimeoutMs = keepAliveTimeoutMs;
@@ -174,7 +182,7 @@ export class Http1Adapter {
       if (response.destroyed) return;
       if (response.write(chunk)) continue;
       exchange.blockedSinceMs = this.#options.clock.nowMs();
-      await drained(response);
+      await drained(exchange);
       exchange.blockedSinceMs = undefined;
     }
     response.end();
@@ -220,15 +228,20 @@ export class Http1Adapter {
   }
 }
 
+function endExchange({ onEnd }: Exchange): void {
+  for (const callback of onEnd) callback();
+  onEnd.clear();
+}
+
 /** Charges a request to its user like an HTTP/2 stream, or rejects it and returns false. */
-function chargeExchange(connection: Connection, message: IncomingMessage, response: ServerResponse): boolean {
+function chargeExchange(connection: Connection, { message, response, onEnd }: Exchange): boolean {
   const share = connection.info.account?.shareOf("streams");
   if (share === undefined) return true;
   const bytes = message.rawHeaders.reduce((sum, text) => sum + text.length, streamOverheadBytes);
   const isPipelined = connection.exchanges.size > 0;
   if (share.admit(bytes, !isPipelined)) {
     share.take(bytes);
-    response.once("close", () => share.release(bytes));
+    onEnd.add(() => share.release(bytes));
     return true;
   }
   connection.isLingering = true;
@@ -238,14 +251,16 @@ function chargeExchange(connection: Connection, message: IncomingMessage, respon
   return false;
 }
 
-/** Resolves on "drain" or "close". Removes both listeners, since a long-lived stream calls this many times. */
-function drained(response: ServerResponse): Promise<void> {
+/** Resolves on "drain" or when the exchange ends. Removes both callbacks, since a long-lived stream calls this many times. */
+function drained({ response, onEnd }: Exchange): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
-      response.off("drain", done).off("close", done);
+      response.off("drain", done);
+      onEnd.delete(done);
       resolve();
     };
-    response.on("drain", done).on("close", done);
+    response.on("drain", done);
+    onEnd.add(done);
   });
 }
 
