@@ -1,20 +1,11 @@
 // Fails when a private API changes whose absence no other test would notice. See "Private APIs" in docs/architecture.md.
 import assert from "node:assert/strict";
-import { Socket } from "node:net";
 import { test } from "node:test";
-import { TLSSocket } from "node:tls";
 import * as lmdb from "lmdb";
 import { closeLmdbEnvironment, openLmdbEnvironment } from "../server/core/storage/lmdb-environment.ts";
 import { byteStringFrom, writeByteString } from "../server/lib/byte-string.ts";
 import { mustRun } from "./support/process.ts";
 import { tempDir } from "./support/temp-dir.ts";
-
-test("a TLS socket refers to the socket that it wraps", () => {
-  const inner = new Socket();
-  const outer = new TLSSocket(inner);
-  assert.equal(Reflect.get(outer, "_parent"), inner);
-  outer.destroy();
-});
 
 test("Buffer's native Latin-1 methods work on any Uint8Array", () => {
   const text = String.fromCharCode(...Array(256).keys());

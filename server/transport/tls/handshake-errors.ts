@@ -1,11 +1,15 @@
 // Converts TLS handshake errors into log messages. OpenSSL's own messages contain memory addresses and file names.
 
 import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
 import type { Logger, LogLevel } from "../../lib/logger.ts";
 import { peerOf } from "../listen-url.ts";
 import type { Rejection } from "./rejection.ts";
 
 const noTls = "tls: first record does not look like a TLS handshake";
+
+export const handshakeTimedOut: Rejection = { reason: "TLS handshake timed out", error: "i/o timeout" };
+export const closedInHandshake: Rejection = { reason: "connection closed during the TLS handshake", error: "EOF" };
 
 /** TLS alerts that Go names differently from OpenSSL. */
 const alertsOfGo: { readonly [alert: string]: string } = { "unknown ca": "unknown certificate authority" };
@@ -19,9 +23,9 @@ export function handshakeRejection(error: Error): Rejection {
     case "ERR_SSL_WRONG_VERSION_NUMBER":
       return { reason: "received plaintext or an unsupported TLS version", error: noTls };
     case "ERR_TLS_HANDSHAKE_TIMEOUT":
-      return { reason: "TLS handshake timed out", error: "i/o timeout" };
+      return handshakeTimedOut;
     case "ECONNRESET":
-      return { reason: "connection closed during the TLS handshake", error: "EOF" };
+      return closedInHandshake;
     case "ERR_SSL_NO_SHARED_CIPHER":
       return {
         reason: "TLS handshake failed: no shared cipher",
@@ -47,9 +51,8 @@ export function handshakeRejection(error: Error): Rejection {
 
 /** Returns whether the peer closed the connection without sending data, as TCP health checks do. */
 export function isProbe(socket: Socket): boolean {
-  // A TLS socket counts only application data. Handshake bytes are counted on the underlying socket.
-  const inner = (socket as Socket & { readonly _parent?: Socket | null })._parent ?? socket;
-  return inner.bytesRead === 0 && !socket.readable;
+  // A TLS socket counts only application data. It exists only once the peer has sent something; see tls-acceptor.ts.
+  return !(socket instanceof TLSSocket) && socket.bytesRead === 0 && !socket.readable;
 }
 
 /** Returns the SNI host name, or the empty string if there is none. */

@@ -4,7 +4,7 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type SecureContext, type SecureContextOptions, type Server, type TLSSocket } from "node:tls";
 import { type ClientVerification, verifyClient } from "./client-verifier.ts";
-import { handshakeRejection } from "./handshake-errors.ts";
+import { closedInHandshake, handshakeRejection, handshakeTimedOut } from "./handshake-errors.ts";
 import { certificateRejection, type Rejection } from "./rejection.ts";
 import type { TlsContext } from "./tls-context.ts";
 
@@ -13,10 +13,11 @@ export interface TlsAcceptorOptions {
   readonly tls: TlsContext;
   /** ALPN protocols, in order of preference. Default: no ALPN. */
   readonly protocols?: string[];
+  /** Limits the wait for the client's first bytes, and then the handshake. */
   readonly handshakeTimeoutMs: number;
   /** Called when the handshake has completed, with the result of verifying the client certificate. */
   readonly onVerified: (socket: TLSSocket, verification: ClientVerification) => void;
-  readonly onHandshakeFailed: (socket: TLSSocket, rejection: Rejection) => void;
+  readonly onHandshakeFailed: (socket: Socket, rejection: Rejection) => void;
   /** Called when a reloaded CRL revokes the certificate of an open connection. */
   readonly onRevoked: (socket: TLSSocket, rejection: Rejection) => void;
 }
@@ -52,7 +53,20 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket)
     options.onVerified(socket, verification);
   });
   server.on("tlsClientError", (error, socket) => options.onHandshakeFailed(socket, handshakeRejection(error)));
-  return (socket) => server.emit("connection", socket);
+  return (socket) => awaitFirstBytes(socket, options, () => server.emit("connection", socket));
+}
+
+/** A TCP health check must fail before TLS starts, because a TLS socket does not show whether its peer has sent anything. */
+function awaitFirstBytes(socket: Socket, options: TlsAcceptorOptions, start: () => void): void {
+  const onClose = (): void => options.onHandshakeFailed(socket, closedInHandshake);
+  const onTimeout = (): void => options.onHandshakeFailed(socket.off("close", onClose), handshakeTimedOut);
+  socket.setTimeout(options.handshakeTimeoutMs, onTimeout).once("close", onClose);
+  socket.once("readable", () => {
+    // The end of the stream is also signaled as `readable`.
+    if (socket.readableLength === 0) return void socket.destroy();
+    socket.setTimeout(0, onTimeout).off("close", onClose);
+    start();
+  });
 }
 
 /**

@@ -142,6 +142,20 @@ test("a TCP health check is not logged as a warning", async () => {
   }
 });
 
+test("a TLS handshake that is abandoned or never starts is logged once, as a warning", async () => {
+  using pki = new TestPki();
+  const tlsOptions = pki.authority("server authority").issue({ hosts: ["127.0.0.1"] });
+  await using open = await createTestMux({ tlsOptions, limits: { handshakeTimeoutMs: 2_000 } });
+  const { port } = await open.listen("https://127.0.0.1:0");
+  for (const error of ["i/o timeout", "EOF"]) {
+    const client = await BareSocket.connect(port!);
+    if (error === "EOF") client.socket.end(Buffer.from("160301020001", "hex"));
+    await client.closed();
+    assert.equal((await open.logger.until(({ fields }) => fields["error"] === error)).level, "warn");
+  }
+  assert.deepEqual(open.rejections, ["handshake", "handshake"]);
+});
+
 test("an invalid preface suffix causes GOAWAY", async () => {
   await using open = await createTestMux();
   const { port } = await open.listen("http://127.0.0.1:0");
