@@ -119,6 +119,7 @@ export class PeerListener {
     };
     const startTls = createTlsAcceptor({
       tls,
+      logger: this.#options.logger,
       handshakeTimeoutMs: this.#options.timeouts.acceptMs,
       ...(protocol === undefined ? {} : { protocols: [protocol.name] }),
       onVerified: (socket, verdict) => {

@@ -320,6 +320,7 @@ export class ConnectionMux {
     const createAcceptor = (protocols: string[]) =>
       createTlsAcceptor({
         tls,
+        logger: this.#logger,
         protocols,
         handshakeTimeoutMs: grpc.limits.handshakeTimeoutMs,
         onVerified: (socket, verification) => this.#onSecure(socket, verification, serves),

@@ -3,6 +3,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type SecureContext, type SecureContextOptions, type Server, type TLSSocket } from "node:tls";
+import type { Logger } from "../../lib/logger.ts";
 import { type ClientVerification, verifyClient } from "./client-verifier.ts";
 import { closedInHandshake, handshakeRejection, handshakeTimedOut } from "./handshake-errors.ts";
 import { certificateRejection, type Rejection } from "./rejection.ts";
@@ -11,6 +12,7 @@ import type { TlsContext } from "./tls-context.ts";
 /** The callbacks own the socket: they close it if the client is rejected. */
 export interface TlsAcceptorOptions {
   readonly tls: TlsContext;
+  readonly logger: Logger;
   /** ALPN protocols, in order of preference. Default: no ALPN. */
   readonly protocols?: string[];
   /** Limits the wait for the client's first bytes, and then the handshake. */
@@ -24,7 +26,7 @@ export interface TlsAcceptorOptions {
 
 /** Returns a function that starts the TLS handshake on an accepted socket. */
 export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket) => void {
-  const { tls, protocols } = options;
+  const { tls, protocols, logger } = options;
   const server = createServer({
     ...tls.secureOptions,
     ...(protocols === undefined ? {} : { ALPNProtocols: protocols }),
@@ -33,12 +35,12 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket)
     // verifyClient rejects untrusted clients instead, so that the reason can be logged and reported.
     rejectUnauthorized: false,
   });
-  applyPartialTrustChain(server, tls.secureOptions);
+  applyPartialTrustChain(server, tls.secureOptions, logger);
   /** Open connections, tracked only if there is a CRL. */
   const chains = new Map<TLSSocket, readonly X509Certificate[]>();
   tls.onChange((secureOptions) => {
     server.setSecureContext(secureOptions);
-    applyPartialTrustChain(server, secureOptions);
+    applyPartialTrustChain(server, secureOptions, logger);
     for (const [socket, chain] of chains) {
       const fault = tls.rules.revocations?.check(chain);
       if (fault !== undefined) options.onRevoked(socket, certificateRejection(fault));
@@ -73,9 +75,13 @@ function awaitFirstBytes(socket: Socket, options: TlsAcceptorOptions, start: () 
  * `tls.Server` ignores `allowPartialTrustChain` and accepts no prepared context (findings/node-tls-server-partial-chain.sh),
  * so the flag is set on the server's internal secure context.
  */
-function applyPartialTrustChain(server: Server, { allowPartialTrustChain }: SecureContextOptions): void {
+function applyPartialTrustChain(
+  server: Server,
+  { allowPartialTrustChain }: SecureContextOptions,
+  logger: Logger,
+): void {
   if (allowPartialTrustChain !== true) return;
   const context = (server as { _sharedCreds?: SecureContext })._sharedCreds?.context;
   if (context?.setAllowPartialTrustChain !== undefined) context.setAllowPartialTrustChain();
-  else process.emitWarning("This Node.js cannot trust an intermediate CA without its root.", "QuorateRuntimeWarning");
+  else logger.log("warn", "failed to trust intermediate CAs: unsupported by this Node.js; add the root to the CA file");
 }
