@@ -5,7 +5,7 @@ import type { SidecarUser } from "./pki/sidecar-user.ts";
 import type { TokenSettings } from "./services/auth/auth-components.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
-import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";
+import type { TlsConfig, TlsRules } from "./transport/tls/tls-context.ts";
 
 /**
  * A fully resolved configuration. The documented defaults are those of the `quorate serve` flags.
@@ -183,16 +183,6 @@ export interface BackupConfig {
 export interface AutoTls extends TlsRules {
   /** Validity of the certificate, in years. `--self-signed-cert-validity`, default 1. */
   readonly validYears: number;
-}
-
-/** TLS settings of the client or the peer listener, named after etcd's flags. */
-export interface TlsConfig extends TlsOptions {
-  /** Certificate for outgoing peer connections. Default: `certFile`. */
-  readonly clientCertFile?: string;
-  /** Private key of `clientCertFile`. */
-  readonly clientKeyFile?: string;
-  /** Whether the member generated the certificate. It then provides encryption but no authentication. */
-  readonly isSelfSigned?: boolean;
 }
 
 /** The etcd version that is reported to clients by default. */

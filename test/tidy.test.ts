@@ -73,7 +73,6 @@ const rules: readonly Rule[] = [
     prefix: "server/peers/",
     may: [
       "sdk/internal/own-address.ts",
-      "server/config.ts",
       "server/core/replica/",
       "server/core/raft/",
       "server/core/wal/",

@@ -2,10 +2,9 @@
 import type { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
-import type { TlsConfig } from "../config.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { parseCertificates } from "../pki/pki-dir.ts";
-import type { TlsContext } from "../transport/tls/tls-context.ts";
+import type { TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";
 
 /** Reports what the listener has loaded, which is not what the files contain while a reload fails. */
 export function describeCertificates(

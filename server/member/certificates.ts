@@ -1,12 +1,12 @@
 // Resolves the certificate of the client or peer listener: the configured one, or a self-signed one that is stored in
 // the data directory.
 import { join } from "node:path";
-import type { AutoTls, TlsConfig } from "../config.ts";
+import type { AutoTls } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
-import { TlsContext } from "../transport/tls/tls-context.ts";
+import { type TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";
 import { describeCertificates } from "./certificate-metrics.ts";
 import type { MemberContext } from "./context.ts";
 

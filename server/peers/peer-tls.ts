@@ -1,11 +1,11 @@
 // Client-side TLS for peer connections: the certificate to present and the verification of the peer.
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
-import type { TlsConfig } from "../config.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { checkAllowedNames, presentedCertificates } from "../transport/tls/client-verifier.ts";
 import { certificateRejection } from "../transport/tls/rejection.ts";
 import { Revocations } from "../transport/tls/revocations.ts";
+import type { TlsConfig } from "../transport/tls/tls-context.ts";
 
 export interface PeerClientTls extends ConnectionOptions {
   /** Call it once, after the handshake. Returns the reason if the peer must be rejected although its chain is trusted. */

@@ -1,6 +1,7 @@
 // Resolves the TLS flags of the client or peer listeners. The files are validated later, when they are loaded.
 
-import type { AutoTls, TlsConfig } from "../../config.ts";
+import type { AutoTls } from "../../config.ts";
+import type { TlsConfig } from "../../transport/tls/tls-context.ts";
 import type { Problem, Setting } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 

@@ -38,6 +38,16 @@ export interface TlsOptions extends TlsRules {
   readonly isSelfSigned?: boolean;
 }
 
+/** TLS settings of the client or the peer listener, named after etcd's flags. */
+export interface TlsConfig extends TlsOptions {
+  /** Certificate for outgoing peer connections. Default: `certFile`. */
+  readonly clientCertFile?: string;
+  /** Private key of `clientCertFile`. */
+  readonly clientKeyFile?: string;
+  /** Whether the member generated the certificate. It then provides encryption but no authentication. */
+  readonly isSelfSigned?: boolean;
+}
+
 /** Interval for polling the files. */
 const reloadIntervalMs = 1_000;
 
