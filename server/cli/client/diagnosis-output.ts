@@ -48,12 +48,12 @@ export const rootCommands = /^quorate (?:alarm|compaction|defrag|endpoint|member
  */
 export function adviceWithFlags({ flags, namespace }: CommandContext, advice: string, isRoot?: boolean): string {
   const typed = connectionFlags
-    .filter((name) => flags.isTyped(name))
+    .filter((name) => flags.isGiven(name))
     .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.string(name)] as const);
   const [user = ""] = flags.string("user").split(":");
   const seemsRoot = user === "" || user === "root";
   // The token is never repeated, so the advice cannot use its permissions.
-  const lacksRoot = flags.isTyped("auth-jwt-token") || !(isRoot ?? seemsRoot);
+  const lacksRoot = flags.isGiven("auth-jwt-token") || !(isRoot ?? seemsRoot);
   const complete = (command: string): string => {
     if (!command.startsWith("quorate ")) return command;
     const values = new Map<string, string>(typed);
@@ -65,10 +65,10 @@ export function adviceWithFlags({ flags, namespace }: CommandContext, advice: st
     const isNamespaced = flags.isSet("namespace") || flags.context?.namespace !== undefined;
     if (isNamespaced && scope === "namespaced") values.set("namespace", namespace);
     if (isNamespaced && scope === "absolute") values.set("namespace", "");
-    if (flags.isTyped("service-prefix") && scope === "namespaced")
+    if (flags.isGiven("service-prefix") && scope === "namespaced")
       values.set("service-prefix", flags.string("service-prefix"));
     if (lacksRoot && rootCommands.test(command)) values.set("user", "root");
-    else if (flags.isTyped("user")) values.set("user", user);
+    else if (flags.isGiven("user")) values.set("user", user);
     // SRV discovery would override the command's own endpoints.
     if (command.includes("--endpoints=") && flags.isSet("discovery-srv")) values.set("discovery-srv", "");
     const words = [...values]

@@ -71,7 +71,7 @@ export class FlagValues {
   }
 
   /** Whether the flag is set on the command line. */
-  isTyped(name: string): boolean {
+  isGiven(name: string): boolean {
     return this.#given.has(name);
   }
 

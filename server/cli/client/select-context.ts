@@ -41,7 +41,7 @@ export function currentContextOf(environment: Environment): string {
 
 /** Returns how the user wrote a flag that is set: as the flag, or as its variable. */
 export const labelOf = (name: string, flags: FlagValues, environment: Environment): string =>
-  flags.isTyped(name) ? `--${name}` : variablesOf(name).find((variable) => environment[variable])!;
+  flags.isGiven(name) ? `--${name}` : variablesOf(name).find((variable) => environment[variable])!;
 
 /** Returns the setting that names a cluster without a context, if there is one. */
 export const clusterSettingOf = (flags: FlagValues): string | undefined =>
@@ -62,7 +62,7 @@ export function selectContext(command: string, flags: FlagValues, environment: E
   if (!isNamed && setting !== undefined) {
     const isSubset =
       setting === "endpoints" &&
-      flags.isTyped(setting) &&
+      flags.isGiven(setting) &&
       endpointsIn(readContext(name, environment), flags.list(setting)) !== undefined;
     const bypass = `the current context ${name} is not used, because ${labelOf(setting, flags, environment)} is set`;
     if (!isSubset) return { environment, bypass };
@@ -75,8 +75,8 @@ export function selectContext(command: string, flags: FlagValues, environment: E
   }
   const context = readContext(name, environment);
   // A flag overrides the variables, which were set for another cluster.
-  const isSet = (flag: string): boolean => (flags.isTyped("context") ? flags.isTyped(flag) : flags.isSet(flag));
-  const conflict = flags.isTyped("pki-dir") ? "pki-dir" : clusterSettings.find(isSet);
+  const isSet = (flag: string): boolean => (flags.isGiven("context") ? flags.isGiven(flag) : flags.isSet(flag));
+  const conflict = flags.isGiven("pki-dir") ? "pki-dir" : clusterSettings.find(isSet);
   if (conflict !== undefined) {
     throw badArguments(
       `failed to use context ${name}: ${labelOf(conflict, flags, environment)} is also set, but a context has its own ` +
@@ -95,7 +95,7 @@ export function selectContext(command: string, flags: FlagValues, environment: E
   const own = (flag: string, stored: string | undefined): string | undefined =>
     isSet(flag) ? flags.string(flag) : hasLogin ? undefined : stored;
   const preferred = (variable: string, stored: string | undefined): string | undefined =>
-    flags.isTyped("context") ? stored || environment[variable] : environment[variable] || stored;
+    flags.isGiven("context") ? stored || environment[variable] : environment[variable] || stored;
   return {
     context,
     environment: {
@@ -114,12 +114,12 @@ export function selectContext(command: string, flags: FlagValues, environment: E
 /** Returns the namespace in which `command` acts. @throws CommandError if the namespace or context cannot take effect. */
 export function resolveNamespace(command: string, flags: FlagValues): string {
   const scope = scopeOf(command);
-  const isTyped = (name: string): boolean => flags.isTyped(name) && flags.string(name) !== "";
+  const isGiven = (name: string): boolean => flags.isGiven(name) && flags.string(name) !== "";
   if (command.startsWith("context ")) return "";
-  if (scope === "local" && isTyped("context"))
+  if (scope === "local" && isGiven("context"))
     throw badArguments(`${command} does not use a context; remove --context`);
   if (scope === "local" || scope === "cluster") {
-    if (isTyped("namespace")) throw badArguments(`${command} does not act within a namespace; remove --namespace`);
+    if (isGiven("namespace")) throw badArguments(`${command} does not act within a namespace; remove --namespace`);
     return "";
   }
   const namespace = checkNamespace(flags.string("namespace"));

@@ -124,7 +124,11 @@ const list: Command = {
     }));
     const rows = entries.map(
       ({ user, serialNumber, issued, expires, isRenewable, renewal, isRevoked, isCaReplaced, revocationDue }) => [
-        ...[user, serialNumber, issued, expires, isRenewable ? "yes" : "no"],
+        user,
+        serialNumber,
+        issued,
+        expires,
+        isRenewable ? "yes" : "no",
         renewal === null ? "" : `${renewal.address}${renewal.isStored ? "" : " (not stored)"}`,
         isRevoked ? "yes" : isCaReplaced ? "CA replaced" : (revocationDue ?? "no"),
       ],

@@ -36,7 +36,7 @@ const storedFlags = [
 /** Rejects the global flags that a `context` command would ignore, and an unsupported output format. */
 function checkFlags(context: CommandContext, accepted: readonly string[] = []): void {
   const unused = globalFlags.find(
-    ({ name }) => context.flags.isTyped(name) && !["write-out", ...accepted].includes(name),
+    ({ name }) => context.flags.isGiven(name) && !["write-out", ...accepted].includes(name),
   );
   if (unused !== undefined) throw badArguments(`this context command does not accept --${unused.name}`);
   checkOutputFormat(context);
@@ -66,7 +66,7 @@ function describe({ name, path, endpoints, namespace, servicePrefix, tls = {}, u
 
 async function tlsOf({ flags }: CommandContext, old: ContextFile["tls"]): Promise<ContextFile["tls"]> {
   const tls = { ...old };
-  for (const [name, field] of Object.entries(tlsFlags).filter(([name]) => flags.isTyped(name))) {
+  for (const [name, field] of Object.entries(tlsFlags).filter(([name]) => flags.isGiven(name))) {
     delete tls[field];
     delete tls[`${field}File`];
     if (flags.string(name) !== "") tls[`${field}File`] = resolve(flags.string(name));
@@ -82,9 +82,9 @@ async function tlsOf({ flags }: CommandContext, old: ContextFile["tls"]): Promis
 
 /** A new user or token replaces the whole login, so that one user's password is never sent for another. */
 async function loginOf({ flags, io }: CommandContext, old: Partial<ContextFile>) {
-  const typed = (name: string): string | undefined => (flags.isTyped(name) ? flags.string(name) : undefined);
-  const [user, token] = [typed("user"), typed("auth-jwt-token")];
-  const password = flags.boolean("prompt-password") ? await promptPassword("Password:", io) : typed("password");
+  const given = (name: string): string | undefined => (flags.isGiven(name) ? flags.string(name) : undefined);
+  const [user, token] = [given("user"), given("auth-jwt-token")];
+  const password = flags.boolean("prompt-password") ? await promptPassword("Password:", io) : given("password");
   if (user === undefined && token === undefined) {
     return { username: old.username, password: (password ?? old.password) || undefined, token: old.token };
   }
@@ -110,10 +110,10 @@ const set: Command = {
     const name = context.onlyArgument("context set takes one name, or the path of a file");
     const path = contextPathOf(name, io.environment);
     const old: Partial<ContextFile> = existsSync(path) ? readContext(name, io.environment) : {};
-    const endpoints = flags.isTyped("endpoints") ? flags.list("endpoints") : old.endpoints;
+    const endpoints = flags.isGiven("endpoints") ? flags.list("endpoints") : old.endpoints;
     if (endpoints === undefined) throw badArguments("a new context requires --endpoints");
-    const namespace = flags.isTyped("namespace") ? flags.string("namespace") || undefined : old.namespace;
-    const servicePrefix = flags.isTyped("service-prefix")
+    const namespace = flags.isGiven("namespace") ? flags.string("namespace") || undefined : old.namespace;
+    const servicePrefix = flags.isGiven("service-prefix")
       ? flags.string("service-prefix") || undefined
       : old.servicePrefix;
     const [tls, login] = [await tlsOf(context, old.tls), await loginOf(context, old)];
@@ -121,8 +121,8 @@ const set: Command = {
       JSON.stringify({ version: 1, endpoints, namespace, servicePrefix, tls, ...login }),
       dirname(path),
     );
-    const isLoginTyped = ["user", "password", "auth-jwt-token", "prompt-password"].some((one) => flags.isTyped(one));
-    const keepsSecret = (file.password ?? file.token) !== undefined && !isLoginTyped;
+    const isLoginGiven = ["user", "password", "auth-jwt-token", "prompt-password"].some((one) => flags.isGiven(one));
+    const keepsSecret = (file.password ?? file.token) !== undefined && !isLoginGiven;
     if (keepsSecret && !file.endpoints.some((url) => old.endpoints?.includes(url))) {
       throw badArguments(
         `failed to set context ${name}: all endpoints are new, so its password or token could go to another cluster; ` +
@@ -178,7 +178,11 @@ const list: Command = {
         }
       });
     const rows = entries.map(({ isCurrent, name, endpoints, namespace = "", username = "" }) => [
-      ...[isCurrent ? "*" : "", name, endpoints.join(), namespace, username],
+      isCurrent ? "*" : "",
+      name,
+      endpoints.join(),
+      namespace,
+      username,
     ]);
     await print(context, entries, () =>
       rows.length === 0

@@ -45,7 +45,7 @@ const install: Command = {
     const { flags, io } = context;
     const command = memberCommandOf(context);
     const given = serverFlags
-      .filter(({ name }) => flags.isTyped(name))
+      .filter(({ name }) => flags.isGiven(name))
       .map(({ name }) => `--${name}=${flags.string(name)}`);
     const { planInstall } = await import("../install/plan.ts");
     const plan = await planInstall(command, given, io.environment);
@@ -88,7 +88,7 @@ const install: Command = {
 /** Returns the command with which the unit starts the member. */
 function memberCommandOf({ args, flags }: CommandContext): "init" | "serve" {
   // The join command that `token create` prints has only flags, and `install` accepts it as it is.
-  if (args.length === 0 && flags.isTyped("join")) return "serve";
+  if (args.length === 0 && flags.isGiven("join")) return "serve";
   const [command] = args;
   if (args.length === 1 && (command === "init" || command === "serve")) return command;
   throw badArguments(usage);

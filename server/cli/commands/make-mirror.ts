@@ -96,7 +96,7 @@ function readDestinationPrefix({ flags, namespace }: CommandContext): Uint8Array
   if (isNone && given !== "") {
     throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
-  const base = flags.isTyped("dest-namespace") ? checkNamespace(flags.string("dest-namespace")) : namespace;
+  const base = flags.isGiven("dest-namespace") ? checkNamespace(flags.string("dest-namespace")) : namespace;
   return toBytes(base + (isNone ? "" : given === "" ? flags.string("prefix") : given));
 }
 

@@ -213,7 +213,7 @@ function checkRequirements(flags: FlagValues): void {
   const isOn = (name: string): boolean =>
     name === "consul-register" ? flags.boolean(name) : flags.string(name) !== "";
   for (const { names, anyOf } of requirements) {
-    const given = names.find((name) => flags.isTyped(name) && isOn(name));
+    const given = names.find((name) => flags.isGiven(name) && isOn(name));
     if (given !== undefined && !anyOf.some(isOn)) throw badArguments(`--${given} requires --${anyOf.join(" or --")}`);
   }
 }

@@ -109,7 +109,7 @@ const register: Command = {
       );
     }
     if (hasProgram) return registerProgram(context, readRegistration(context));
-    const unused = ["drain-delay", "stop-timeout"].find((name) => flags.isTyped(name));
+    const unused = ["drain-delay", "stop-timeout"].find((name) => flags.isGiven(name));
     if (unused !== undefined) throw badArguments(`--${unused} requires a program after --`);
     if (!flags.isSet("check-command")) rejectProgramFlags(context, "a program after --, or --check-command");
     return registerUntilInterrupted(context, readRegistration(context));

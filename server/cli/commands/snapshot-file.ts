@@ -137,7 +137,7 @@ const isInstalledDir = (dataDir: string): boolean => resolve(dataDir) === defaul
 const pkiDirBeside = (dataDir: string): string => (isInstalledDir(dataDir) ? defaultPkiDir : `${resolve(dataDir)}.pki`);
 /** It ignores the variable, which names the directory of a running member, for client commands. */
 const memberPkiDirOf = ({ flags }: CommandContext, dataDir: string): string =>
-  flags.isTyped("pki-dir") ? resolve(flags.string("pki-dir")) : pkiDirBeside(dataDir);
+  flags.isGiven("pki-dir") ? resolve(flags.string("pki-dir")) : pkiDirBeside(dataDir);
 
 function modeOf({ flags }: CommandContext): Pick<RestoreOptions, "bumpRevision" | "takeover"> {
   const bump = Number(flags.integer("bump-revision"));

@@ -23,7 +23,12 @@ export const listCommand: Command = {
       url,
     }));
     const rows = backups.map(({ created, revision, clusterId, identity, sizeBytes, url }) => [
-      ...[created, String(revision), clusterId, identity, `${(sizeBytes / 1_000_000).toFixed(1)} MB`, url],
+      created,
+      String(revision),
+      clusterId,
+      identity,
+      `${(sizeBytes / 1_000_000).toFixed(1)} MB`,
+      url,
     ]);
     await print(context, backups, () =>
       table(["Created", "Revision", "Cluster ID", "Identity", "Size", "Location"], rows),

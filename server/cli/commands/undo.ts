@@ -68,7 +68,7 @@ const keyText = (key: Uint8Array): string => Buffer.from(key).toString();
 async function run(context: CommandContext): Promise<void> {
   const { flags } = context;
   context.expectAtMost(0, "undo takes no arguments");
-  if (!flags.isTyped("prefix") || flags.string("to") === "")
+  if (!flags.isGiven("prefix") || flags.string("to") === "")
     throw badArguments("undo requires --prefix and --to, for example: undo --prefix /app/ --to 10m");
   const mode = modeOf(context);
   checkOutputFormat(context);
@@ -180,7 +180,7 @@ function applyCommand(context: CommandContext, { from, to, includesLeased }: Und
     withNpxPrefix(adviceWithFlags(context, "quorate undo"), io.environment),
     `--prefix=${shellQuote(flags.string("prefix"))} --to=${to} --from=${from}`,
     ...(includesLeased ? ["--leased"] : []),
-    ...(flags.isTyped("plan-file") ? [`--plan-file=${shellQuote(flags.string("plan-file"))}`] : []),
+    ...(flags.isGiven("plan-file") ? [`--plan-file=${shellQuote(flags.string("plan-file"))}`] : []),
   ];
   return `${words.join(" ")} --yes`;
 }

@@ -15,7 +15,7 @@ export const stopTimeoutFlag = flag.duration("stop-timeout", "Time between a ter
 
 /** Rejects the flags for child processes on a command line that starts none, because it lacks `requirement`. */
 export function rejectProgramFlags({ flags }: CommandContext, requirement: string): void {
-  const unused = [passEnvFlag, stopTimeoutFlag].find(({ name }) => flags.isTyped(name));
+  const unused = [passEnvFlag, stopTimeoutFlag].find(({ name }) => flags.isGiven(name));
   if (unused !== undefined) throw badArguments(`--${unused.name} requires ${requirement}`);
 }
 
@@ -30,7 +30,7 @@ export function programEnvironment({ io, flags, namespace }: CommandContext): En
   const [{ context }, passed] = [flags, flags.list("pass-env")];
   const environment = { ...withoutCredentials(io.environment, passed) };
   // With --context this command ignores the connection variables, which describe another cluster.
-  for (const name of context && flags.isTyped("context") ? connectionVariables : []) {
+  for (const name of context && flags.isGiven("context") ? connectionVariables : []) {
     if (!passed.includes(name)) delete environment[name];
   }
   delete environment["QUORATECTL_CONTEXT"];

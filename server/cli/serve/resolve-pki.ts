@@ -30,7 +30,9 @@ const sides = [
 const urlFlags: readonly string[] = sides.flatMap(({ listen, advertise }) => [listen, advertise]);
 const ownPkiFlags = [
   ...["cert-file", "key-file", "trusted-ca-file", "auto-tls"].flatMap((name) => [name, `peer-${name}`]),
-  ...["peer-client-cert-file", "peer-client-key-file", "peer-cert-allowed-cn"],
+  "peer-client-cert-file",
+  "peer-client-key-file",
+  "peer-cert-allowed-cn",
 ];
 
 export async function resolvePki(given: readonly Setting[], isInit: boolean): Promise<ResolvedPki> {

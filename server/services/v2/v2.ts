@@ -241,8 +241,17 @@ function toFailure(error: unknown, headers: { readonly [name: string]: string })
 
 /** The order of JSON fields in etcd's responses. */
 const fieldsInOrder = [
-  ...["action", "node", "prevNode", "key", "value", "dir", "expiration", "ttl", "nodes"],
-  ...["modifiedIndex", "createdIndex"],
+  "action",
+  "node",
+  "prevNode",
+  "key",
+  "value",
+  "dir",
+  "expiration",
+  "ttl",
+  "nodes",
+  "modifiedIndex",
+  "createdIndex",
 ];
 
 const toJson = (event: NodeEvent): string => `${JSON.stringify(event, fieldsInOrder)}\n`;

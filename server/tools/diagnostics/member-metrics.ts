@@ -119,14 +119,14 @@ const sumOf = (series: readonly Sample[]): number => series.reduce((sum, { value
 /** Parses the Prometheus text exposition format. */
 export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics {
   const samples = samplesOf(page);
-  const first = (...names: readonly string[]): number | undefined => {
+  const total = (...names: readonly string[]): number | undefined => {
     const series = names.map((name) => samples.get(name)).find((found) => found !== undefined);
     return series && sumOf(series);
   };
-  const startedAtSeconds = first("process_start_time_seconds");
+  const startedAtSeconds = total("process_start_time_seconds");
   const isQuorate = [...samples.keys()].some((name) => name.startsWith("quorate_"));
   const [current, supported, max] = ["cluster", "supported", "max"].map((name) =>
-    first(`quorate_${name}_feature_version`),
+    total(`quorate_${name}_feature_version`),
   );
   const memberId = labelOf(samples.get("etcd_server_id")?.[0]?.labels ?? "", "server_id");
   const remotesOf = (name: string): readonly string[] =>
@@ -140,7 +140,7 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     "interval_seconds",
     "consecutive_failures",
     "foreign_files",
-  ].map((name) => first(`quorate_backup_${name}`));
+  ].map((name) => total(`quorate_backup_${name}`));
   return {
     readAtMs,
     startedAtMs: startedAtSeconds === undefined ? undefined : startedAtSeconds * 1000,
@@ -148,33 +148,33 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     productVersion: isQuorate ? productVersionOf(samples) : undefined,
     featureVersions:
       current === undefined || supported === undefined || max === undefined ? undefined : { current, supported, max },
-    requestsHandled: first("grpc_server_handled_total"),
+    requestsHandled: total("grpc_server_handled_total"),
     latency: histogramOf(samples, "grpc_server_handling_seconds", isPromptCall),
     diskSync: histogramOf(samples, "etcd_disk_wal_fsync_duration_seconds", () => true),
-    isLeaderless: first("etcd_server_has_leader") === 0,
-    leaderChanges: first("etcd_server_leader_changes_seen_total"),
-    descriptorsOpen: first("os_fd_used", "process_open_fds"),
-    maxDescriptors: first("os_fd_limit", "process_max_fds"),
-    keys: first("etcd_debugging_mvcc_keys_total"),
-    quotaBytes: first("etcd_server_quota_backend_bytes"),
+    isLeaderless: total("etcd_server_has_leader") === 0,
+    leaderChanges: total("etcd_server_leader_changes_seen_total"),
+    descriptorsOpen: total("os_fd_used", "process_open_fds"),
+    maxDescriptors: total("os_fd_limit", "process_max_fds"),
+    keys: total("etcd_debugging_mvcc_keys_total"),
+    quotaBytes: total("etcd_server_quota_backend_bytes"),
     memberId,
-    isLearner: first("etcd_server_is_learner") === 1,
-    committedIndex: first("etcd_server_proposals_committed_total"),
-    appliedIndex: first("etcd_server_proposals_applied_total"),
-    compactRevision: first("etcd_debugging_mvcc_compact_revision"),
-    historyEvents: first("quorate_mvcc_history_events"),
-    earlyCompactions: first("quorate_early_compactions_total"),
+    isLearner: total("etcd_server_is_learner") === 1,
+    committedIndex: total("etcd_server_proposals_committed_total"),
+    appliedIndex: total("etcd_server_proposals_applied_total"),
+    compactRevision: total("etcd_debugging_mvcc_compact_revision"),
+    historyEvents: total("quorate_mvcc_history_events"),
+    earlyCompactions: total("quorate_early_compactions_total"),
     peers: samples.has("etcd_network_known_peers") ? { known, active } : undefined,
     moves: (samples.get("quorate_member_moved") ?? [])
       .filter(({ value }) => value > 0)
       .map(({ labels }) => ({ id: labelOf(labels, "server_id") ?? "", peerUrls: labelOf(labels, "peer_urls") ?? "" })),
     volumes: ["quorate_disk", "quorate_wal_disk"].flatMap((volume) => {
-      const [freeBytes, totalBytes] = [first(`${volume}_free_bytes`), first(`${volume}_total_bytes`)];
+      const [freeBytes, totalBytes] = [total(`${volume}_free_bytes`), total(`${volume}_total_bytes`)];
       return freeBytes === undefined || !totalBytes ? [] : [{ freeBytes, totalBytes }];
     }),
-    isDiskFull: first("quorate_disk_full") === 1,
+    isDiskFull: total("quorate_disk_full") === 1,
     ...certificatesOf(samples),
-    lacksRecoveryKey: first("quorate_snapshot_has_cas") === 0,
+    lacksRecoveryKey: total("quorate_snapshot_has_cas") === 0,
     backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles } : undefined,
     prefixQuotas: prefixQuotasOf(samples),
     rejectedPrefixes: [...byPrefix(samples, "rejections_total").keys()],

@@ -193,7 +193,11 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
   const info = parseHolder(text);
   const isProclaimed = kind === "lock" && key !== entry.name && info === undefined && text !== "";
   return {
-    ...{ key, leaseId, wants, remainingMs, ttlMs },
+    key,
+    leaseId,
+    wants,
+    remainingMs,
+    ttlMs,
     token: createRevision,
     host: info?.host,
     processId: info?.pid,

@@ -12,7 +12,11 @@ const maxId = 2n ** 63n;
 export async function explainLease(context: ExplainContext): Promise<Explanation> {
   const { client, name, signal } = context;
   const answer = (isThere: boolean, findings: Explanation["findings"]): Explanation => ({
-    ...{ kind: "lease", name, isThere, findings, parties: [] },
+    kind: "lease",
+    name,
+    isThere,
+    findings,
+    parties: [],
   });
   const digits = /^(?:0x)?([\da-f]{1,16})$/i.exec(name)?.[1];
   const id = digits === undefined ? 0n : BigInt(`0x${digits}`);

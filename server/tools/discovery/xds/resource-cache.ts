@@ -176,13 +176,17 @@ export class ResourceCache {
     const service = type === "endpoints" ? targetOf(name).service : undefined;
     const isList = type === "route" || (type === "cluster" && name === wildcard);
     const entry: Entry = {
-      ...{ key, type, name, preferences, service, subscribers: new Set(), hostNames: [] },
-      ...{
-        bytes: undefined,
-        affinityClusters: undefined,
-        lookupWait: undefined,
-        parts: isList ? new Map() : undefined,
-      },
+      key,
+      type,
+      name,
+      preferences,
+      service,
+      subscribers: new Set(),
+      hostNames: [],
+      bytes: undefined,
+      affinityClusters: undefined,
+      lookupWait: undefined,
+      parts: isList ? new Map() : undefined,
     };
     this.#entries.set(key, entry);
     if (isList) this.#lists.add(entry);

@@ -210,7 +210,10 @@ export class XdsServer {
     // Clients would trust an empty list. After an error, they keep what they have and try again.
     if (!view.isReady) throw this.#notReady();
     const stream = new AdsStream({
-      ...{ view, cache: this.#cache, maxCacheBytes: this.#maxCacheBytes, clock },
+      view,
+      cache: this.#cache,
+      maxCacheBytes: this.#maxCacheBytes,
+      clock,
       schedule: (wake) => this.#schedule(wake),
       onResponse: (type) => metrics.counter("quorate_registry_xds_responses_total", { type }).add(1),
       onNack: (type, reason, node) => {

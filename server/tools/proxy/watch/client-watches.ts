@@ -186,7 +186,7 @@ export class ClientWatches {
       this.#send(messageOf({ ...end!.about, watchId: everyWatch }));
       return;
     }
-    const id = request.watchId === 0n ? this.#randomId() : request.watchId;
+    const id = request.watchId === 0n ? this.#nextFreeId() : request.watchId;
     const header = this.#header();
     if (this.#watches.has(id)) {
       watch.finish();
@@ -203,7 +203,7 @@ export class ClientWatches {
     else if (watch.isHeld) this.#release(watch);
   }
 
-  #randomId(): bigint {
+  #nextFreeId(): bigint {
     while (this.#watches.has(this.#nextId)) this.#nextId += 1n;
     return this.#nextId++;
   }

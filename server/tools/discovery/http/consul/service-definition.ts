@@ -227,8 +227,20 @@ function parseCheck(fields: Fields, id: string, name: string, defaultDeregisterA
 const withHost = (address: string): string => (/^:\d/.test(address) ? `localhost${address}` : address);
 
 const unsupportedCheckFields = [
-  ...["Script", "Args", "ScriptArgs", "Shell", "DockerContainerID", "OSService", "AliasNode", "AliasService"],
-  ...["UDP", "H2PING", "H2PingUseTLS", "TCPUseTLS", "Body", "Token"],
+  "Script",
+  "Args",
+  "ScriptArgs",
+  "Shell",
+  "DockerContainerID",
+  "OSService",
+  "AliasNode",
+  "AliasService",
+  "UDP",
+  "H2PING",
+  "H2PingUseTLS",
+  "TCPUseTLS",
+  "Body",
+  "Token",
 ];
 
 /** Consul also accepts the snake-case names of its configuration files. */

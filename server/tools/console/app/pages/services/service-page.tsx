@@ -227,7 +227,10 @@ function columnsOf(
       isMinor: true,
       cell: ({ ageMs }) => (ageMs === undefined ? "—" : ago(ageMs + elapsedMs)),
     },
-    { title: t.expires, cell: ({ remainingMs, ttlMs }) => <Lease {...{ remainingMs, ttlMs, elapsedMs }} /> },
+    {
+      title: t.expires,
+      cell: ({ remainingMs, ttlMs }) => <Lease remainingMs={remainingMs} ttlMs={ttlMs} elapsedMs={elapsedMs} />,
+    },
     {
       title: t.version,
       isMinor: true,
