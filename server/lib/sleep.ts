@@ -1,5 +1,5 @@
 // Waits and periodic timers on an injected clock.
-import { sleep as clientSleep } from "../../sdk/internal/clock.ts";
+import { sleep as clientSleep, waitAtMost } from "../../sdk/internal/clock.ts";
 import type { Clock } from "./clock.ts";
 
 export { nextTurn, repeat } from "../../sdk/internal/clock.ts";
@@ -8,10 +8,12 @@ export { nextTurn, repeat } from "../../sdk/internal/clock.ts";
 export const sleep = (clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> =>
   clientSleep(clock, delayMs, signal, { ref: false });
 
-/** Settles like `work`, or resolves with undefined after `timeoutMs`. The work is not cancelled. */
-export function raceTimeout<T>(clock: Clock, timeoutMs: number, work: Promise<T>): Promise<T | undefined> {
-  return new Promise((resolve, reject) => {
-    const timer = clock.setTimer(timeoutMs, () => resolve(undefined));
-    work.finally(() => timer.cancel()).then(resolve, reject);
-  });
+/** Settles like `work`, or resolves with undefined after `timeoutMs` or when `signal` is aborted. The work is not cancelled. */
+export function raceTimeout<T>(
+  clock: Clock,
+  timeoutMs: number,
+  work: Promise<T>,
+  signal?: AbortSignal,
+): Promise<T | undefined> {
+  return waitAtMost(clock, work, timeoutMs, signal).then((result) => result?.value);
 }

@@ -5,6 +5,7 @@ import { mkdirSync } from "node:fs";
 import { type Client, type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { readTls as loadTls, type TlsSource } from "../../../sdk/internal.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { repeat } from "../../lib/sleep.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { certificatesOf } from "../../member/certificates.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
@@ -201,12 +202,8 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
 /** Refreshes the client's endpoints from the member list every `intervalMs`. Returns a function that stops it. */
 function keepEndpoints(client: Client, intervalMs: number): () => void {
   if (intervalMs === 0) return () => undefined;
-  let timer = systemClock.setTimer(intervalMs, ask);
-  function ask(): void {
-    // On failure, keep the current endpoints.
-    void client.refreshEndpoints().catch(() => undefined);
-    timer = systemClock.setTimer(intervalMs, ask);
-  }
+  // On failure, keep the current endpoints.
+  const timer = repeat(systemClock, intervalMs, () => void client.refreshEndpoints().catch(() => undefined));
   return () => timer.cancel();
 }
 

@@ -2,10 +2,10 @@
 // the current segment is still available.
 import { join } from "node:path";
 import type { Clock } from "../../lib/clock.ts";
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
 import { isNoSpaceError } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { createZeroedFile, segmentName } from "./segment.ts";
 import { WalError } from "./wal-error.ts";
 
@@ -27,8 +27,7 @@ export class SegmentPool {
   #preparing: Promise<void> | undefined;
   #isShort = false;
   #blockedWrites = 0;
-  #isClosed = false;
-  readonly #retryWaits = new Set<Deferred<void>>();
+  readonly #closed = new AbortController();
 
   constructor(options: SegmentPoolOptions) {
     this.#options = options;
@@ -65,7 +64,7 @@ export class SegmentPool {
 
   /** Starts preallocating the spare segment if there is none. Retries while the disk is full. */
   prepare(): void {
-    if (!this.#isClosed) this.#prepare();
+    if (!this.#closed.signal.aborted) this.#prepare();
   }
 
   #prepare(): void {
@@ -76,7 +75,8 @@ export class SegmentPool {
     // `take` tries again, and reports the error if it persists.
     this.#preparing.catch((error: Error) => {
       const { dir, logger } = this.#options;
-      if (!this.#isClosed) logger.log("warn", `failed to preallocate the next WAL segment: ${error.message}`, { dir });
+      if (!this.#closed.signal.aborted)
+        logger.log("warn", `failed to preallocate the next WAL segment: ${error.message}`, { dir });
     });
   }
 
@@ -92,10 +92,10 @@ export class SegmentPool {
         // Only this loop clears the flag. If it stayed set after another error, the member would reject writes, and
         // so never need the segment and never try again.
         this.#isShort = isNoSpaceError(error);
-        if (!this.#isShort || this.#isClosed) throw error;
+        if (!this.#isShort || this.#closed.signal.aborted) throw error;
         if (!isWarned) logger.log("error", "failed to preallocate the next WAL segment: the disk is full", { path });
         isWarned = true;
-        await this.#pause();
+        await sleep(this.#options.clock, retryMs, this.#closed.signal);
       }
     }
   }
@@ -132,31 +132,19 @@ export class SegmentPool {
         if (isBlocked) this.#blockedWrites--;
         return;
       } catch (error) {
-        if (!isNoSpaceError(error) || this.#isClosed) throw error;
+        if (!isNoSpaceError(error) || this.#closed.signal.aborted) throw error;
         if (!isBlocked) {
           this.#blockedWrites++;
           this.#options.logger.log("error", "WAL write blocked: the disk is full; waiting for free space", { path });
         }
-        await this.#pause();
+        await sleep(this.#options.clock, retryMs, this.#closed.signal);
       }
     }
   }
 
-  /** Waits for the retry delay, or until the pool is closed. */
-  async #pause(): Promise<void> {
-    if (this.#isClosed) return;
-    const pausing = createDeferred<void>();
-    const timer = this.#options.clock.setTimer(retryMs, () => pausing.resolve());
-    this.#retryWaits.add(pausing);
-    await pausing.promise;
-    this.#retryWaits.delete(pausing);
-    timer.cancel();
-  }
-
   /** Makes all current and future waits for free space fail. */
   stopWaiting(): void {
-    this.#isClosed = true;
-    for (const pausing of this.#retryWaits) pausing.resolve();
+    this.#closed.abort();
   }
 
   async close(): Promise<void> {

@@ -5,6 +5,7 @@ import type { WatchHub } from "../../core/watch/watch-hub.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
+import { raceTimeout } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { Pacer, stepAllowance } from "../../transport/pacer.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
@@ -85,13 +86,9 @@ export class DeletionWaits {
       },
       connection.account?.shareOfCaller(user, "watchers"),
     );
-    const timer = clock.setTimer(maxWaitMs, end);
     const untrack = waitingCalls.onStop(end);
-    signal.addEventListener("abort", end);
-    await ended.promise;
-    signal.removeEventListener("abort", end);
+    await raceTimeout(clock, maxWaitMs, ended.promise, signal);
     untrack();
-    timer.cancel();
     hub.closeStream(stream);
   }
 }

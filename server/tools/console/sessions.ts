@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { repeat } from "../../lib/sleep.ts";
 
 export interface Session {
   readonly id: string;
@@ -33,12 +34,14 @@ export class SessionStore {
   readonly #clock: Clock;
   readonly #limits: SessionLimits;
   readonly #sessions = new Map<string, StoredSession>();
-  #sweeper: Timer;
+  readonly #sweeper: Timer;
 
   constructor(clock: Clock, limits: SessionLimits) {
     this.#clock = clock;
     this.#limits = limits;
-    this.#sweeper = this.#startSweeper();
+    this.#sweeper = repeat(this.#clock, sweepMs, () => {
+      for (const session of [...this.#sessions.values()]) if (this.#isExpired(session)) this.delete(session.id);
+    });
   }
 
   add(user: string, client: Client): Session {
@@ -89,13 +92,6 @@ export class SessionStore {
   #isExpired({ sinceMs, usedAtMs }: StoredSession): boolean {
     const nowMs = this.#clock.nowMs();
     return nowMs - usedAtMs > this.#limits.idleTimeoutMs || nowMs - sinceMs > this.#limits.maxAgeMs;
-  }
-
-  #startSweeper(): Timer {
-    return this.#clock.setTimer(sweepMs, () => {
-      for (const session of [...this.#sessions.values()]) if (this.#isExpired(session)) this.delete(session.id);
-      this.#sweeper = this.#startSweeper();
-    });
   }
 }
 

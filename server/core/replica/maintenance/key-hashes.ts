@@ -4,7 +4,7 @@
 // Each compaction is also hashed before its rows are removed, and the last ten of these hashes are kept. They let
 // members be compared at a revision that each of them reached at a different time and that is no longer readable.
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { createDeferred, type Deferred } from "../../../lib/deferred.ts";
+import { createDeferred, type Deferred, raceAbort } from "../../../lib/deferred.ts";
 import type { Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
 import { CorruptRecordError, StateError, StateReplacedError } from "../../state/errors.ts";
 import { type HashPoint, hashKeys } from "../../state/mvcc/key-hash.ts";
@@ -192,15 +192,11 @@ export class KeyHashes {
 
   async #wait(job: Job, signal: AbortSignal | undefined): Promise<KeyHash> {
     signal?.throwIfAborted();
-    const gone = createDeferred<never>();
-    const onAbort = (): void => gone.reject(signal?.reason);
-    signal?.addEventListener("abort", onAbort, { once: true });
     job.waiters++;
     this.#schedule();
     try {
-      return await Promise.race([job.result.promise, gone.promise]);
+      return await raceAbort(job.result.promise, signal);
     } finally {
-      signal?.removeEventListener("abort", onAbort);
       job.waiters--;
       if (job.waiters === 0 && !job.isPrepared && !job.point.isOfCompaction) this.#end(job);
     }

@@ -8,8 +8,9 @@ import { stream } from "hono/streaming";
 import type { ContentfulStatusCode } from "hono/utils/http-status";
 import type { StreamingApi } from "hono/utils/stream";
 import { z } from "zod";
-import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
+import { raceTimeout, repeat } from "../../../lib/sleep.ts";
 import { unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { routes } from "../api/index.ts";
 import type { Authenticator, Principal } from "../auth.ts";
@@ -103,12 +104,7 @@ export class ConsoleApi {
   async close(timeoutMs: number): Promise<void> {
     this.#isClosed = true;
     for (const controller of this.#inFlight.values()) controller.abort();
-    let timer: Timer | undefined;
-    const timeout = new Promise<void>((resolve) => {
-      timer = this.#options.clock.setTimer(timeoutMs, resolve);
-    });
-    await Promise.race([Promise.allSettled(this.#inFlight.keys()), timeout]);
-    timer?.cancel();
+    await raceTimeout(this.#options.clock, timeoutMs, Promise.allSettled(this.#inFlight.keys()));
   }
 
   #track(c: Context<Env>, work: Promise<void>): Promise<void> {
@@ -152,12 +148,9 @@ export class ConsoleApi {
     const { authenticator, clock } = this.#options;
     c.header("content-type", "application/x-ndjson");
     return this.#stream(c, async (out) => {
-      const scheduleHeartbeat = (): Timer =>
-        clock.setTimer(heartbeatMs, () => {
-          if (!c.env.outgoing.writableNeedDrain) void out.write("\n");
-          heartbeat = scheduleHeartbeat();
-        });
-      let heartbeat = scheduleHeartbeat();
+      const heartbeat = repeat(clock, heartbeatMs, () => {
+        if (!c.env.outgoing.writableNeedDrain) void out.write("\n");
+      });
       try {
         for await (const message of messages) {
           if (c.var.controller.signal.aborted) break;

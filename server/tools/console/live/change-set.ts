@@ -1,5 +1,6 @@
 // Accumulates the names of changed services until a consumer takes them.
 import type { Clock } from "../../../lib/clock.ts";
+import { raceTimeout } from "../../../lib/sleep.ts";
 
 export class ChangeSet {
   #names = new Set<string>();
@@ -15,24 +16,11 @@ export class ChangeSet {
    * `signal` aborts.
    */
   async next(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<ReadonlySet<string>> {
-    if (this.#names.size === 0 && !signal.aborted) await this.#waitForWake(clock, timeoutMs, signal);
+    if (this.#names.size === 0 && !signal.aborted) {
+      await raceTimeout(clock, timeoutMs, new Promise<void>((resolve) => (this.#wake = resolve)), signal);
+    }
     const names = this.#names;
     this.#names = new Set();
     return names;
-  }
-
-  /** Always removes its abort listener, because the signal of a stream can live for days. */
-  #waitForWake(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        signal.removeEventListener("abort", end);
-        this.#wake = undefined;
-        resolve();
-      };
-      const timer = clock.setTimer(timeoutMs, end);
-      this.#wake = end;
-      signal.addEventListener("abort", end);
-    });
   }
 }

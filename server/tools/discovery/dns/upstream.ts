@@ -2,10 +2,11 @@
 // spoofing.
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
-import { setMaxListeners } from "node:events";
 import { connect, isIPv6 } from "node:net";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 import type { Clock } from "../../../lib/clock.ts";
+import { createDeferred } from "../../../lib/deferred.ts";
+import { raceTimeout } from "../../../lib/sleep.ts";
 import { isTruncated } from "./packet-writer.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 
@@ -27,8 +28,6 @@ export class Upstream {
   constructor(servers: readonly UpstreamServer[], clock: Clock) {
     this.#servers = servers;
     this.#clock = clock;
-    // Each query in flight adds a listener.
-    setMaxListeners(0, this.#ending.signal);
   }
 
   /**
@@ -74,23 +73,14 @@ export class Upstream {
     this.#ending.abort();
   }
 
-  #queryServer(server: UpstreamServer, query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
-    return new Promise((resolve) => {
-      const { signal } = this.#ending;
-      const end = (answer: Buffer | undefined): void => {
-        timer.cancel();
-        signal.removeEventListener("abort", onFailed);
-        stop();
-        resolve(answer);
-      };
-      const onFailed = (): void => end(undefined);
-      const take = (answer: Buffer): void => {
-        if (isAnswerTo(answer, query)) end(answer);
-      };
-      const timer = this.#clock.setTimer(responseTimeoutMs, onFailed);
-      const stop = isTcp ? queryOverTcp(server, query, take, onFailed) : queryOverUdp(server, query, take, onFailed);
-      signal.addEventListener("abort", onFailed, { once: true });
-    });
+  async #queryServer(server: UpstreamServer, query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
+    const { promise, resolve } = createDeferred<Buffer | undefined>();
+    const onFailed = (): void => resolve(undefined);
+    const take = (answer: Buffer): void => {
+      if (isAnswerTo(answer, query)) resolve(answer);
+    };
+    const stop = isTcp ? queryOverTcp(server, query, take, onFailed) : queryOverUdp(server, query, take, onFailed);
+    return raceTimeout(this.#clock, responseTimeoutMs, promise, this.#ending.signal).finally(stop);
   }
 }
 

@@ -3,6 +3,7 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { createDeferred } from "../../../lib/deferred.ts";
 import type { Gauge, Metrics } from "../../../lib/metrics/metrics.ts";
+import { raceTimeout } from "../../../lib/sleep.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { HttpError, unavailable } from "./response.ts";
 
@@ -46,17 +47,13 @@ export class BlockingQueries<Subject> {
   async hold(subject: Subject, waitMs: number, client: AbortSignal): Promise<boolean> {
     if (this.#count >= this.#maxCount)
       throw unavailable(`too many blocking queries (limit ${this.#maxCount}); retry later`);
-    const { promise: released, resolve } = createDeferred<void>();
-    const release = (): void => resolve();
+    const { promise: released, resolve: release } = createDeferred<void>();
     const others = this.#releases.get(subject) ?? new Set();
     this.#releases.set(subject, others.add(release));
-    const timer = this.#clock.setTimer(this.#view.isStale ? Math.min(waitMs, staleWaitMs) : waitMs, release);
-    client.addEventListener("abort", release);
+    const timeoutMs = this.#view.isStale ? Math.min(waitMs, staleWaitMs) : waitMs;
     this.#gauge.set(++this.#count);
-    if (!client.aborted && !this.#isClosed) await released;
+    if (!client.aborted && !this.#isClosed) await raceTimeout(this.#clock, timeoutMs, released, client);
     this.#gauge.set(--this.#count);
-    client.removeEventListener("abort", release);
-    timer.cancel();
     others.delete(release);
     if (others.size === 0 && this.#releases.get(subject) === others) this.#releases.delete(subject);
     if (this.#isClosed) throw unavailable("server is shutting down");

@@ -4,6 +4,7 @@
 // resources have changed, so a slow client needs no queue, and gets the latest state when it catches up.
 import { ServerError, Status } from "nice-grpc";
 import type { Clock } from "../../../lib/clock.ts";
+import { nextTurn } from "../../../lib/sleep.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { outlierDetectionKey } from "./bootstrap.ts";
 import { type DiscoveryRequest, encodeResponse, type ResourceType, resourceTypes, typeUrlOf } from "./envoy-types.ts";
@@ -177,7 +178,7 @@ export class AdsStream {
       resources.set(name, resource);
       if (resource.bytes !== undefined) unsent.add(resource);
       if (clock.nowMs() < sliceEndMs) continue;
-      await new Promise<void>((resolve) => clock.nextTurn(resolve));
+      await nextTurn(clock);
       if (this.#end !== undefined) return;
       sliceEndMs = clock.nowMs() + timeSliceMs;
     }

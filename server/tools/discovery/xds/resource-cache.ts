@@ -6,6 +6,7 @@ import type { EnvoySettings } from "../../../../recipes/registry/records/envoy-s
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { TenantQueue } from "../../../lib/collections/tenant-queue.ts";
 import type { Logger } from "../../../lib/logger.ts";
+import { repeat } from "../../../lib/sleep.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { encodeFields, encodeResource, type ResourceType } from "./envoy-types.ts";
 import { HostResolver, type Lookup } from "./host-resolver.ts";
@@ -106,7 +107,7 @@ export class ResourceCache {
   readonly #invalid = new Set<string>();
   #sizeBytes = 0;
   #coalesceTimer: Timer | undefined;
-  #lookupTimer: Timer;
+  readonly #lookupTimer: Timer;
 
   constructor({ view, lookup, clock, logger }: ResourceCacheOptions) {
     this.#view = view;
@@ -122,7 +123,7 @@ export class ResourceCache {
       for (const service of services) this.#changedServices.add(service);
       this.#publish();
     });
-    this.#lookupTimer = clock.setTimer(lookupIntervalMs, () => this.#refreshHosts());
+    this.#lookupTimer = repeat(clock, lookupIntervalMs, () => this.#refreshHosts());
   }
 
   /** An estimate of the memory that the resources, subscriptions and unacknowledged responses use. */
@@ -263,7 +264,6 @@ export class ResourceCache {
 
   #refreshHosts(): void {
     this.#hosts.refresh(new Set([...this.#entries.values()].flatMap(({ hostNames }) => hostNames)));
-    this.#lookupTimer = this.#clock.setTimer(lookupIntervalMs, () => this.#refreshHosts());
   }
 
   /** Subscribers are not notified of a change that does not affect the resource, such as one of metadata. */
