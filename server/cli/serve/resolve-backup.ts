@@ -6,15 +6,13 @@ import type { SettingsTable } from "./settings-table.ts";
 
 /** Returns undefined if backups are disabled. */
 export function resolveBackup(table: SettingsTable, problems: Problem[], warnings: string[]): BackupConfig | undefined {
-  const report = (name: string, expected: string, example: string, found = `"${table.string(name)}"`): void => {
-    problems.push({ label: table.label(name), found, expected, suggestion: table.assignment(name, example) });
-  };
   const location = table.string("backup-location");
   const intervalMs = table.durationMs("backup-interval");
   const maxBackups = table.integer("max-backups");
   // The time in a backup's name has a resolution of one second.
-  if (intervalMs < 1000 || intervalMs % 1000 !== 0) report("backup-interval", "at least 1s, in whole seconds", "1h");
-  if (maxBackups < 1) report("max-backups", "at least 1", "72");
+  if (intervalMs < 1000 || intervalMs % 1000 !== 0)
+    problems.push(table.problem("backup-interval", "at least 1s, in whole seconds", "1h"));
+  if (maxBackups < 1) problems.push(table.problem("max-backups", "at least 1", "72"));
   if (location === "") {
     for (const name of ["backup-interval", "max-backups"])
       if (table.setting(name) !== undefined)
@@ -30,7 +28,7 @@ export function resolveBackup(table: SettingsTable, problems: Problem[], warning
   } catch (error) {
     if (!(error instanceof BackupLocationError)) throw error;
     // The value is not repeated, because it may contain credentials.
-    report("backup-location", "a directory or an s3:// URL", "s3://bucket/prefix", error.message);
+    problems.push(table.problem("backup-location", "a directory or an s3:// URL", "s3://bucket/prefix", error.message));
   }
   return { location, intervalMs, maxBackups };
 }

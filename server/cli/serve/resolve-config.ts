@@ -212,9 +212,7 @@ function resolveMember(
 /** Reports each flag whose value has the right type but is out of range. */
 function checkRanges(table: SettingsTable, problems: Problem[]): void {
   const expect = (isValid: boolean, name: string, expected: string, example: string): void => {
-    const found = `"${table.string(name)}"`;
-    if (!isValid)
-      problems.push({ label: table.label(name), found, expected, suggestion: table.assignment(name, example) });
+    if (!isValid) problems.push(table.problem(name, expected, example));
   };
 
   const heartbeatIntervalMs = table.integer("heartbeat-interval");
@@ -276,12 +274,12 @@ export function apiVersionOf(environment: Environment, problems: Problem[] = [])
 }
 
 function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluster"], problems: Problem[]): void {
-  const { label = "--initial-cluster", text = "" } = table.setting("initial-cluster") ?? {};
+  const text = table.string("initial-cluster");
   const name = table.string("name");
   const advertised = table.list("initial-advertise-peer-urls");
-  const suggestion = table.assignment("initial-cluster", advertised.map((url) => `${name}=${url}`).join(","));
+  const example = advertised.map((url) => `${name}=${url}`).join(",");
   const report = (found: string, expected: string): void => {
-    problems.push({ label, found, expected, suggestion });
+    problems.push(table.problem("initial-cluster", expected, example, found));
   };
   const own = cluster.find((member) => member.name === name);
   if (cluster.length === 0 || cluster.some((member) => member.name === "")) {
@@ -302,13 +300,7 @@ function resolveHttpAccess(table: SettingsTable, problems: Problem[]): MemberCon
       .flatMap((text) => {
         const site = parse(text);
         if (typeof site === "string") return [site];
-        const label = table.label(name);
-        problems.push({
-          label,
-          found: `"${text}"`,
-          expected: site.expected,
-          suggestion: table.assignment(name, site.example),
-        });
+        problems.push(table.problem(name, site.expected, site.example, `"${text}"`));
         return [];
       });
   return { corsOrigins: read("cors", parseOrigin), hostWhitelist: read("host-whitelist", parseHost) };
@@ -324,23 +316,16 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
     name === "listen-client-http-urls" && !url.endsWith(":0") && table.list("listen-client-urls").includes(url);
   for (const name of [...listenFlags, ...advertiseFlags]) {
     const urls = table.list(name);
-    const label = table.label(name);
     const example = name.includes("peer") ? "http://127.0.0.1:2380" : "http://127.0.0.1:2379";
-    const suggestion = table.assignment(name, example);
     if (urls.length === 0 && !optionalFlags.includes(name)) {
-      problems.push({ label, found: "no URL", expected: "at least one URL", suggestion });
+      problems.push(table.problem(name, "at least one URL", example, "no URL"));
     }
     for (const url of urls) {
       const expected = listenFlags.includes(name) ? faultOfListenUrl(url) : faultOfUrl(url);
-      if (expected !== undefined) problems.push({ label, found: url, expected, suggestion });
+      if (expected !== undefined) problems.push(table.problem(name, expected, example, url));
       else if (isTaken(name, url)) {
         const apart = "a URL that is not also in --listen-client-urls";
-        problems.push({
-          label,
-          found: url,
-          expected: apart,
-          suggestion: table.assignment(name, "http://127.0.0.1:2381"),
-        });
+        problems.push(table.problem(name, apart, "http://127.0.0.1:2381", url));
       }
     }
   }
@@ -377,10 +362,9 @@ const jwtOptions = ["sign-method", "pub-key", "priv-key", "ttl"];
 
 function resolveAuthToken(table: SettingsTable, problems: Problem[]): TokenSettings {
   const text = table.string("auth-token");
-  const label = table.label("auth-token");
   const fail = (found: string, expected: string): void => {
     const example = "jwt,sign-method=RS256,pub-key=jwt.pub,priv-key=jwt.key";
-    problems.push({ label, found, expected, suggestion: table.assignment("auth-token", example) });
+    problems.push(table.problem("auth-token", expected, example, found));
   };
   const [kind, ...parts] = text.split(",");
   if (text === "") return { kind: "none" };
@@ -429,16 +413,10 @@ function resolveAutoCompaction(
   const count = parseInteger(text || "0");
   const amount = isRevisions || count !== undefined ? count : parseDurationMs(text);
   if (amount === undefined || amount < 0) {
-    const label = table.label(retentionName);
     const expected = isRevisions
       ? "a number of revisions, or 0 to disable auto-compaction"
       : "a number of hours, a duration such as 90m, or 0 to disable auto-compaction";
-    problems.push({
-      label,
-      found: `"${text}"`,
-      expected,
-      suggestion: table.assignment(retentionName, isRevisions ? "10000" : "8"),
-    });
+    problems.push(table.problem(retentionName, expected, isRevisions ? "10000" : "8"));
     return undefined;
   }
   if (amount === 0) return undefined;

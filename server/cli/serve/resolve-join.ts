@@ -25,7 +25,7 @@ export function resolveJoin(
   problems: Problem[],
 ): JoinSettings {
   const report = (name: string, found: string, expected: string, example: string): void => {
-    problems.push({ label: table.label(name), found, expected, suggestion: table.assignment(name, example) });
+    problems.push(table.problem(name, expected, example, found));
   };
   const urls = table.list("join");
   for (const url of urls.filter((each) => !isValidPeerUrl(each)))
@@ -100,8 +100,7 @@ function resolveInitialSnapshot(table: SettingsTable, problems: Problem[]): Join
   } catch (error) {
     if (!(error instanceof BackupLocationError)) throw error;
     // The value is not repeated, because it may contain credentials.
-    const suggestion = table.assignment("initial-snapshot", "s3://bucket/prefix");
-    problems.push({ label, found: error.message, expected: "a path or an s3:// URL", suggestion });
+    problems.push(table.problem("initial-snapshot", "a path or an s3:// URL", "s3://bucket/prefix", error.message));
   }
   return { initialSnapshot };
 }
@@ -111,14 +110,7 @@ export function resolveMaxSessionTtl(table: SettingsTable, problems: Problem[]):
   const name = "max-session-ttl";
   if (table.setting(name) === undefined) return {};
   const maxSessionTtlMs = table.durationMs(name);
-  if (maxSessionTtlMs < 0) {
-    problems.push({
-      label: table.label(name),
-      found: `"${table.string(name)}"`,
-      expected: "0 or more",
-      suggestion: table.assignment(name, "60s"),
-    });
-  }
+  if (maxSessionTtlMs < 0) problems.push(table.problem(name, "0 or more", "60s"));
   return { maxSessionTtlMs };
 }
 

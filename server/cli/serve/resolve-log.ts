@@ -12,15 +12,7 @@ export function resolveLog(table: SettingsTable, problems: Problem[]): LogSettin
   // systemd forwards stderr to the journal.
   const stderrNames = ["default", "systemd/journal"];
   const outputs = table.list("log-outputs").map((output) => (stderrNames.includes(output) ? "stderr" : output));
-  const label = table.label("log-outputs");
-  if (outputs.length === 0) {
-    problems.push({
-      label,
-      found: "no output",
-      expected: "at least one output",
-      suggestion: table.assignment("log-outputs", "default"),
-    });
-  }
+  if (outputs.length === 0) problems.push(table.problem("log-outputs", "at least one output", "default", "no output"));
   const level = table.string("log-level");
   const formatSetting = table.setting("log-format");
   return {
@@ -46,14 +38,8 @@ function resolveRotation(
     });
   }
   const name = "log-rotation-config-json";
-  const label = table.label(name);
   const fail = (found: string, expected: string): undefined => {
-    problems.push({
-      label,
-      found,
-      expected,
-      suggestion: table.assignment(name, `'{"maxsize": 100, "maxbackups": 5}'`),
-    });
+    problems.push(table.problem(name, expected, `'{"maxsize": 100, "maxbackups": 5}'`, found));
   };
   let config: unknown;
   try {

@@ -15,8 +15,10 @@ export interface Setting {
   readonly fileKey?: string;
 }
 
+export type SettingName = Pick<Setting, "label" | "fileKey">;
+
 /** Formats an assignment of `value` to a setting, in the syntax of its source. */
-export const formatAssignment = ({ label, fileKey }: Pick<Setting, "label" | "fileKey">, value: string): string =>
+export const formatAssignment = ({ label, fileKey }: SettingName, value: string): string =>
   fileKey === undefined ? `${label}=${value}` : `${fileKey}: ${value}`;
 
 /** A configuration error that prevents the member from starting. */

@@ -7,7 +7,7 @@ import { nearestName } from "../nearest-name.ts";
 import type { Flag } from "./flag.ts";
 import { faultOf, isDefault, parseBoolean, parseInteger, parseList } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
-import { formatAssignment, type Problem, type Setting, sources } from "./setting.ts";
+import { formatAssignment, type Problem, type Setting, type SettingName, sources } from "./setting.ts";
 
 const gatesName = "feature-gates";
 
@@ -19,6 +19,8 @@ export interface SettingsTable {
   label(name: string): string;
   /** Formats an assignment of `value` in the syntax of the source that set the flag, or else as a flag. */
   assignment(name: string, value: string): string;
+  /** Describes an invalid value of a flag, and suggests `example`. `found` defaults to the quoted value. */
+  problem(name: string, expected: string, example: string, found?: string): Problem;
   string(name: string): string;
   boolean(name: string): boolean;
   integer(name: string): number;
@@ -85,10 +87,13 @@ const nameOf = ({ name, effect }: Flag): string => (effect.kind === "renamed" ? 
 
 function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[]): SettingsTable {
   const text = (name: string): string => winners.get(name)?.text ?? flagsByName.get(name)!.default;
+  const sourceOf = (name: string) => winners.get(name) ?? { label: `--${name}` };
   return {
     setting: (name) => winners.get(name),
-    label: (name) => winners.get(name)?.label ?? `--${name}`,
-    assignment: (name, value) => formatAssignment(winners.get(name) ?? { label: `--${name}` }, value),
+    label: (name) => sourceOf(name).label,
+    assignment: (name, value) => formatAssignment(sourceOf(name), value),
+    problem: (name, expected, example, found = `"${text(name)}"`) =>
+      problemOf(sourceOf(name), expected, example, found),
     string: text,
     boolean: (name) => parseBoolean(text(name))!,
     integer: (name) => parseInteger(text(name))!,
@@ -103,14 +108,18 @@ function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[
   };
 }
 
+function problemOf(source: SettingName, expected: string, example: string, found: string): Problem {
+  return { label: source.label, found, expected, suggestion: formatAssignment(source, example) };
+}
+
 function checkValue(setting: Setting): Problem | undefined {
-  const { flag, text, label } = setting;
+  const { flag, text } = setting;
   if (flag.effect.kind === "ignored") return undefined;
   const target = flagsByName.get(nameOf(flag))!;
   const typed: Flag = flag.effect.kind === "renamed" && flag.effect.gate === undefined ? target : flag;
   const fault = faultOf(typed, text);
   if (fault === undefined) return undefined;
-  return { label, found: `"${text}"`, expected: fault.expected, suggestion: formatAssignment(setting, fault.example) };
+  return problemOf(setting, fault.expected, fault.example, `"${text}"`);
 }
 
 /** Returns a warning for a flag that has no effect, or a problem for one that is unsupported. */
@@ -145,18 +154,10 @@ function checkGates(setting: Setting | undefined): (Problem | string)[] {
       const names = featureGates.map((candidate) => candidate.name);
       const near = nearestName(name, names) ?? names[0];
       const expected = `one of ${[...names, "AllAlpha", "AllBeta"].join(", ")}`;
-      return [
-        {
-          label,
-          found: `unknown feature gate "${name}"`,
-          expected,
-          suggestion: formatAssignment(setting, `${near}=true`),
-        },
-      ];
+      return [problemOf(setting, expected, `${near}=true`, `unknown feature gate "${name}"`)];
     }
     if (value === undefined) {
-      const expected = "true or false for each feature gate";
-      return [{ label, found: `"${part}"`, expected, suggestion: formatAssignment(setting, `${name}=true`) }];
+      return [problemOf(setting, "true or false for each feature gate", `${name}=true`, `"${part}"`)];
     }
     return gate !== undefined && gate.default !== value && gate.isUsed !== true
       ? [gateWarning(label, name, value)]

@@ -28,7 +28,7 @@ import { withoutCredentials } from "../process/credentials.ts";
 import { expectedServerUrls, isServerUrl } from "../server-urls.ts";
 import { readHostPort } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
-import { formatAssignment, type Problem } from "./setting.ts";
+import type { Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
 export interface Sidecar {
@@ -95,9 +95,7 @@ export async function checkSidecars(table: SettingsTable, environment: Environme
   const invalid = all.flatMap(({ name, example, expected, isValid }) => {
     const setting = table.setting(name);
     if (setting === undefined || isValid(setting.text)) return [];
-    return [
-      { label: setting.label, found: `"${setting.text}"`, expected, suggestion: formatAssignment(setting, example) },
-    ];
+    return [table.problem(name, expected, example)];
   });
   const registers = table.boolean("registry-consul-register");
   const needsHttp = ["kv-prefix", "advertise-addr"].some((name) => table.string(`registry-consul-${name}`) !== "");
