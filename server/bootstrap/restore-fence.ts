@@ -14,7 +14,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
-import { parseListenUrl } from "../transport/listen-url.ts";
+import { isListenUrl, parseListenUrl } from "../transport/listen-url.ts";
 
 export interface RestoreRecord {
   /** The lineage to continue; 0 starts a new one. */
@@ -116,18 +116,9 @@ export const stillRunning = (urls: readonly string[]): string =>
 
 /** Returns the URLs at which a process listens. An unreachable host counts as stopped. */
 export async function findListening(urls: readonly string[], clock: Clock): Promise<readonly string[]> {
-  const results = await Promise.all(urls.map((url) => isAddress(url) && isListening(url, clock)));
+  // etcd accepts some URLs that Quorate cannot connect to. They must not prevent a restore.
+  const results = await Promise.all(urls.map((url) => isListenUrl(url) && isListening(url, clock)));
   return urls.filter((_, index) => results[index]);
-}
-
-/** etcd accepts some URLs that Quorate cannot connect to. They must not prevent a restore. */
-function isAddress(url: string): boolean {
-  try {
-    parseListenUrl(url);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /**

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { AutoTls } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
-import { parseListenUrl } from "../transport/listen-url.ts";
+import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 import { type TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";
 import { describeCertificates } from "./certificate-metrics.ts";
@@ -48,8 +48,6 @@ export async function openTls(
 }
 
 function hostsOf(urls: readonly string[]): readonly string[] {
-  const hosts = urls
-    .map((url) => parseListenUrl(url).target)
-    .map((target) => (target.kind === "tcp" ? target.host : ""));
+  const hosts = tcpTargetsOf(urls).map(({ host }) => host);
   return [...new Set(hosts.filter((host) => host !== ""))];
 }

@@ -25,8 +25,8 @@ import { createV2 } from "../services/v2/v2.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
 import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
 import { completeLimits } from "../transport/limits.ts";
-import { parseListenUrl } from "../transport/listen-url.ts";
 import { Pacer, stepAllowance } from "../transport/pacer.ts";
+import { tcpTargetsOf } from "../transport/listen-url.ts";
 import type { MemberMemory } from "./memory.ts";
 
 export interface ClientHttpHandlerOptions {
@@ -91,9 +91,8 @@ export function createClientHttpHandler(options: ClientHttpHandlerOptions): Http
 /** Keeps foreign web pages away from a listener of the member. The hosts of the member's own URLs are not foreign. */
 export function guardMemberHttp(config: ApiConfig & ListenerConfig, handler: HttpHandler): HttpHandler {
   const { httpAccess, advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
-  const ownHosts = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls]
-    .map((url) => parseListenUrl(url).target)
-    .flatMap((target) => (target.kind === "tcp" ? [target.host] : []));
+  const urls = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
+  const ownHosts = tcpTargetsOf(urls).map(({ host }) => host);
   const hosts = [...httpAccess.hostWhitelist, ...ownHosts, hostname()];
   // Do not advise --host-whitelist: it rejects every host that it does not list, including those of probes.
   return guardHttp({ origins: httpAccess.corsOrigins, hosts }, handler, "--advertise-client-urls, as a URL");

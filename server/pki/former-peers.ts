@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { sleep } from "../lib/sleep.ts";
-import { hostPort, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
+import { hostPort, listenOptionsOf, parseListenUrl, tcpTargetsOf } from "../transport/listen-url.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";
 import { type EnrollmentOptions, isManagedMember } from "./enrollment-client.ts";
 
@@ -37,8 +37,7 @@ export async function findFormerPeers(options: FormerPeersOptions): Promise<stri
   } finally {
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }
-  const targets = advertisedUrls.map((url) => parseListenUrl(url).target);
-  const ports = new Set(targets.flatMap((target) => (target.kind === "tcp" ? [target.port] : [])));
+  const ports = new Set(tcpTargetsOf(advertisedUrls).map(({ port }) => port));
   const urls = [...callers].flatMap((host) => [...ports].map((port) => `https://${hostPort(host, port)}`));
   const areMembers = await Promise.all(urls.map((url) => isManagedMember(url, options, callbackTimeoutMs)));
   signal.throwIfAborted();

@@ -8,7 +8,8 @@ import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
-import { parseListenUrl } from "../transport/listen-url.ts";
+import { isWildcardHost } from "../lib/system/system-dual-stack.ts";
+import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
 import { type CaName, caDirOf, caFileOf, caKeyFileOf, caNames, type LeafName, leafFileOf } from "./pki-paths.ts";
@@ -55,12 +56,8 @@ export const caHashOf = (certificate: X509Certificate): string =>
 
 /** Returns the canonical hosts of TCP URLs, without duplicates and wildcard addresses. */
 export function hostsOfUrls(urls: readonly string[]): string[] {
-  const hosts = urls
-    .map((url) => parseListenUrl(url).target)
-    .flatMap((target) =>
-      target.kind === "tcp" ? [normalizeAddress(target.host.replace(/%.*/, "")).toLowerCase()] : [],
-    );
-  return [...new Set(hosts)].filter((host) => !["", "0.0.0.0", "::"].includes(host));
+  const hosts = tcpTargetsOf(urls).map(({ host }) => normalizeAddress(host.replace(/%.*/, "")).toLowerCase());
+  return [...new Set(hosts)].filter((host) => !isWildcardHost(host));
 }
 
 /** A connection from any loopback host has 127.0.0.1 or ::1 as its source address, which peers verify. */

@@ -31,6 +31,19 @@ export function parseListenUrl(url: string): ListenAddress {
   return { isTls, target: { kind: "tcp", host: parts[1] ?? parts[2] ?? "", port } };
 }
 
+export function isListenUrl(url: string): boolean {
+  try {
+    parseListenUrl(url);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Returns the hosts and ports of `urls`, without Unix sockets. @throws Error if a URL is invalid. */
+export const tcpTargetsOf = (urls: readonly string[]): { readonly host: string; readonly port: number }[] =>
+  urls.map((url) => parseListenUrl(url).target).filter((target) => target.kind === "tcp");
+
 /** Returns the options for `net.Server.listen`, except the backlog. */
 export async function listenOptionsOf(
   { target }: ListenAddress,

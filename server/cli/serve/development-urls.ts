@@ -2,7 +2,7 @@
 // set without --advertise-client-urls, so this changes the meaning of no command line that etcd accepts.
 // The data directory is not open yet, so `checkDerivedPeerUrls` later compares the result with the stored membership.
 import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
-import { parseListenUrl } from "../../transport/listen-url.ts";
+import { isListenUrl, tcpTargetsOf } from "../../transport/listen-url.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Setting } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
@@ -54,11 +54,7 @@ function firstPortOf(urls: readonly string[]): number | undefined {
 }
 
 function loopbackPortOf(url: string): number | undefined {
-  try {
-    const { target } = parseListenUrl(url);
-    return target.kind === "tcp" && isLoopbackHost(target.host) ? target.port : undefined;
-  } catch {
-    // Reported with the other invalid URLs.
-    return undefined;
-  }
+  // Reported with the other invalid URLs.
+  if (!isListenUrl(url)) return undefined;
+  return tcpTargetsOf([url]).find(({ host }) => isLoopbackHost(host))?.port;
 }

@@ -8,7 +8,7 @@ import { defaultRouteProbe, isIpv6Only, sourceAddress } from "../../../sdk/inter
 import type { MemberConfig } from "../../config.ts";
 import { parseJoinToken } from "../../pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
-import { hostPort, parseListenUrl } from "../../transport/listen-url.ts";
+import { hostPort, isListenUrl, tcpTargetsOf } from "../../transport/listen-url.ts";
 import { normalizeAddress } from "../../transport/tls/certificate.ts";
 import { flagsByName } from "./flags-table.ts";
 import { clusterOf } from "./initial-cluster.ts";
@@ -154,16 +154,7 @@ function conflicts(table: SettingsTable, isInit: boolean, dataDir: string, dir: 
 }
 
 /** Invalid URLs are skipped here and reported with the other settings. */
-function tcpTargets(urls: readonly string[]): { readonly host: string; readonly port: number }[] {
-  return urls.flatMap((url) => {
-    try {
-      const { target } = parseListenUrl(url);
-      return target.kind === "tcp" ? [target] : [];
-    } catch {
-      return [];
-    }
-  });
-}
+const tcpTargets = (urls: readonly string[]) => tcpTargetsOf(urls.filter(isListenUrl));
 
 /** Completes the listen and advertise URLs from those that are set. */
 async function defaultUrls(table: SettingsTable): Promise<{ [flag: string]: string }> {
