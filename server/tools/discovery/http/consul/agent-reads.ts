@@ -1,6 +1,7 @@
 // The agent endpoints that show the caller its own registrations, as the agent on its host would.
 import { createHash } from "node:crypto";
 import type { CheckStatus } from "../../../../../recipes/index.ts";
+import { groupBy } from "../../../../lib/collections/group-by.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { HttpRequest } from "../request.ts";
@@ -38,9 +39,7 @@ const worstOf = (statuses: readonly CheckStatus[]): CheckStatus =>
 
 /** Keeps the oldest entry of each ID, so that another user cannot replace a registration by claiming its ID. */
 function firstOfEachId<T>(entries: readonly T[], idOf: (one: T) => string): readonly T[] {
-  const byId = new Map<string, T>();
-  for (const entry of entries) if (!byId.has(idOf(entry))) byId.set(idOf(entry), entry);
-  return [...byId.values()];
+  return [...groupBy(entries, idOf).values()].map((group) => group[0]!);
 }
 
 export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOptions): readonly Route[] {

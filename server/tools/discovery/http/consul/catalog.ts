@@ -1,5 +1,7 @@
 // Maps the registry view to Consul's catalog model: services with tags, nodes, and an index for each subject of a
 // blocking query.
+
+import { groupBy } from "../../../../lib/collections/group-by.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 
@@ -137,15 +139,7 @@ export class ConsulCatalog {
   }
 }
 
-function byHost(instances: readonly Instance[]): InstancesByName {
-  const hosts = new Map<string, Instance[]>();
-  for (const instance of instances) {
-    const here = hosts.get(instance.host);
-    if (here === undefined) hosts.set(instance.host, [instance]);
-    else here.push(instance);
-  }
-  return hosts;
-}
+const byHost = (instances: readonly Instance[]): InstancesByName => groupBy(instances, ({ host }) => host);
 
 const versionsOf = (instances: readonly Instance[]): string =>
   instances.map(({ id, revision, weight }) => `${revision} ${weight} ${id}`).join("\n");
