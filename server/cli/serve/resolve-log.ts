@@ -1,4 +1,6 @@
 // Resolves the logging flags: outputs, level, format and rotation.
+
+import { isObject } from "../../lib/json-fields.ts";
 import type { LogLevel } from "../../lib/logger.ts";
 import type { LogRotation } from "../../lib/system/system-log-file.ts";
 import type { LogSettings } from "./log-output.ts";
@@ -41,16 +43,13 @@ function resolveRotation(
   const fail = (found: string, expected: string): undefined => {
     problems.push(table.problem(name, expected, `'{"maxsize": 100, "maxbackups": 5}'`, found));
   };
-  let config: unknown;
+  let values: unknown;
   try {
-    config = JSON.parse(table.string(name));
+    values = JSON.parse(table.string(name));
   } catch (error) {
     return fail((error as Error).message, "a JSON object");
   }
-  if (typeof config !== "object" || config === null || Array.isArray(config)) {
-    return fail(table.string(name), "a JSON object");
-  }
-  const values = config as { readonly [key: string]: unknown };
+  if (!isObject(values)) return fail(table.string(name), "a JSON object");
   const numberOf = (key: (typeof rotationKeys)[number]): number => {
     const value = values[key] ?? 0;
     if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;

@@ -6,6 +6,7 @@ import { checkedId, checkedService } from "../../../recipes/registry/records/end
 import { checkEnvoySettings } from "../../../recipes/registry/records/envoy-settings.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
+import { isObject } from "../../lib/json-fields.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -52,7 +53,7 @@ function readMetadata(text: string, zone: string): unknown {
   } catch {
     throw badArguments(`invalid --metadata: expected JSON, such as '{"version":2}', got ${text}`);
   }
-  if (zone !== "" && (typeof metadata !== "object" || metadata === null || Array.isArray(metadata))) {
+  if (zone !== "" && !isObject(metadata)) {
     throw badArguments(
       `invalid --metadata: expected a JSON object, such as '{"version":2}', because --zone is stored in it`,
     );

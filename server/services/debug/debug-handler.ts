@@ -2,6 +2,7 @@
 
 import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { hostNameOf } from "../../lib/foreign-requests.ts";
+import { parseFields } from "../../lib/json-fields.ts";
 import type { MutableLogLevel } from "../../lib/logger.ts";
 import {
   type HttpHandler,
@@ -59,21 +60,12 @@ function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLeve
   if (!isLocalPeer(request.connection.peer) || request.headers.has("origin")) {
     return plainText(403, "the log level can only be changed from localhost\n");
   }
-  const level = levelIn(body.toString("utf8"));
-  if (level !== undefined && dial.set(level)) return json({ level: dial.level });
+  const { level } = parseFields(body.toString("utf8"));
+  if (typeof level === "string" && dial.set(level)) return json({ level: dial.level });
   return plainText(
     400,
     'invalid request body: expected {"level":"debug"} with one of debug, info, warn, error or fatal\n',
   );
-}
-
-function levelIn(text: string): string | undefined {
-  try {
-    const { level } = JSON.parse(text) as { readonly level?: unknown };
-    return typeof level === "string" ? level : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 /** Matches loopback addresses and Unix sockets, whose peer is `unknown`. */

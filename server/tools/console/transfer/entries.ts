@@ -3,6 +3,7 @@
 
 import { type Document, isScalar, parseDocument, stringify, visit } from "yaml";
 import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
+import { isObject } from "../../../lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
@@ -108,7 +109,7 @@ function findViolation(document: Document): string | undefined {
 }
 
 function fieldsOf(value: unknown): Fields {
-  if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Fields;
+  if (isObject(value)) return value;
   throw new ApiError(
     "INVALID",
     `invalid import file: expected an entry with "key" and "value" fields, got ${JSON.stringify(value)?.slice(0, 200)}`,

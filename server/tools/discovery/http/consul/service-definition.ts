@@ -3,6 +3,7 @@
 import { isIP } from "node:net";
 import type { CheckStatus, PersistentCheck } from "../../../../../recipes/index.ts";
 import { maxProbeTimeoutMs } from "../../../../../recipes/registry/records/check-options.ts";
+import { isObject } from "../../../../lib/json-fields.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
 import { parseConsulDurationMs } from "./blocking.ts";
@@ -249,9 +250,6 @@ const normalize = (name: string): string => name.toLowerCase().replaceAll("_", "
 const isString = (value: unknown): value is string => typeof value === "string";
 
 const isStrings = (value: unknown): value is string[] => Array.isArray(value) && value.every(isString);
-
-const isObject = (value: unknown): value is object =>
-  typeof value === "object" && value !== null && !Array.isArray(value);
 
 /** Whether a value is unset, or an object or array with only unset members. */
 const isEmpty = (value: unknown): boolean =>
