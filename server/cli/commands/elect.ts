@@ -1,5 +1,6 @@
 // `elect`: campaigns in an election and holds leadership until interrupted. With -l, observes the leader instead.
 
+import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Election, openSession } from "../../../recipes/index.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
@@ -7,7 +8,6 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
-import { singleKey } from "./single-key.ts";
 
 /** Same as etcdctl's default session TTL. */
 const sessionTtl = "60s";
@@ -41,7 +41,7 @@ async function observe(context: CommandContext, name: string): Promise<void> {
   try {
     for await (const { leader, revision } of changes) {
       if (leader === undefined) continue;
-      const request = { ...singleKey(leader.key), revision };
+      const request = RangeRequest.create({ key: Buffer.from(leader.key), revision });
       const response = await client.raw.call(rpcMethods.kv.range, request, context.callOptions);
       // etcdctl prints this response without a count.
       await context.print({ kind: "get", response: { ...response, count: 0n }, isValueOnly: false });
@@ -59,7 +59,7 @@ async function campaign(context: CommandContext, name: string, proposal: string)
   const leadership = await new Election(client, name, { session })
     .campaign(proposal, { signal: stop.signal })
     .catch(stop.rethrow);
-  const response = await client.raw.call(rpcMethods.kv.range, singleKey(leadership.key), context.callOptions);
+  const response = await context.call(rpcMethods.kv.range, RangeRequest.create({ key: Buffer.from(leadership.key) }));
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop.signal, leadership.signal);
   await leadership.resign();

@@ -1,5 +1,6 @@
 // `lock`: holds a lock until interrupted, or while a command runs.
 
+import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
@@ -10,7 +11,6 @@ import { aborted, onStop } from "../client/until-signal.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { Program } from "../process/program.ts";
 import { SignalForwarder } from "../process/signals.ts";
-import { singleKey } from "./single-key.ts";
 
 export const commands: readonly Command[] = [
   {
@@ -49,7 +49,7 @@ async function run(context: CommandContext): Promise<void> {
 }
 
 async function hold(context: CommandContext, lock: HeldLock, stop: AbortSignal): Promise<number> {
-  const response = await context.call(rpcMethods.kv.range, singleKey(lock.key));
+  const response = await context.call(rpcMethods.kv.range, RangeRequest.create({ key: Buffer.from(lock.key) }));
   if (response.kvs.length === 0) throw new CommandError("lock lost on init");
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop, lock.signal);

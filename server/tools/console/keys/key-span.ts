@@ -1,5 +1,6 @@
 // Key ranges, and a raw Range call that returns the total key count, which the SDK's list methods omit.
 
+import { RangeRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client, KeyRange } from "../../../../sdk/index.ts";
 import { rpcMethods } from "../../../../sdk/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/byte-string.ts";
@@ -45,20 +46,12 @@ export interface SpanOptions {
 export async function readKeys(client: Client, span: KeySpan, options: SpanOptions): Promise<SpanKeys> {
   const { limit, signal } = options;
   if (span.to !== undefined && span.to <= span.from) return { keys: [], count: 0, revision: 0 };
-  const request = {
+  const request = RangeRequest.create({
     ...toWire(span),
     limit: BigInt(limit),
-    revision: 0n,
-    sortOrder: 0 as const,
-    sortTarget: 0 as const,
-    serializable: false,
     keysOnly: true,
     countOnly: limit === 0,
-    minModRevision: 0n,
-    maxModRevision: 0n,
-    minCreateRevision: 0n,
-    maxCreateRevision: 0n,
-  };
+  });
   const { kvs, count, header } = await client.raw.call(rpcMethods.kv.range, request, { signal });
   return {
     keys: kvs.map(({ key }) => byteStringFrom(key)),
