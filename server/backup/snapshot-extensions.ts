@@ -85,7 +85,7 @@ export function importSettings(file: BboltReader, backend: Backend): void {
   const settings = new SettingsTable(backend);
   for (const { key, value } of rowsOf(file, settingsBucket)) {
     const name = key.toString();
-    if (isBackedUp(name)) checked(settingsBucket, () => settings.apply({ kind: "setting", name, value: `${value}` }));
+    if (isBackedUp(name)) inBucket(settingsBucket, () => settings.apply({ kind: "setting", name, value: `${value}` }));
   }
 }
 
@@ -105,7 +105,7 @@ export async function importQuotas(
   const budget = new WorkBudget();
   for (const { key, value } of rowsOf(file, quotasBucket)) {
     const prefix = byteStringFrom(key).slice(quotaKeyPrefix.length);
-    checked(quotasBucket, () => quotas.set({ kind: "quota-set", prefix, ...decodeLimits(value) }));
+    inBucket(quotasBucket, () => quotas.set({ kind: "quota-set", prefix, ...decodeLimits(value) }));
     while (quotas.get(prefix)?.countFrom !== undefined) {
       budget.begin(countPageKeys);
       for (const _ of quotas.count({ kind: "quota-count", prefix, maxKeys: countPageKeys }, budget)) {
@@ -123,9 +123,10 @@ function decodeLimits(value: Buffer): Pick<Quota, "maxKeys" | "maxBytes"> {
   throw new Error("invalid limits");
 }
 
-function checked(bucket: string, importRow: () => void): void {
+/** Reports an error of `read` as a corruption of `bucket`. */
+export function inBucket<T>(bucket: string, read: () => T): T {
   try {
-    importRow();
+    return read();
   } catch (cause) {
     throw new CorruptFileError(`bucket ${bucket}: ${(cause as Error).message}`);
   }

@@ -5,6 +5,7 @@ import { lineageOf } from "../core/state/cluster/lineage.ts";
 import { clusterIdOf } from "../core/state/cluster/member-id.ts";
 import { type BboltReader, CorruptFileError } from "./bbolt/file-reader.ts";
 import type { BucketsWriter } from "./bbolt/file-writer.ts";
+import { inBucket } from "./snapshot-extensions.ts";
 
 export interface SnapshotOrigin {
   /** See state/cluster/lineage.ts. 0 if unknown. */
@@ -54,13 +55,8 @@ export function readOrigin(file: BboltReader): SnapshotOrigin {
   return { lineageId: 0, peerUrls: [] };
 }
 
-function parse(bucket: string, value: Buffer): { readonly [name: string]: unknown } {
-  try {
-    return { ...JSON.parse(value.toString()) };
-  } catch (cause) {
-    throw new CorruptFileError(`bucket ${bucket}: ${(cause as Error).message}`);
-  }
-}
+const parse = (bucket: string, value: Buffer): { readonly [name: string]: unknown } =>
+  inBucket(bucket, () => ({ ...JSON.parse(value.toString()) }));
 
 function urlsOf(bucket: string, value: unknown): readonly string[] {
   if (value === undefined || value === null) return [];
