@@ -10,6 +10,7 @@ import { text } from "node:stream/consumers";
 import { parseAllDocuments } from "yaml";
 import { freePorts } from "./free-ports.ts";
 import { getProgram } from "./get-program.ts";
+import { freeUrls, memberFlags } from "./members.ts";
 import { type Machine, VirtualNetwork } from "./network-namespaces.ts";
 import { quorateProgram, repositoryRoot } from "./paths.ts";
 import { launch, launchNode, type RunResult, run, type TestProcess } from "./process.ts";
@@ -65,7 +66,7 @@ export class Kubernetes {
   }
 
   async start(): Promise<void> {
-    const [storePort, peerPort, port] = await freePorts(3);
+    const [port] = await freePorts(1);
     [this.#port, this.#helm] = [port!, await getProgram("helm")];
     const file = (name: string, content: string | Buffer, mode = 0o600): string => {
       writeFileSync(join(this.#dir, name), content, { mode });
@@ -73,13 +74,15 @@ export class Kubernetes {
     };
     const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     const key = file("account.key", privateKey.export({ format: "pem", type: "sec1" }));
-    const [store, peer] = [storePort, peerPort].map((each) => `http://127.0.0.1:${each}`);
-    const server = launchNode([
-      ...[quorateProgram, `--data-dir=${this.#dir}/store`, `--listen-client-urls=${store}`],
-      ...[`--advertise-client-urls=${store}`, `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`],
-    ]);
+    const store = { ...(await freeUrls()), dataDir: join(this.#dir, "store") };
+    const server = launchNode([quorateProgram, ...memberFlags(store)]);
     const api = launch(await getProgram("kube-apiserver"), [
-      ...[`--etcd-servers=${store}`, `--cert-dir=${this.#dir}`, "--bind-address=127.0.0.1", `--secure-port=${port}`],
+      ...[
+        `--etcd-servers=${store.clientUrl}`,
+        `--cert-dir=${this.#dir}`,
+        "--bind-address=127.0.0.1",
+        `--secure-port=${port}`,
+      ],
       ...["--advertise-address=10.77.0.250", "--service-cluster-ip-range=10.78.0.0/24"],
       ...[`--service-account-key-file=${key}`, `--service-account-signing-key-file=${key}`],
       ...["--service-account-issuer=https://kubernetes", "--authorization-mode=RBAC"],

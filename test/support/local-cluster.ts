@@ -12,7 +12,7 @@ import type { Env } from "../../server/member/env.ts";
 import { systemEnv } from "../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../server/server.ts";
 import { runInProcess } from "../e2e/cli/run-program.ts";
-import { type MemberSpec, planMembers } from "./members.ts";
+import { type MemberSpec, memberFlags, planMembers } from "./members.ts";
 import { waitFor } from "./wait.ts";
 
 /** Follows the system clock. Skipping fires only the timers of background tasks, not those of Raft and requests. */
@@ -103,15 +103,7 @@ export class LocalCluster implements AsyncDisposable {
 
   /** Starts a stopped member. `flags` replaces the flags of the cluster. */
   async start(index: number, flags = this.#flags): Promise<void> {
-    const { name, dataDir, clientUrl, peerUrl, initialCluster } = this.#specs[index]!;
-    const resolved = await resolveConfig(
-      [
-        ...[`--name=${name}`, `--data-dir=${dataDir}`, `--initial-cluster=${initialCluster}`],
-        ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
-        ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`, ...flags],
-      ],
-      {},
-    );
+    const resolved = await resolveConfig([...memberFlags(this.#specs[index]!), ...flags], {});
     assert(resolved.kind === "config", JSON.stringify(resolved));
     const logger: Logger = {
       log: (_level, message, fields = {}) => {

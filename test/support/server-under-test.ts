@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { test } from "node:test";
-import { freePorts } from "./free-ports.ts";
+import { identityFlags, type MemberPlan, type MemberSpec, memberFlags, memberNames, planCluster } from "./members.ts";
 import { quorateProgram } from "./paths.ts";
 import { launch, mustRun, type TestProcess } from "./process.ts";
 import { programPath, requires } from "./requirements.ts";
@@ -63,40 +63,24 @@ export const quorateTarget = (script = quorateProgram): Target => createTarget("
 export const etcdTarget = (program = programPath("etcd")): Target => createTarget("etcd", program, []);
 
 function createTarget(name: "quorate" | "etcd", program: string, programArgs: readonly string[]): Target {
-  const create = (options: StartOptions, member: MemberPlan): ServerUnderTest =>
-    new ServerUnderTest(name, program, programArgs, options, member);
+  const start = (names: readonly string[], options: StartOptions): Promise<readonly ServerUnderTest[]> =>
+    startAll(async () =>
+      (await planCluster(names)).map((member) => new ServerUnderTest(name, program, programArgs, options, member)),
+    );
   return {
     name,
-    start: async (options = {}) => {
-      const [server] = await startAll(async () => [create(options, (await plan([options.name ?? "default"]))[0]!)]);
-      return server!;
-    },
-    startCluster: async (size, options = {}) => {
-      const names = Array.from({ length: size }, (_, index) => `m${index + 1}`);
-      return startAll(async () => (await plan(names)).map((member) => create(options, member)));
-    },
+    start: async (options = {}) => (await start([options.name ?? "default"], options))[0]!,
+    startCluster: (size, options = {}) => start(memberNames(size), options),
   };
 }
 
-/** The name and addresses of a member. */
-interface MemberPlan {
-  readonly name: string;
-  readonly clientUrl: string;
-  readonly peerUrl: string;
-  readonly initialCluster: string;
-}
-
-async function plan(names: readonly string[]): Promise<readonly MemberPlan[]> {
-  const ports = await freePorts(names.length * 2);
-  const url = (port: number | undefined): string => `http://127.0.0.1:${port}`;
-  const peerUrls = names.map((_, index) => url(ports[index * 2 + 1]));
-  const initialCluster = names.map((name, index) => `${name}=${peerUrls[index]}`).join(",");
-  return names.map((name, index) => ({
-    name,
-    clientUrl: url(ports[index * 2]),
-    peerUrl: peerUrls[index]!,
-    initialCluster,
-  }));
+/** A process for `spec` that has not been started. `program` is a build's main.js; by default this build's. */
+export function createMember(
+  spec: MemberSpec,
+  options: StartOptions & { readonly program?: string } = {},
+): ServerUnderTest {
+  const { program = quorateProgram } = options;
+  return new ServerUnderTest("quorate", process.execPath, [program], { ...options, dataDir: spec.dataDir }, spec);
 }
 
 async function startAll(create: () => Promise<readonly ServerUnderTest[]>): Promise<readonly ServerUnderTest[]> {
@@ -119,6 +103,7 @@ export class ServerUnderTest implements AsyncDisposable {
   readonly endpoint: string;
   readonly peerUrl: string;
   readonly dataDir: string;
+  readonly #spec: MemberSpec;
   readonly #program: string;
   readonly #args: readonly string[];
   readonly #env: { readonly [name: string]: string };
@@ -135,23 +120,16 @@ export class ServerUnderTest implements AsyncDisposable {
     options: StartOptions,
     member: MemberPlan,
   ) {
-    const { name, peerUrl, initialCluster } = member;
     this.target = target;
     this.endpoint = member.clientUrl;
-    this.peerUrl = peerUrl;
+    this.peerUrl = member.peerUrl;
     this.#ownsDataDir = options.dataDir === undefined;
     this.dataDir = options.dataDir ?? mkdtempSync(join(tmpdir(), `quorate-test-${target}-`));
     this.#program = program;
     this.#env = options.env ?? {};
     this.#startTimeoutMs = options.startTimeoutMs ?? defaultStartTimeoutMs;
-    this.#args = [
-      ...programArgs,
-      ...["--name", name, "--data-dir", this.dataDir],
-      ...["--listen-client-urls", this.endpoint, "--advertise-client-urls", this.endpoint],
-      ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
-      ...["--initial-cluster", initialCluster],
-      ...(options.args ?? []),
-    ];
+    this.#spec = { ...member, dataDir: this.dataDir };
+    this.#args = [...programArgs, ...memberFlags(this.#spec), ...(options.args ?? [])];
   }
 
   get pid(): number | undefined {
@@ -200,12 +178,9 @@ export class ServerUnderTest implements AsyncDisposable {
   async restore(snapshotPath: string, flags: readonly string[] = []): Promise<void> {
     const program = this.target === "etcd" ? programPath("etcdutl") : process.execPath;
     const args = this.target === "etcd" ? [] : [quorateProgram];
-    const identity = ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls"].map(
-      (flag) => `${flag}=${this.#args[this.#args.indexOf(flag) + 1]}`,
-    );
     await this.kill();
     rmSync(this.dataDir, { recursive: true });
-    await mustRun(program, [...args, "snapshot", "restore", snapshotPath, ...identity, ...flags]);
+    await mustRun(program, [...args, "snapshot", "restore", snapshotPath, ...identityFlags(this.#spec), ...flags]);
     await this.start();
   }
 

@@ -29,6 +29,7 @@ import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { createSystemLogger } from "../../../server/lib/system/system-logger.ts";
 import { openAudit } from "../../../server/member/audit.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { freeUrls, memberFlags } from "../../support/members.ts";
 import { quorateProgram, unbundledProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { readyText } from "../../support/server-under-test.ts";
@@ -42,15 +43,9 @@ function scratch(t: TestContext): string {
 }
 
 /** Returns flags for a single member on free ports. */
-async function memberFlags(dataDir: string): Promise<{ readonly flags: readonly string[]; readonly url: string }> {
-  const [clientPort, peerPort] = await freePorts(2);
-  const url = `http://127.0.0.1:${clientPort}`;
-  const peerUrl = `http://127.0.0.1:${peerPort}`;
-  const flags = [
-    ...["--data-dir", dataDir, "--listen-client-urls", url, "--advertise-client-urls", url],
-    ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
-  ];
-  return { flags, url };
+async function planMember(dataDir: string) {
+  const urls = await freeUrls();
+  return { flags: memberFlags({ ...urls, dataDir }), url: urls.clientUrl, peerUrl: urls.peerUrl };
 }
 
 interface Running {
@@ -69,7 +64,7 @@ async function startMember(
   more: readonly string[] = [],
   env: { readonly [name: string]: string } = {},
 ): Promise<Running> {
-  const { flags, url } = await memberFlags(dataDir);
+  const { flags, url } = await planMember(dataDir);
   return startWith(t, url, [...flags, ...more], env);
 }
 
@@ -255,7 +250,7 @@ async function expectStartupFailure(
 test("a locked data directory is rejected, and the error names its owner", async (t) => {
   const dir = join(scratch(t), "d");
   const member = await startMember(t, dir);
-  const { flags } = await memberFlags(dir);
+  const { flags } = await planMember(dir);
   const { msg, advice } = await expectStartupFailure(flags);
   assert.match(msg, new RegExp(`is in use by process ${member.child.pid}`));
   assert.match(String(advice), /--data-dir/);
@@ -263,8 +258,8 @@ test("a locked data directory is rejected, and the error names its owner", async
 
 test("joining an unreachable cluster is reported", async (t) => {
   const [port] = await freePorts(1);
-  const { flags } = await memberFlags(scratch(t));
-  const others = `default=${flags.at(-1)},gone=http://127.0.0.1:${port}`;
+  const { flags, peerUrl } = await planMember(scratch(t));
+  const others = `default=${peerUrl},gone=http://127.0.0.1:${port}`;
   const joining = [...flags, "--initial-cluster", others, "--initial-cluster-state", "existing"];
   const { status, stderr } = await runQuorate(joining);
   assert.equal(status, 1, stderr);
@@ -272,7 +267,7 @@ test("joining an unreachable cluster is reported", async (t) => {
 });
 
 test("an address in use is reported", async (t) => {
-  const { flags, url } = await memberFlags(join(scratch(t), "d"));
+  const { flags, url } = await planMember(join(scratch(t), "d"));
   const port = Number(new URL(url).port);
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
@@ -285,11 +280,11 @@ test("an address in use is reported", async (t) => {
 test("unusable data directories and etcd data directories are rejected", async (t) => {
   const dir = scratch(t);
   writeFileSync(join(dir, "file"), "");
-  const { flags } = await memberFlags(join(dir, "file"));
+  const { flags } = await planMember(join(dir, "file"));
   assert.match((await expectStartupFailure(flags)).msg, /failed to open the data directory/);
 
   mkdirSync(join(dir, "etcd", "member", "wal"), { recursive: true });
-  const etcds = await memberFlags(join(dir, "etcd"));
+  const etcds = await planMember(join(dir, "etcd"));
   const { status, stderr } = await runQuorate(etcds.flags);
   assert.equal(status, 1);
   assert.match(stderr, /contains the data of an etcd member; choose another --data-dir/);
@@ -347,7 +342,7 @@ test("invalid flags are all reported with status 2; help and version exit with s
 test("logs are written to the configured outputs", async (t) => {
   const dir = scratch(t);
   const path = join(dir, "quorate.log");
-  const { flags, url } = await memberFlags(join(dir, "d"));
+  const { flags, url } = await planMember(join(dir, "d"));
   const outputs = [`--log-outputs=${path},stdout`, "--log-format=console"];
   const child = launchNode([quorateProgram, ...flags, ...outputs], { env: cleanEnvironment() });
   t.after(() => child.kill());
@@ -485,7 +480,7 @@ async function modulesOf(args: readonly string[], dir: string, until?: string): 
 
 test("client commands load no server modules, and a member loads no unused modules", async (t) => {
   const dir = scratch(t);
-  const { flags, url } = await memberFlags(join(dir, "d"));
+  const { flags, url } = await planMember(join(dir, "d"));
   const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], dir);
   // The CLI shares four string helpers with the server. They import nothing else from it.
   const inServer =

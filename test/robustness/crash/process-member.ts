@@ -1,6 +1,6 @@
 // Runs a member as a child process, for tests that inspect its exit status and log.
 import type { TestContext } from "node:test";
-import { freePorts } from "../../support/free-ports.ts";
+import { freeUrls, memberFlags } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { readyText } from "../../support/server-under-test.ts";
@@ -25,13 +25,8 @@ export interface ProcessMember {
  * @param openFilesMax The limit for `ulimit -n`.
  */
 export async function startProcess(t: TestContext, dataDir: string, openFilesMax?: number): Promise<ProcessMember> {
-  const [clientPort, peerPort] = await freePorts(2);
-  const url = `http://127.0.0.1:${clientPort}`;
-  const peerUrl = `http://127.0.0.1:${peerPort}`;
-  const flags = [
-    ...["--data-dir", dataDir, "--listen-client-urls", url, "--advertise-client-urls", url],
-    ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
-  ];
+  const { clientUrl: url, peerUrl } = await freeUrls();
+  const flags = memberFlags({ dataDir, clientUrl: url, peerUrl });
   const limit = openFilesMax === undefined ? "" : `ulimit -n ${openFilesMax} && `;
   // With CAP_DAC_OVERRIDE, root may write to any directory, and a test of file permissions would check nothing.
   const restrict = process.getuid?.() === 0 ? ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-all"] : [];

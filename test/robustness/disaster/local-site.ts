@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { connect } from "../../../sdk/index.ts";
 import type { RunningMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
-import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
+import { freeUrls, identityFlags, memberFlags } from "../../support/members.ts";
 import type { Site } from "./drill.ts";
 
 export interface LocalSite extends Site, AsyncDisposable {
@@ -27,17 +27,12 @@ export async function quorate(...args: readonly string[]): Promise<string> {
 }
 
 export async function startLocalSite(dir: string): Promise<LocalSite> {
-  const [endpoint, peerUrl] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
+  const { clientUrl: endpoint, peerUrl } = await freeUrls();
   const [dataDir, snapshot] = [join(dir, "data"), join(dir, "snapshot.db")];
-  const identity = [`--initial-advertise-peer-urls=${peerUrl}`];
-  const urls = [
-    `--listen-client-urls=${endpoint}`,
-    `--advertise-client-urls=${endpoint}`,
-    `--listen-peer-urls=${peerUrl}`,
-  ];
+  const settings = { dataDir, clientUrl: endpoint, peerUrl };
   let member: RunningMember | undefined;
   const start = async (): Promise<void> => {
-    member = await startLocalMember(dataDir, undefined, [...identity, ...urls, "--bcrypt-cost=4"]);
+    member = await startLocalMember(dataDir, undefined, [...memberFlags(settings), "--bcrypt-cost=4"]);
   };
   const destroy = async (): Promise<void> => {
     await member?.close();
@@ -58,7 +53,7 @@ export async function startLocalSite(dir: string): Promise<LocalSite> {
     backUp: async () =>
       void (await quorate("snapshot", "save", snapshot, `--endpoints=${endpoint}`, "--user=root:secret")),
     async restore(flags) {
-      await quorate("snapshot", "restore", snapshot, `--data-dir=${dataDir}`, ...identity, ...flags);
+      await quorate("snapshot", "restore", snapshot, ...identityFlags(settings), ...flags);
       await start();
     },
     [Symbol.asyncDispose]: destroy,

@@ -9,6 +9,7 @@ import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { cleanEnvironment, runInProcess, runProgram } from "../../e2e/cli/run-program.ts";
 import { type Authority, TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { memberFlags } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { programPath } from "../../support/requirements.ts";
@@ -126,12 +127,11 @@ export class DoctorCluster implements AsyncDisposable {
 
   /** Starts a member without waiting for it. `more` overrides its flags for this start. */
   start(member: DoctorMember, ...more: readonly string[]): void {
-    const { name, clientUrl, volume } = member;
+    const { name, volume } = member;
     const { certFile, keyFile } = this.#files(name);
     const args = [
-      ...[`--name=${name}`, `--data-dir=${volume.folder}`, "--bcrypt-cost=4", "--election-timeout=2000"],
-      ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
-      ...[`--listen-peer-urls=${member.listenPeerUrl}`, `--initial-advertise-peer-urls=${member.peerUrl}`],
+      ...memberFlags({ ...member, dataDir: volume.folder }),
+      ...["--bcrypt-cost=4", "--election-timeout=2000"],
       ...[`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${join(this.dir, "ca.crt")}`],
       ...["--client-cert-auth", ...member.bootstrapFlags, ...member.flags, ...more],
     ];

@@ -6,6 +6,7 @@ import { connectedForMs } from "../../../server/core/replica/membership/checks.t
 import type { Finding } from "../../../server/tools/diagnostics/index.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { sleep } from "../../support/wait.ts";
 import type { DoctorCluster, DoctorMember } from "./doctor-cluster.ts";
 import { quoted, type Scenario } from "./scenario.ts";
@@ -19,10 +20,6 @@ export const memberDown = (cluster: DoctorCluster): readonly Finding["code"][] =
 
 /** `--strict-reconfig-check` counts a member only once it has been connected for this long. No API reports that. */
 const untilMembersCountAsHealthy = (): Promise<void> => sleep(connectedForMs + 1000);
-
-/** Returns the flags of the command line that `token create` prints. */
-export const joinFlagsOf = (output: string): readonly string[] =>
-  /--join \S+ --token [\w.-]+/.exec(output)?.[0].split(" ") ?? assert.fail(output);
 
 /** Runs the command of a finding that replaces a member, and starts the replacement as the text says. */
 async function replace(cluster: DoctorCluster, finding: Finding): Promise<void> {

@@ -10,8 +10,8 @@ import { Mutex, Registry } from "../../../recipes/index.ts";
 import { type ClientOptions, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { anonymousRssBytes, mebibyte, peakAnonymousRssBytes } from "../../server/limits/process-usage.ts";
 import { launch } from "../../support/process.ts";
+import { SecureCluster } from "../../support/secure-cluster.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { SecureCluster } from "./secure-cluster.ts";
 
 const budgetBytes = 256 * mebibyte;
 const { members } = yargs(process.argv.slice(2))

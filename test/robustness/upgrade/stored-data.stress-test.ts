@@ -7,8 +7,9 @@ import { z } from "zod";
 import { loadConfig, Queue, releaseSource } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
-import { createMember, type MemberSpec, planMembers } from "../../support/members.ts";
+import { identityFlags, type MemberSpec, planMembers } from "../../support/members.ts";
 import { mustRun } from "../../support/process.ts";
+import { createMember } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { transpileCommit } from "./old-build.ts";
 
@@ -94,10 +95,7 @@ async function checkData(client: Client, { encryptionKey }: Written): Promise<vo
 
 /** Without `--exact`, the member would wait for a minute for the sessions of the old cluster. */
 async function restore(snapshot: string, spec: MemberSpec): Promise<void> {
-  const { status, stderr } = await runInProcess([
-    ...["snapshot", "restore", snapshot, "--exact", `--data-dir=${spec.dataDir}`, `--name=${spec.name}`],
-    ...[`--initial-cluster=${spec.initialCluster}`, `--initial-advertise-peer-urls=${spec.peerUrl}`],
-  ]);
+  const { status, stderr } = await runInProcess(["snapshot", "restore", snapshot, "--exact", ...identityFlags(spec)]);
   assert.equal(status, 0, stderr);
 }
 

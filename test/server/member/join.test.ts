@@ -12,7 +12,7 @@ import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { sendNewMemberRequest } from "../../../server/peers/join-exchange.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
-import { type MemberSpec, planMembers } from "../../support/members.ts";
+import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { WriteLoad } from "../../support/write-load.ts";
@@ -53,9 +53,8 @@ class Host {
 
   async #start(): Promise<OpenMember> {
     const { name, dataDir, clientUrl, peerUrl } = this.spec;
-    const args = [`--name=${name}`, `--data-dir=${dataDir}`, "--heartbeat-interval=30", "--election-timeout=300"];
-    args.push(`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`, "--bcrypt-cost=4");
-    args.push(`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`, ...this.flags);
+    const args = memberFlags({ name, dataDir, clientUrl, peerUrl });
+    args.push("--heartbeat-interval=30", "--election-timeout=300", "--bcrypt-cost=4", ...this.flags);
     const resolved = await resolveConfig(args, { XDG_STATE_HOME: this.stateHome });
     if (resolved.kind === "problems") throw new Error(formatProblems(resolved.problems));
     assert(resolved.kind === "config");

@@ -9,7 +9,7 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import type { Env } from "../../../server/member/env.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
-import { type MemberSpec, planMembers } from "../../support/members.ts";
+import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 /** Defers callbacks while it is held. */
@@ -102,12 +102,7 @@ export class TestMember {
     const { name, dataDir, clientUrl, peerUrl } = this.spec;
     const walDir = `${dataDir}-wal`;
     const resolved = await resolveConfig(
-      [
-        ...["--name", name, "--data-dir", dataDir, "--wal-dir", walDir],
-        ...["--listen-client-urls", clientUrl, "--advertise-client-urls", clientUrl],
-        ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
-        ...flags,
-      ],
+      [...memberFlags({ name, dataDir, clientUrl, peerUrl }), `--wal-dir=${walDir}`, ...flags],
       { XDG_STATE_HOME: join(dataDir, "..") },
     );
     assert(resolved.kind === "config", JSON.stringify(resolved));

@@ -15,7 +15,7 @@ import type { RangeHistory } from "../../../server/tools/diagnostics/range-histo
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { fill } from "../../support/fill.ts";
 import { iterations } from "../../support/iterations.ts";
-import { type MemberSpec, planMembers } from "../../support/members.ts";
+import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -24,15 +24,7 @@ const yearMs = 365 * 86_400_000;
 const loopback = /^127\.0\.0\.1:\d+$/;
 
 async function start(t: TestContext, spec: MemberSpec, skewMs = 0, more: readonly string[] = []): Promise<OpenMember> {
-  const resolved = await resolveConfig(
-    [
-      ...[`--name=${spec.name}`, `--data-dir=${spec.dataDir}`, `--initial-cluster=${spec.initialCluster}`],
-      ...[`--listen-client-urls=${spec.clientUrl}`, `--advertise-client-urls=${spec.clientUrl}`],
-      ...[`--listen-peer-urls=${spec.peerUrl}`, `--initial-advertise-peer-urls=${spec.peerUrl}`],
-      ...["--bcrypt-cost=4", "--enable-v2", ...more],
-    ],
-    {},
-  );
+  const resolved = await resolveConfig([...memberFlags(spec), "--bcrypt-cost=4", "--enable-v2", ...more], {});
   assert(resolved.kind === "config");
   const clock = { ...systemEnv.clock, wallMs: () => Date.now() + skewMs };
   const options = { logger: silentLogger, onFailed: (error: unknown) => assert.fail(String(error)) };

@@ -12,7 +12,7 @@ import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { fill } from "../../support/fill.ts";
 import { iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
-import { type MemberSpec, planMembers } from "../../support/members.ts";
+import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -27,17 +27,7 @@ async function json(url: string, args: string) {
 }
 
 async function start(spec: MemberSpec, state = "new"): Promise<OpenMember> {
-  const { name, dataDir, clientUrl, peerUrl, initialCluster } = spec;
-  const flags = [
-    ...[`--name=${name}`, `--data-dir=${dataDir}`, `--initial-cluster=${initialCluster}`],
-    ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
-    ...[
-      `--listen-peer-urls=${peerUrl}`,
-      `--initial-advertise-peer-urls=${peerUrl}`,
-      `--initial-cluster-state=${state}`,
-      "--strict-reconfig-check=false",
-    ],
-  ];
+  const flags = [...memberFlags(spec), `--initial-cluster-state=${state}`, "--strict-reconfig-check=false"];
   const resolved = await resolveConfig(flags, {});
   assert(resolved.kind === "config");
   const onFailed = (error: unknown): void => assert.fail(String(error));

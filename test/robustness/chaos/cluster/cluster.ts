@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 import { memberIdOf } from "../../../../server/core/state/cluster/member-id.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";
+import { memberFlags } from "../../../support/members.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { sleep } from "../../../support/wait.ts";
 import { DataVolume } from "./data-volume.ts";
@@ -165,11 +166,17 @@ export class Cluster implements AsyncDisposable {
       onUnexpectedEnd: (end) => this.unexpectedEnds.push(end),
       ...(own === undefined ? {} : { program: own }),
       args: [
-        ...["--name", name, "--data-dir", volume.folder],
-        ...["--listen-client-urls", endpoint, "--advertise-client-urls", advertisedUrl],
+        ...memberFlags({
+          name,
+          dataDir: volume.folder,
+          clientUrl: advertisedUrl,
+          listenClientUrl: endpoint,
+          peerUrl,
+          listenPeerUrl: `http://127.0.0.1:${listenPort}`,
+          initialCluster,
+        }),
         ...(clientTls === undefined ? [] : ["--cert-file", clientTls.certFile, "--key-file", clientTls.keyFile]),
-        ...["--listen-peer-urls", `http://127.0.0.1:${listenPort}`, "--initial-advertise-peer-urls", peerUrl],
-        ...["--initial-cluster", initialCluster, "--initial-cluster-state", state, "--initial-cluster-token", token],
+        ...["--initial-cluster-state", state, "--initial-cluster-token", token],
         ...(this.#options.args ?? []),
       ],
     });

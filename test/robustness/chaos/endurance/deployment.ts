@@ -9,7 +9,7 @@ import { certificateNames } from "../../../../server/transport/tls/certificate.t
 import { generateKeys, keyPem } from "../../../../server/transport/tls/x509-library.ts";
 import { anonymousRssBytes } from "../../../server/limits/process-usage.ts";
 import { describeExit, mustRun, type TestProcess } from "../../../support/process.ts";
-import { SecureCluster } from "../../tenants/secure-cluster.ts";
+import { SecureCluster } from "../../../support/secure-cluster.ts";
 import { Recorder } from "../topology/history.ts";
 import { Instance } from "../topology/instance.ts";
 import { layout } from "../topology/layout.ts";

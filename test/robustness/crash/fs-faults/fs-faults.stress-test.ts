@@ -4,10 +4,11 @@ import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { isSegmentName, segmentName } from "../../../../server/core/wal/segment.ts";
-import { createMember, type MemberSpec, planMembers } from "../../../support/members.ts";
+import { identityFlags, type MemberSpec, planMembers } from "../../../support/members.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { mustRun } from "../../../support/process.ts";
 import { requires } from "../../../support/requirements.ts";
+import { createMember } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 import type { Wire } from "../../../support/wire.ts";
 import { type Scenario, sweepFaults } from "./sweep.ts";
@@ -105,11 +106,7 @@ test("restore survives file-system faults", requires("cc"), (t) =>
     await source.stop();
     // The data directory stays, like the mount point of a volume.
     rmSync(join(spec.dataDir, "member"), { recursive: true });
-    const restore = [
-      ...["snapshot", "restore", snapshot, `--data-dir=${spec.dataDir}`, `--name=${spec.name}`],
-      ...[`--initial-cluster=${spec.initialCluster}`, `--initial-advertise-peer-urls=${spec.peerUrl}`],
-      "--max-session-ttl=0s",
-    ];
+    const restore = ["snapshot", "restore", snapshot, ...identityFlags(spec), "--max-session-ttl=0s"];
     return {
       faultDir: spec.dataDir,
       first: /^mkdir/,

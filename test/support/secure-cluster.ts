@@ -3,21 +3,34 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { cleanEnvironment, type ProcessResult, runQuorate } from "../../e2e/cli/run-program.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { quorateProgram } from "../../support/paths.ts";
-import { launch, type TestProcess } from "../../support/process.ts";
-import { readyText } from "../../support/server-under-test.ts";
-import { waitFor } from "../../support/wait.ts";
-import { joinFlagsOf } from "../doctor/member-scenarios.ts";
+import { cleanEnvironment, type ProcessResult, runQuorate } from "../e2e/cli/run-program.ts";
+import { freeUrls, type MemberUrls, memberFlags } from "./members.ts";
+import { quorateProgram } from "./paths.ts";
+import { launch, type TestProcess } from "./process.ts";
+import { readyText } from "./server-under-test.ts";
+import { waitFor } from "./wait.ts";
+
+/** Returns the flags of the command line that `token create` prints. */
+export const joinFlagsOf = (output: string): readonly string[] =>
+  /--join \S+ --token [\w.-]+/.exec(output)?.[0].split(" ") ?? assert.fail(output);
 
 export class SecureCluster implements AsyncDisposable {
   readonly dir = mkdtempSync(join(tmpdir(), "quorate-secure-"));
   readonly members: TestProcess[] = [];
-  readonly endpoints: string[] = [];
-  /** Every process that was started, including those that {@link restart} has replaced. */
+  /** Every process that was started, including those that were replaced. */
   readonly processes: TestProcess[] = [];
-  readonly #launchers: (() => TestProcess)[] = [];
+  readonly #urls: MemberUrls[] = [];
+  readonly #lastArgs: (readonly string[])[] = [];
+  readonly #nodeFlags: readonly string[];
+
+  /** @param nodeFlags Flags of Node.js for every member. */
+  constructor(nodeFlags: readonly string[] = []) {
+    this.#nodeFlags = nodeFlags;
+  }
+
+  get endpoints(): string[] {
+    return this.#urls.map(({ clientUrl }) => clientUrl);
+  }
 
   get pids(): number[] {
     return this.members.map(({ child }) => child.pid!);
@@ -25,9 +38,9 @@ export class SecureCluster implements AsyncDisposable {
 
   /** Resolves when all members are voters. They are named m1, m2 and so on, and each gets `flags`. */
   async start(size: number, flags: readonly string[]): Promise<void> {
-    const founder = await this.#launch(["init", ...flags]);
+    const founder = await this.launch(0, ["init", ...flags]);
     await founder.waitForOutput("recovery key");
-    while (this.members.length < size) await this.#launch([...joinFlagsOf(founder.stdout), ...flags]);
+    for (let index = 1; index < size; index++) await this.launch(index, [...joinFlagsOf(founder.stdout), ...flags]);
     const isComplete = async (): Promise<boolean> => {
       const { members } = JSON.parse(await this.must("member list -w json"));
       const voters = members.filter(
@@ -38,32 +51,23 @@ export class SecureCluster implements AsyncDisposable {
     await waitFor("all members have joined", isComplete, 240_000, 3000);
   }
 
-  async #launch(args: readonly string[]): Promise<TestProcess> {
-    const name = `m${this.members.length + 1}`;
+  /** Starts a member without waiting until it is ready. An index keeps its name, URLs and directories. */
+  async launch(index: number, args: readonly string[]): Promise<TestProcess> {
+    const name = `m${index + 1}`;
     const home = join(this.dir, name);
-    const [clientUrl, peerUrl] = (await freePorts(2)).map((port) => `https://127.0.0.1:${port}`);
-    const flags = [
-      ...[`--name=${name}`, `--data-dir=${join(home, "data")}`, `--pki-dir=${join(home, "pki")}`],
-      ...[`--listen-client-urls=${clientUrl}`, `--advertise-client-urls=${clientUrl}`],
-      ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
-    ];
+    const urls = (this.#urls[index] ??= await freeUrls("https"));
+    const flags = [...memberFlags({ ...urls, name, dataDir: join(home, "data") }), `--pki-dir=${join(home, "pki")}`];
     const env = { ...cleanEnvironment(), XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
-    const launcher = (): TestProcess => {
-      const started = launch(process.execPath, [quorateProgram, ...args, ...flags], { env });
-      this.processes.push(started);
-      return started;
-    };
-    this.#launchers.push(launcher);
-    const member = launcher();
-    this.members.push(member);
-    this.endpoints.push(clientUrl!);
+    const member = launch(process.execPath, [...this.#nodeFlags, quorateProgram, ...args, ...flags], { env });
+    this.#lastArgs[index] = args;
+    this.members[index] = member;
+    this.processes.push(member);
     return member;
   }
 
   /** Starts a member that has exited with the same command, and resolves when it is ready. */
   async restart(index: number): Promise<void> {
-    const member = this.#launchers[index]!();
-    this.members[index] = member;
+    const member = await this.launch(index, this.#lastArgs[index]!);
     await member.waitForOutput(readyText);
   }
 
