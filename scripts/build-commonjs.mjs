@@ -3,7 +3,7 @@
 // - dist/quorate-client is the code of that package. Its entry points share one bundle, and ES module wrappers
 //   re-export it, so each class exists once. dist/node_modules links to it, so that the examples import it by name.
 // - dist/commonjs is the test server, for environments that cannot require an ES module.
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build, buildSync } from "esbuild";
@@ -21,13 +21,11 @@ const frameworkEntries = {
   fastify: "recipes/fastify/index",
 };
 
-/**
- * The dependencies of `quorate-client`. The protobuf runtime is bundled instead, because only 30 kB of its 3 MB are
- * used.
- */
-const external = ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"];
+/** In sdk/ or recipes/, its `"type": "commonjs"` would apply to the sources, which are ES modules. */
+const manifestFile = join(root, "scripts", "quorate-client", "package.json");
 
-const optionalPeers = ["@nestjs/common", "@nestjs/core", "fastify"];
+/** The protobuf runtime is bundled and not a dependency, because only 30 kB of its 3 MB are used. */
+const external = Object.keys(JSON.parse(readFileSync(manifestFile, "utf8")).dependencies);
 
 /** Loaded on demand by the configuration recipe. They are bundled because Jest cannot run an `import()`. */
 const bundled = ["@cfworker/json-schema", "jose", "yaml"];
@@ -75,35 +73,6 @@ const frameworkPlugin = {
     );
   },
 };
-
-function writeManifest(entryNames) {
-  const { version, license, engines, dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
-  const exports = Object.fromEntries(
-    entryNames.map((name) => [
-      name === "index" ? "." : `./${name}`,
-      {
-        import: { types: `./${name}.d.mts`, default: `./${name}.mjs` },
-        default: { types: `./${name}.d.ts`, default: `./${name}.js` },
-      },
-    ]),
-  );
-  const manifest = {
-    name: "quorate-client",
-    version,
-    description: "Client and recipes (locks, elections, service discovery, live configuration) for Quorate and etcd.",
-    license,
-    type: "commonjs",
-    sideEffects: false,
-    engines,
-    main: "./index.js",
-    types: "./index.d.ts",
-    exports: { ...exports, "./package.json": "./package.json" },
-    dependencies: Object.fromEntries(external.map((name) => [name, dependencies[name]])),
-    peerDependencies: Object.fromEntries(optionalPeers.map((name) => [name, "*"])),
-    peerDependenciesMeta: Object.fromEntries(optionalPeers.map((name) => [name, { optional: true }])),
-  };
-  writeFileSync(join(clientDir, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
-}
 
 /** Returns the names of the values that a compiled module exports, without running it. */
 export function exportedValues(module) {
@@ -171,7 +140,7 @@ async function buildClient() {
     await bundle(module, join(clientDir, `${name}.js`), { packages: "external", plugins: [frameworkPlugin] });
   }
   const entries = { index: mainEntry, ...frameworkEntries };
-  writeManifest(Object.keys(entries));
+  cpSync(manifestFile, join(clientDir, "package.json"));
   writeNotice();
   for (const [name, module] of Object.entries(entries)) writeModuleWrapper(name, module);
   mkdirSync(join(dist, "node_modules"));

@@ -117,6 +117,7 @@ function digestOf(sourceDirs) {
       join(root, "scripts", `${name}.mjs`),
     ),
     join(root, "scripts", "program-main.cjs"),
+    join(root, "scripts", "quorate-client", "package.json"),
     join(root, "scripts", "tsconfig.program.json"),
     join(root, "tsconfig.json"),
     join(root, "package-lock.json"),

@@ -25,6 +25,7 @@ const files = {
     if (outDir && fs.existsSync("test/type-error")) process.exit(2);`,
   "scripts/tsconfig.program.json": "",
   "scripts/program-main.cjs": "",
+  "scripts/quorate-client/package.json": "",
   "scripts/build-commonjs.mjs": "export function buildCommonjs() {}",
   "scripts/build-types.mjs": "export function buildTypes() {}",
   "scripts/build-console.mjs": "export function buildConsole() {}",
@@ -75,6 +76,9 @@ test("the second stage leaves the program's files alone, and no stage keeps stal
   await prepare("--program");
   assert.notEqual(compilerOfProgram(), first);
   assert.match(await prepare(), /^quorate: checking types/);
+
+  writeFileSync(join(cwd, "scripts/quorate-client/package.json"), "{}");
+  assert.match(await prepare(), /building the client package/);
 });
 
 test("a build waits for a running one and uses its result, but not forever, and not for a killed one", async (t) => {
