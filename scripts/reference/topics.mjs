@@ -5,20 +5,20 @@ import { Comment, Converter, DeclarationReflection, ReflectionKind } from "typed
 /** The sources of each page. The first match applies. */
 const topics = {
   errors: /^(sdk|recipes)\/errors\.ts/,
-  monitoring: /^(sdk|recipes)\/(diagnostics\.ts|telemetry\/)/,
+  monitoring: /^(sdk|recipes)\/(diagnostics\.ts|experimental\/telemetry\/)/,
   administration: /^sdk\/admin\//,
   "key-value": /^sdk\/keys\//,
   watches: /^sdk\/watch\//,
   "leases-and-sessions": /^(sdk\/lease|recipes\/session)\//,
   client: /^(sdk\/|recipes\/options\.ts)/,
   "locks-and-elections": /^recipes\/(lock|election|ownership)\//,
-  coordination: /^recipes\/(barrier|group|values)\//,
-  jobs: /^recipes\/jobs\//,
-  "queues-and-topics": /^recipes\/(queue|topic)\//,
+  coordination: /^recipes\/experimental\/(barrier|group|values)\//,
+  jobs: /^recipes\/experimental\/jobs\//,
+  "queues-and-topics": /^recipes\/experimental\/(queue|topic)\//,
   "connect-service": /^recipes\/service\//,
   "calling-services": /^recipes\/registry\/(calls|resolver|grpc-resolver)\//,
-  services: /^recipes\/registry\//,
-  "configuration-releases": /^recipes\/config\/releases\//,
+  services: /^recipes\/(registry|experimental\/persistent)\//,
+  "configuration-releases": /^recipes\/experimental\/releases\//,
   configuration: /^recipes\/config\//,
 };
 
