@@ -1,18 +1,19 @@
-// Generates docs/reference from the source. With --check, it writes nothing and fails if a page is out of date.
-// Requires a current build.
-import { execFileSync, execSync } from "node:child_process";
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+// Generates the committed pages of docs/reference from the source. With --check, it writes nothing and fails if a page is
+// out of date. Requires a current build.
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, join, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const here = dirname(fileURLToPath(import.meta.url));
 const root = join(here, "..", "..");
 const target = join(root, "docs", "reference");
-const options = { cwd: here, stdio: "inherit" };
 
+/** Omits the output of api.mjs. */
 function readPages(dir) {
-  const names = readdirSync(dir, { recursive: true }).filter((name) => statSync(join(dir, name)).isFile());
+  const names = readdirSync(dir, { recursive: true }).filter(
+    (name) => !name.startsWith(`api${sep}`) && statSync(join(dir, name)).isFile(),
+  );
   return new Map(names.map((name) => [name, readFileSync(join(dir, name), "utf8")]));
 }
 
@@ -26,9 +27,6 @@ try {
     );
   }
   cpSync(join(root, "dist", "api-report"), join(output, "api-report"), { recursive: true });
-  const typedoc = join(here, "node_modules", "typedoc", "bin", "typedoc");
-  if (!existsSync(typedoc)) execSync("npm ci --no-audit --no-fund --loglevel=error", options);
-  execFileSync(process.execPath, [typedoc, "--out", join(output, "api")], options);
 
   if (process.argv.includes("--check")) {
     const [expected, actual] = [readPages(output), readPages(target)];
@@ -39,7 +37,7 @@ try {
       process.exitCode = 1;
     }
   } else {
-    rmSync(target, { recursive: true, force: true });
+    for (const name of readPages(target).keys()) rmSync(join(target, name));
     cpSync(output, target, { recursive: true });
   }
 } finally {

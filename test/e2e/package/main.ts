@@ -1,7 +1,7 @@
 // `npm run tool -- package`: tests both packed packages with common runtimes, test runners and compilers. It downloads
 // about 400 MB, so it is not part of `npm test`. Arguments select projects: `package deno jest`.
 // `package installed` is what CI runs: it installs, uses and lints the packages, and tries Bun, Deno, esbuild and Vite.
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -11,6 +11,7 @@ import { endpointVariable, importLine, program, requireLine } from "./programs.t
 import { ciProjects, type Project, projects } from "./projects.ts";
 
 const maxRunMs = 600_000;
+const apiReference = join("docs", "reference", "api");
 
 interface Ran {
   readonly isOk: boolean;
@@ -66,6 +67,8 @@ async function checkInstalled(archive: string, clientArchive: string): Promise<v
     writeFileSync(join(scratch, name, "package.json"), `{ "private": true }`);
     await install(join(scratch, name), [path]);
   }
+  const apiIndex = join(scratch, "quorate", "node_modules", "quorate", apiReference, "README.md");
+  report("installed: the API reference", { isOk: existsSync(apiIndex), output: `failed to find ${apiIndex}\n` });
   const clientDir = join(scratch, "quorate-client");
   const installed = await quorateTarget(join(scratch, "quorate", "node_modules", ".bin", "quorate")).start();
   try {
@@ -109,6 +112,8 @@ const chosen = projects.filter((project) => words.length === 0 || words.some((wo
 const scratch = mkdtempSync(join(tmpdir(), "quorate-package-"));
 const server = await quorateTarget().start();
 try {
+  // As in a fresh clone, so that packing has to generate it.
+  rmSync(join(repositoryRoot, apiReference), { recursive: true, force: true });
   await mustRun(repositoryRoot, ["npm", "pack", "--pack-destination", scratch]);
   await mustRun(repositoryRoot, [process.execPath, join("scripts", "pack-client.mjs")]);
   for (const name of readdirSync(join(repositoryRoot, "dist")).filter((file) => file.endsWith(".tgz"))) {
