@@ -21,7 +21,10 @@ const rules: readonly Rule[] = [
   { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/deferred.ts", may: ["sdk/internal/abort.ts"] },
   { prefix: "server/lib/system/system-clock.ts", may: ["sdk/internal/clock.ts", "node:"] },
-  { prefix: "server/lib/system/", may: ["server/lib/", "sdk/internal/own-address.ts", "node:"] },
+  {
+    prefix: "server/lib/system/",
+    may: ["server/lib/", "sdk/internal/own-address.ts", "sdk/internal/server-name.ts", "node:"],
+  },
   // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },

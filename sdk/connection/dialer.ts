@@ -6,8 +6,8 @@
 
 import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
-import { isIP, type Socket } from "node:net";
-import { checkServerIdentity, connect as connectTls } from "node:tls";
+import type { Socket } from "node:net";
+import { connect as connectTls } from "node:tls";
 import {
   CallCredentials,
   Channel,
@@ -20,6 +20,7 @@ import {
 import { onAbort } from "../internal/abort.ts";
 import { maxTimerMs } from "../internal/clock.ts";
 import { withLookupHints } from "../internal/own-address.ts";
+import { serverNameOptions } from "../internal/server-name.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
@@ -263,15 +264,13 @@ async function openTunnel(socket: Socket, address: Address, proxy: HttpProxy): P
 function startTls(socket: Socket, address: Address, tls: TlsOptions | undefined): Socket {
   // Certificates list IPv6 addresses without a zone.
   const host = "host" in address.target ? address.target.host.replace(/%.*$/, "") : undefined;
-  // SNI does not allow IP addresses.
-  const servername = tls?.serverName ?? (host === undefined || isIP(host) ? undefined : host);
+  const name = tls?.serverName ?? host;
   return connectTls({
     socket,
     ALPNProtocols: ["h2"],
-    ...(servername === undefined ? {} : { servername }),
     ...secureContextOptions(tls ?? {}),
-    // Node would take the name from the socket, which may be connected to a proxy.
-    checkServerIdentity: (_, certificate) => checkServerIdentity(servername ?? host ?? "localhost", certificate),
+    // Node would take the name from the socket, which may be connected to a proxy. A Unix socket gets "localhost".
+    ...(name === undefined ? {} : serverNameOptions(name)),
     rejectUnauthorized: tls?.rejectUnauthorized ?? true,
   });
 }

@@ -119,6 +119,7 @@ test("probes over TLS verify the certificate unless told otherwise, and send the
   for (const check of [{ http: url }, { grpc: url }]) {
     await assert.rejects(probe(check), /certificate/);
     await probe({ ...check, tlsSkipVerify: true, tlsServerName: "db.example" });
+    await probe({ ...check, tlsSkipVerify: true, tlsServerName: "192.0.2.1" });
   }
   assert.deepEqual(names.filter(Boolean), ["db.example", "db.example"]);
 });

@@ -7,8 +7,9 @@ import { request as httpRequest, type IncomingMessage } from "node:http";
 import { connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
 import { request as httpsRequest } from "node:https";
 import { connect, isIP, isIPv6 } from "node:net";
-import { connect as connectTls } from "node:tls";
+import { type ConnectionOptions, connect as connectTls } from "node:tls";
 import { dialsOwnMachine } from "../../../sdk/internal/loopback.ts";
+import { serverNameOptions } from "../../../sdk/internal/server-name.ts";
 import { type CheckFields, describeTarget, type ProbeTarget, targetOf } from "../../registry/records/check-options.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 
@@ -112,9 +113,15 @@ async function resolveHost(host: string): Promise<readonly string[]> {
 
 const joinHostPort = (host: string, port: number): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 
-function tlsOptions({ check, target }: Attempt): { rejectUnauthorized: boolean; servername?: string } {
+function tlsOptions({
+  check,
+  target,
+}: Attempt): Pick<ConnectionOptions, "rejectUnauthorized" | "servername" | "checkServerIdentity"> {
   const servername = check.tlsServerName ?? (isIP(target.host) === 0 ? target.host : undefined);
-  return { rejectUnauthorized: check.tlsSkipVerify !== true, ...(servername === undefined ? {} : { servername }) };
+  return {
+    rejectUnauthorized: check.tlsSkipVerify !== true,
+    ...(servername === undefined ? {} : serverNameOptions(servername)),
+  };
 }
 
 async function probeTcp({ target, address, signal }: Attempt): Promise<undefined> {

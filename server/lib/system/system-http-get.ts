@@ -4,6 +4,7 @@ import { type IncomingHttpHeaders, type RequestOptions, request as requestHttp }
 import { request as requestHttps } from "node:https";
 import type { SecureContextOptions } from "node:tls";
 import { withLookupHints } from "../../../sdk/internal/own-address.ts";
+import { serverNameOptions } from "../../../sdk/internal/server-name.ts";
 
 export interface HttpTlsOptions extends Pick<SecureContextOptions, "passphrase"> {
   readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
@@ -66,7 +67,7 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
         ...context,
         allowPartialTrustChain,
         ALPNProtocols,
-        ...(serverName === undefined ? {} : { servername: serverName }),
+        ...(serverName === undefined ? {} : serverNameOptions(serverName)),
       }
     : {};
   const timeLimit = AbortSignal.timeout(timeoutMs);

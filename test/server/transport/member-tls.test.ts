@@ -58,7 +58,11 @@ const putByGrpcJs: Put = (endpoint, ca, identity, limitMs = callTimeoutMs) => {
   const own = identity === undefined ? [] : [Buffer.from(identity.keyPem), Buffer.from(identity.certPem)];
   const isTls = endpoint.startsWith("https:");
   const security = isTls ? credentials.createSsl(readFileSync(ca), ...own) : credentials.createInsecure();
-  const options: ClientOptions = { "grpc.initial_reconnect_backoff_ms": 100 };
+  const options: ClientOptions = {
+    "grpc.initial_reconnect_backoff_ms": 100,
+    // grpc-js would send the IP address in SNI, on which Node.js 26 throws.
+    "grpc.ssl_target_name_override": "localhost",
+  };
   const client = new Client(endpoint.replace(/^https?:\/\//, ""), security, options);
   const request = PutRequest.create({ key: Buffer.from("k"), value: Buffer.from("v") });
   return new Promise<void>((resolve, reject) => {
