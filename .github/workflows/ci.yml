@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        node: [20, 22, 24, 26]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -51,7 +51,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [windows-2025, macos-15]
-        node: [20, 24]
+        node: [20, 24, 26]
     defaults:
       run:
         working-directory: path with spaces

@@ -1,6 +1,6 @@
 # Image of one member. From the repository root: docker build -f server/deploy/Dockerfile -t quorate .
 
-FROM node:22-bookworm-slim AS build
+FROM node:24-bookworm-slim AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/root/.npm npm run build && rm -rf dist/test
@@ -8,7 +8,7 @@ RUN --mount=type=cache,target=/root/.npm npm run build && rm -rf dist/test
 RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDependenciesMeta \
     && npm install --omit=dev --save-prod --no-audit --no-fund @aws-sdk/client-s3 @aws-sdk/lib-storage
 
-FROM node:22-bookworm-slim
+FROM node:24-bookworm-slim
 WORKDIR /opt/quorate
 COPY --from=build /src/package.json /src/LICENSE ./
 COPY --from=build /src/node_modules ./node_modules
