@@ -2,11 +2,10 @@
 
 export { clusterSource } from "./config/cluster-source.ts";
 export { Config } from "./config/config.ts";
-export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
+export { ConfigError, type ConfigFallback, type ConfigIssue } from "./config/config-error.ts";
 export type {
   ConfigChange,
   ConfigDifference,
-  ConfigFallback,
   ConfigOptions,
   ConfigRejection,
 } from "./config/config-options.ts";

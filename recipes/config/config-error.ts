@@ -43,3 +43,14 @@ export class ConfigError extends QuorateError {
     return new ConfigError("CONFIG_INVALID", where + texts.join("; "), issues);
   }
 }
+
+/**
+ * What a configuration has started with, because its sources failed with `error`.
+ * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected.
+ * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
+ * - `incomplete`: all sources except those in `missing`, which have not responded yet.
+ */
+export type ConfigFallback =
+  | { readonly kind: "earlierRelease"; readonly source: string; readonly version: number; readonly error: ConfigError }
+  | { readonly kind: "lastGood"; readonly savedAt: Date; readonly error: ConfigError }
+  | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly error: ConfigError };

@@ -69,14 +69,3 @@ export interface ConfigRejection {
   /** Why it was rejected. */
   readonly error: ConfigError;
 }
-
-/**
- * What a configuration has started with, because its sources failed with `error`.
- * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected.
- * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
- * - `incomplete`: all sources except those in `missing`, which have not responded yet.
- */
-export type ConfigFallback =
-  | { readonly kind: "earlierRelease"; readonly source: string; readonly version: number; readonly error: ConfigError }
-  | { readonly kind: "lastGood"; readonly savedAt: Date; readonly error: ConfigError }
-  | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly error: ConfigError };

@@ -5,8 +5,8 @@ import { type Client, InvalidArgumentError, type StandardSchema } from "../../sd
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Warn, WarningSource } from "../../sdk/internal/warn.ts";
 import type { Timing } from "../internal/waiting.ts";
-import type { ConfigError } from "./config-error.ts";
-import { type ConfigTree, isTree, type Path, pathId, problemOf } from "./config-tree.ts";
+import type { ConfigError, ConfigFallback } from "./config-error.ts";
+import { type ConfigTree, isTree, type Path, type PathPatterns, pathId, problemOf } from "./config-tree.ts";
 import { decodeText, parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
 
 /**
@@ -28,7 +28,7 @@ export interface SourceProblem {
   readonly message: string;
 }
 
-/** A snapshot of a source's values. */
+/** A snapshot of a source's values. If it is rejected, its `fallback` is tried, and then its `startupCandidates`. */
 export interface ConfigSourceState {
   /** The source's values. */
   readonly tree: ConfigTree;
@@ -53,10 +53,15 @@ export interface ConfigSourceState {
   readonly warning?: string | undefined;
   /** The release that the values belong to. */
   readonly release?: { readonly name: string; readonly version: number };
-  /** The state to use if this one is rejected: the stable release, for a canary. */
+  /** Set if this state may be withdrawn: the state that would then apply. */
   readonly fallback?: ConfigSourceState;
-  /** Yields the releases to start from if this one is rejected, newest first. */
-  readonly earlier?: (signal: AbortSignal | undefined) => AsyncIterable<ConfigSourceState>;
+  /** Yields further states, best first, for a configuration that has no values to keep yet. */
+  readonly startupCandidates?: (signal: AbortSignal | undefined) => AsyncIterable<StartupCandidate>;
+}
+
+export interface StartupCandidate extends ConfigSourceState {
+  /** Called if the configuration starts with this state, because the latest one failed with `error`. */
+  onApplied(error: ConfigError, secrets: PathPatterns): { readonly fallback: ConfigFallback; readonly warning: string };
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
@@ -121,8 +126,8 @@ export interface LiveFeed {
   /** Milliseconds since the feed was last connected; 0 while it is connected. */
   staleForMs(): number;
   close(): Promise<void>;
-  /** Called after each validation. Resolves once the outcome is reported; never rejects. */
-  report?(outcome: SourceOutcome): Promise<void> | undefined;
+  /** Called after each validation. Startup waits for the result, which never rejects. */
+  onOutcome?(outcome: SourceOutcome): Promise<void> | undefined;
 }
 
 /** What a configuration made of a source's latest state. */

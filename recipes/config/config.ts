@@ -3,7 +3,7 @@
 // previous state is kept.
 
 import { EventEmitter } from "node:events";
-import { inspect, isDeepStrictEqual } from "node:util";
+import { inspect } from "node:util";
 import {
   type CallOptions,
   ClosedError,
@@ -24,8 +24,8 @@ import { callSafely } from "../internal/callbacks.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
 import { cleanupTimeoutMs, isRetryable, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { groupSources } from "./cluster-source.ts";
-import { ConfigError } from "./config-error.ts";
-import type { ConfigChange, ConfigFallback, ConfigOptions, ConfigRejection } from "./config-options.ts";
+import { ConfigError, type ConfigFallback } from "./config-error.ts";
+import type { ConfigChange, ConfigOptions, ConfigRejection } from "./config-options.ts";
 import { ConfigSlice } from "./config-slice.ts";
 import type { ConfigSourceState, LiveFeed, SourceImplementation, StaticConfigSource } from "./config-sources.ts";
 import {
@@ -42,7 +42,6 @@ import {
   redactText,
   secretTextsOf,
   valueAt,
-  withRestoredSecrets,
 } from "./config-tree.ts";
 import { ConfigValidator, type Slot } from "./config-validator.ts";
 import { keepIfDeleted } from "./deleted-source.ts";
@@ -116,8 +115,8 @@ export class Config<T>
   readonly #abandoning = new AbortController();
   /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
-  /** One promise per source. Each resolves once its source has reported the latest outcome to the cluster. */
-  #reports: readonly (Promise<void> | undefined)[] = [];
+  /** Resolves once the sources have handled the latest outcome. */
+  #outcomeHandled: Promise<unknown> = Promise.resolve();
 
   /** The class is exported for `instanceof` and dependency injection. To get an instance, use {@link loadConfig}. */
   constructor(...useLoadConfig: [never, ...never[]]);
@@ -180,7 +179,7 @@ export class Config<T>
   }
 
   get #isFromCluster(): boolean {
-    return this.#fallback === undefined || this.#fallback.kind === "earlierRelease";
+    return this.#fallback?.kind !== "lastGood" && this.#fallback?.kind !== "incomplete";
   }
 
   /** The latest update if it was rejected; `undefined` once a later update is applied. */
@@ -334,9 +333,7 @@ export class Config<T>
     if (failure !== undefined) throw failure;
     this.#closeIfFeedsEnded();
     this.#updateState();
-    // A publisher should know this instance's schema by the time the application is running.
-    if (!this.#isFromCluster) return;
-    await this.#waitFor(Promise.all(this.#reports), { timeout, signal }).catch(ignoreTimeout);
+    if (this.#isFromCluster) await this.#waitFor(this.#outcomeHandled, { timeout, signal }).catch(ignoreTimeout);
   }
 
   get #timing(): Timing {
@@ -353,46 +350,37 @@ export class Config<T>
   }
 
   /**
-   * Applies the initial state. If the sources are unusable, falls back to an earlier release, to the last good state or,
+   * Applies the initial state. If the sources are unusable, falls back to their candidates, to the last good state or,
    * if there is none, to the sources that have responded. Returns an error if no valid configuration results.
    */
   async #begin(saved: SavedConfig | undefined): Promise<ConfigError | undefined> {
-    const states = this.#slots.map(({ state }) => state);
     const reason = await this.#applyLatest(undefined);
     if (reason === undefined) return undefined;
     if (this.#current !== undefined) {
-      // A canary was rejected, and its stable release has been applied instead.
+      // A state was rejected, and its fallback has been applied instead.
       this.#reject(reason, this.#slots.find(({ state }) => state?.fallback !== undefined)!);
       return undefined;
     }
-    if (reason.code === "CONFIG_INVALID" && (await this.#beginWithEarlier(reason))) return undefined;
+    if (reason.code === "CONFIG_INVALID" && (await this.#beginWithCandidate(reason))) return undefined;
     // A file that has none of the sources was written for another configuration, such as that of another namespace.
     const isOwn = saved && this.#slots.some(({ source }) => source.kind === "live" && findSaved(saved, source));
-    const failure = await (isOwn ? this.#beginWithLastGood(saved, reason) : this.#beginIncomplete(states, reason));
-    if (failure === undefined) this.#report(reason);
+    const failure = await (isOwn ? this.#beginWithLastGood(saved, reason) : this.#beginIncomplete(reason));
+    if (failure === undefined) this.#tellSources(reason);
     return failure;
   }
 
-  /**
-   * Applies the last valid release when the stable one is invalid. Running instances kept that release, so a new
-   * instance should start with it too.
-   */
-  async #beginWithEarlier(reason: ConfigError): Promise<boolean> {
+  /** Applies the first valid candidate of any source, together with the latest states of the others. */
+  async #beginWithCandidate(reason: ConfigError): Promise<boolean> {
     for (const slot of this.#slots) {
-      for await (const earlier of slot.state?.earlier?.(this.#options.signal) ?? []) {
+      for await (const candidate of slot.state?.startupCandidates?.(this.#options.signal) ?? []) {
         if (this.#options.signal?.aborted) return false;
-        const states = this.#slots.map((other) => (other === slot ? earlier : other.state));
+        const states = this.#slots.map((other) => (other === slot ? candidate : other.state));
         if ((await this.#apply(states, undefined)) !== undefined) continue;
-        const [source, version] = [slot.source.name, earlier.release!.version];
-        this.#fallback = { kind: "earlierRelease", source, version, error: reason };
-        this.#rejection = { revision: earlier.revision, source, error: reason };
-        const old = findPaths(earlier.tree, (_, path) => this.#secrets.has(path)).filter(
-          (path) => !isDeepStrictEqual(valueAt(earlier.tree, path), valueAt(slot.state?.tree, path)),
-        );
-        const text = `rejected the stable release, starting with version ${version} of ${source}: ${reason.message}`;
-        this.#warn(withRestoredSecrets(text, old));
-        this.#publish("earlier-release", earlier.revision, []);
-        this.#report(reason);
+        const { fallback, warning } = candidate.onApplied(reason, this.#secrets);
+        this.#fallback = fallback;
+        this.#rejection = { revision: candidate.revision, source: slot.source.name, error: reason };
+        this.#warn(warning);
+        this.#tellSources(reason);
         return true;
       }
     }
@@ -417,15 +405,10 @@ export class Config<T>
    * Starts without the sources that have not responded. A source with invalid values is never skipped, because it may
    * be meant to override the others.
    */
-  async #beginIncomplete(
-    states: readonly (ConfigSourceState | undefined)[],
-    reason: ConfigError,
-  ): Promise<ConfigError | undefined> {
+  async #beginIncomplete(reason: ConfigError): Promise<ConfigError | undefined> {
     if (reason.code !== "CONFIG_UNAVAILABLE") return reason;
-    const failure = await this.#apply(
-      states.map((state) => state ?? silence),
-      undefined,
-    );
+    const states = this.#slots.map(({ state }) => state ?? silence);
+    const failure = await this.#apply(states, undefined);
     if (failure !== undefined) {
       const text = `${reason.message}; the remaining sources are not sufficient: ${failure.message}`;
       return new ConfigError("CONFIG_UNAVAILABLE", text, failure.issues, {
@@ -433,7 +416,7 @@ export class Config<T>
         retryable: reason.retryable,
       });
     }
-    const missing = this.#slots.filter((_, index) => states[index] === undefined).map(({ source }) => source.name);
+    const missing = this.#slots.filter(({ state }) => state === undefined).map(({ source }) => source.name);
     this.#fallback = { kind: "incomplete", missing, error: reason };
     this.#warn(`starting without the configuration from the cluster: ${reason.message}`);
     this.#publish("incomplete", this.#revision, []);
@@ -530,31 +513,31 @@ export class Config<T>
     }
   }
 
-  /** Applies the latest states, or returns why they are invalid. An invalid canary yields to its stable release. */
+  /** Applies the latest states, or returns why they are invalid. Their fallbacks are then tried together. */
   async #applyLatest(cause: Slot | undefined): Promise<ConfigError | undefined> {
     const states = this.#slots.map(({ state }) => state);
     const failure = await this.#apply(states, cause);
     if (failure !== undefined && states.some((state) => state?.fallback !== undefined)) {
-      const stable = states.map((state) => state?.fallback ?? state);
-      await this.#apply(stable, cause);
+      const fallbacks = states.map((state) => state?.fallback ?? state);
+      await this.#apply(fallbacks, cause);
     }
-    this.#report(failure);
+    this.#tellSources(failure);
     return failure;
   }
 
-  #report(error: ConfigError | undefined): void {
-    // `apply` may have failed only because the process is shutting down, so the failure must not count against the
-    // release.
+  #tellSources(error: ConfigError | undefined): void {
+    // `apply` may have failed only because the process is shutting down, which says nothing about the state.
     if (this.#isClosed || this.#slots.some(({ state }) => state === undefined)) return;
     const { schema, secrets = [] } = this.#options;
     const trees = this.#slots.map(({ state }) => state!.tree);
     const redact = (text: string): string => this.#redact(text);
     const warn = this.#warn;
-    this.#reports = [...this.#feeds].map(([at, feed]) => {
+    const handled = [...this.#feeds].map(([at, feed]) => {
       const { state, inEffect: applied } = this.#slots[at]!;
       const [below, above] = [trees.slice(0, at), trees.slice(at + 1)];
-      return feed.report?.({ latest: state!, applied, error, schema, secrets, below, above, redact, warn });
+      return feed.onOutcome?.({ latest: state!, applied, error, schema, secrets, below, above, redact, warn });
     });
+    this.#outcomeHandled = Promise.all(handled);
   }
 
   /** A message may quote a secret of the latest state or of the one in effect, before or after the schema's changes. */
@@ -661,7 +644,7 @@ export class Config<T>
   async #save(states: readonly (ConfigSourceState | undefined)[]): Promise<void> {
     if (this.#options.lastGood === undefined) return;
     const sources = this.#slots.flatMap(({ source, applied }, index) => {
-      // A canary is not saved: it may have been rolled back by the time the file is used.
+      // A state with a fallback is not saved: it may have been withdrawn by the time the file is used.
       const state = states[index]?.fallback ?? states[index];
       if (source.kind !== "live" || applied === undefined || state === undefined) return [];
       const { cached, tree, texts, isKept } = state;

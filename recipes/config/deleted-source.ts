@@ -11,7 +11,7 @@ export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourc
   // Other values in the `lastGood` file may be those of a first release that has since been rolled back.
   const wasKeptBeforeRestart = slot.kept === undefined && last?.isKept === true;
   if (isDeleted || wasKeptBeforeRestart) {
-    const { fallback: _fallback, earlier: _earlier, ...kept } = last;
+    const { fallback: _fallback, startupCandidates: _candidates, ...kept } = last;
     const effect = "keeping its last values until it has new ones, or the process restarts without a lastGood file";
     slot.kept = { ...kept, isKept: true, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };
   }

@@ -74,7 +74,8 @@ export class ReleaseFeed implements LiveFeed {
     return [this.#watch, ...(this.#received?.failures ?? [])];
   }
 
-  report(outcome: SourceOutcome): Promise<void> | undefined {
+  /** Startup waits for the report, so that publishers know the instance's schema once the application runs. */
+  onOutcome(outcome: SourceOutcome): Promise<void> | undefined {
     return this.#options.reporter?.report(outcome);
   }
 

@@ -1,6 +1,7 @@
 // The source that follows releases.
 
 import { hostname } from "node:os";
+import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import {
@@ -10,8 +11,10 @@ import {
   type FollowOptions,
   type LiveConfigSource,
   type LiveFeed,
+  type StartupCandidate,
 } from "../../config/config-sources.ts";
-import { type ConfigTree, isTree, valueAt } from "../../config/config-tree.ts";
+import { type ConfigTree, findPaths, isTree, valueAt, withRestoredSecrets } from "../../config/config-tree.ts";
+import { configChannel } from "../../diagnostics.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import type { HealthCheck } from "../../registry/registration/health-probe.ts";
@@ -116,21 +119,18 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
 
   const stateOf = async (current: Current, revision: bigint): Promise<ConfigSourceState> => {
     const decoded = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
-    async function* earlier(signal: AbortSignal | undefined): AsyncIterable<ConfigSourceState> {
+    const own = releaseOf(current);
+    const canary = own && own !== current.stable ? await decode(own.version, own.values, revision) : undefined;
+    // Running instances have kept the last valid release, so a new instance should start with it too.
+    async function* startupCandidates(signal: AbortSignal | undefined): AsyncIterable<StartupCandidate> {
       // No later release repairs a missing key, so an instance that publishers cannot see would stay behind unnoticed.
       if (options.allowEarlierRelease === false || (!report && decoded.problems.length > 0)) return;
       for await (const { version, values } of earlierReleases(client, keys, current, signal)) {
-        yield await decode(version, values, revision);
+        yield toCandidate(source.name, await decode(version, values, revision), (canary ?? decoded).tree);
       }
     }
-    const stable: ConfigSourceState = {
-      ...decoded,
-      earlier,
-      absence: isUnreleased(current) ? "unreleased" : undefined,
-    };
-    const own = releaseOf(current);
-    if (own === undefined || own === current.stable) return stable;
-    return { ...(await decode(own.version, own.values, revision)), fallback: stable, earlier };
+    const stable: ConfigSourceState = { ...decoded, absence: isUnreleased(current) ? "unreleased" : undefined };
+    return canary === undefined ? { ...stable, startupCandidates } : { ...canary, fallback: stable, startupCandidates };
   };
 
   const identity = report ? { id, labels, keyIds: keyring.ids, check, jsonSchema } : undefined;
@@ -152,6 +152,19 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
   };
   return asConfigSource(source);
 }
+
+const toCandidate = (source: string, earlier: ConfigSourceState, rejected: ConfigTree): StartupCandidate => ({
+  ...earlier,
+  onApplied(error, secrets) {
+    const { version } = earlier.release!;
+    const old = findPaths(earlier.tree, (_, path) => secrets.has(path)).filter(
+      (path) => !isDeepStrictEqual(valueAt(earlier.tree, path), valueAt(rejected, path)),
+    );
+    configChannel.publish({ event: "earlier-release", revision: earlier.revision, paths: [] });
+    const text = `rejected the stable release, starting with version ${version} of ${source}: ${error.message}`;
+    return { fallback: { kind: "earlierRelease", source, version, error }, warning: withRestoredSecrets(text, old) };
+  },
+});
 
 /** Each one is validated and may be applied, which delays the startup. */
 const maxEarlierAttempts = 20;
