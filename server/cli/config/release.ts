@@ -35,7 +35,7 @@ import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 const authorFlag = flag.string("author", "Author to record; by default the name in --user, or user@host");
 const baseVersionFlag = flag.integer("base-version", "Fail unless this is the stable version; 0 means none");
 const versionFlag = flag.integer("version", "Fail unless the canary has this version");
-/** Without --wait, a stalled instance must not block a script forever. */
+/** A stalled instance must not block a script forever. */
 const defaultTimeoutMs = 120_000;
 const timeoutFlag = flag.duration(
   "timeout",
@@ -43,12 +43,13 @@ const timeoutFlag = flag.duration(
 );
 const waitFlagsFor = (description: string) => [
   flag.boolean("wait", `${description}; --wait=false returns at once`, "true"),
-  flag.duration(
-    "timeout",
-    "Time limit for the wait; 0s for none. Unless set: 2m plus the bake time, or none with --wait",
-  ),
+  flag.duration("timeout", "Time limit for the wait; 0s for none. Unless set: 2m plus the bake time"),
 ];
 const waitFlags = waitFlagsFor("Wait until all instances have applied the release, and roll it back if one fails");
+const autoPromoteFlag = flag.boolean(
+  "auto-promote",
+  "Release to all instances once the canaries have run it for the bake time",
+);
 
 const exitStatuses =
   "Exit status: 3 if the values are invalid, 7 after a conflict, 8 if the release was rolled back, and 9 if the " +
@@ -88,9 +89,9 @@ interface ChangeOptions {
   readonly timeoutMs: number;
 }
 
-/** An explicit --wait has no time limit. The default wait has one, which leaves room for the bake time. */
-function readChangeOptions({ flags }: CommandContext, isWaiting: boolean, bakeTimeMs = 0): ChangeOptions {
-  return { isWaiting, timeoutMs: flags.isSet("wait") ? 0 : defaultTimeoutMs + bakeTimeMs };
+/** The default time limit leaves room for the bake time. */
+function changeOptions(isWaiting: boolean, bakeTimeMs = 0): ChangeOptions {
+  return { isWaiting, timeoutMs: defaultTimeoutMs + bakeTimeMs };
 }
 
 /** Runs a call that changes releases, prints its result, and maps the outcome to an exit status. */
@@ -143,15 +144,19 @@ function readCanary(context: CommandContext): CanarySelector | undefined {
   throw badArguments(`invalid --${name}: expected a number above 0 and at most 100, got ${flags.string(name)}`);
 }
 
+const canaryChoices = "--canary-percent, --canary-labels or --canary-instances";
 const canaryFlags = (when: string) => [
   flag.list("canary-instances", `Release to the instances with these IDs ${when}`),
   flag.list("canary-labels", `Release to the instances with all of these name=value labels ${when}`),
   flag.string("canary-percent", `Release to this percentage of the running instances ${when}`),
 ];
 
-/** A command waits by default, but only an explicit --wait promotes a canary. */
-function readWaitOptions({ flags }: CommandContext): { readonly wait: boolean; readonly autoPromote?: boolean } {
-  return flags.boolean("wait") ? { wait: true, autoPromote: flags.isSet("wait") } : { wait: false };
+function readWaitOptions(context: CommandContext): { readonly wait: boolean; readonly autoPromote?: boolean } {
+  const wait = context.flags.boolean("wait");
+  const autoPromote = context.flags.boolean("auto-promote");
+  if (autoPromote && !wait) throw badArguments("--auto-promote requires --wait");
+  if (autoPromote && readCanary(context) === undefined) throw badArguments(`--auto-promote requires ${canaryChoices}`);
+  return wait ? { wait, autoPromote } : { wait };
 }
 
 /** The flags of the commands that create a release. */
@@ -161,6 +166,7 @@ const publishFlags = [
   flag.boolean("create", "Create the configuration if it does not exist"),
   baseVersionFlag,
   ...canaryFlags("first"),
+  autoPromoteFlag,
   flag.duration("bake-time", "How long each instance must run the release; without a canary, 0s unless set", "15s"),
   ...waitFlags,
   secretFlag,
@@ -202,7 +208,7 @@ async function release(
   call: (releases: ConfigReleases, options: PublishOptions) => Promise<PublishResult>,
 ): Promise<void> {
   const releases = await openReleases(context, name);
-  await change(context, name, readChangeOptions(context, options.wait, options.bakeTime), (more) =>
+  await change(context, name, changeOptions(options.wait, options.bakeTime), (more) =>
     call(releases, { ...options, ...more }),
   );
 }
@@ -213,9 +219,9 @@ const publish = configCommand({
   summary: "Validates a file and publishes it as a new release",
   details:
     "<file> is JSON or YAML and replaces all values; - reads stdin. The command waits until the instances have " +
-    "applied the release, and rolls it back if one rejects it. A canary then stays until you promote it; with an " +
-    `explicit --wait, it goes to all instances once the canaries have run it for --bake-time.\n\n${exitStatuses}\n\n` +
-    "Example: quorate config publish releases/shop shop.yaml -m 'Raise the timeout' --canary-percent 10 --wait",
+    "applied the release, and rolls it back if one rejects it. A canary then stays until you promote it; with " +
+    `--auto-promote, it goes to all instances once the canaries have run it for --bake-time.\n\n${exitStatuses}\n\n` +
+    "Example: quorate config publish releases/shop shop.yaml -m 'Raise the timeout' --canary-percent 10 --auto-promote",
   maxArguments: 2,
   flags: publishFlags,
   async run(context, name) {
@@ -268,7 +274,7 @@ const set = configCommand({
     "A value is read as JSON, or else as a string: 20 is a number, and '\"20\"' a string. So is 1.10, whose zero a number would lose. Other users can read a " +
     "command line, so pass secrets with --from-file. The release is validated and rolled out as by config publish. " +
     `A concurrent release is never overwritten.\n\n${exitStatuses}\n\n` +
-    "Example: quorate config set releases/shop db.poolSize=20 --canary-percent 10 --wait",
+    "Example: quorate config set releases/shop db.poolSize=20 --canary-percent 10 --auto-promote",
   maxArguments: Number.POSITIVE_INFINITY,
   flags: [
     flag.list(
@@ -361,20 +367,20 @@ const widen = configCommand({
   summary: "Releases the canary to more instances",
   details:
     "The command waits until the present canaries have run the release for its bake time, adds the selected " +
-    "instances, and waits until they have applied it. If an instance rejects it, it is rolled back. With an explicit " +
-    "--wait, it then bakes again and goes to all instances. --wait=false widens at once, if every canary has applied " +
+    "instances, and waits until they have applied it. If an instance rejects it, it is rolled back. With " +
+    "--auto-promote, it then bakes again and goes to all instances. --wait=false widens at once, if every canary has applied " +
     `it. --canary-percent includes the present canaries.\n\n${exitStatuses}\n\n` +
     "Example: quorate config widen releases/shop --canary-percent 50",
-  flags: [...canaryFlags("too"), versionFlag, ...waitFlags, authorFlag, keysFlag],
+  flags: [...canaryFlags("too"), autoPromoteFlag, versionFlag, ...waitFlags, authorFlag, keysFlag],
   async run(context, name) {
     const selector = readCanary(context);
-    if (selector === undefined) {
-      throw badArguments("config widen requires --canary-percent, --canary-labels or --canary-instances");
-    }
+    if (selector === undefined) throw badArguments(`config widen requires ${canaryChoices}`);
     const options = { version: readCount(context, "version"), ...readWaitOptions(context) };
     const releases = await openReleases(context, name);
     const { rollout } = await releases.status(context.callOptions);
-    await change(context, name, readChangeOptions(context, options.wait, rollout?.bakeTimeMs), (more) =>
+    // Before a promotion, the new canaries bake too.
+    const bakeTimeMs = (rollout?.bakeTimeMs ?? 0) * (options.autoPromote ? 2 : 1);
+    await change(context, name, changeOptions(options.wait, bakeTimeMs), (more) =>
       releases.widen(selector, { ...options, ...more }),
     );
   },
@@ -387,7 +393,10 @@ const promote = configCommand({
   details: exitStatuses,
   flags: [
     versionFlag,
-    flag.boolean("force", "Promote even if canaries have failed or have not applied it yet; implies --wait=false"),
+    flag.boolean(
+      "force",
+      "Promote even if canaries have failed or have not applied it yet; --wait then defaults to false",
+    ),
     ...waitFlags,
     authorFlag,
     keysFlag,
@@ -401,9 +410,7 @@ const promote = configCommand({
       wait: flags.isSet("wait") ? flags.boolean("wait") : !flags.boolean("force"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, readChangeOptions(context, options.wait), (more) =>
-      releases.promote({ ...options, ...more }),
-    );
+    await change(context, name, changeOptions(options.wait), (more) => releases.promote({ ...options, ...more }));
   },
 });
 
@@ -439,7 +446,7 @@ const rollback = configCommand({
       wait: flags.boolean("wait"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, { ...readChangeOptions(context, options.wait), isRollback: true }, (more) =>
+    await change(context, name, { ...changeOptions(options.wait), isRollback: true }, (more) =>
       releases.rollback({ ...options, ...more }),
     );
   },
@@ -501,7 +508,7 @@ const rotateKeys = configCommand({
     const stable = await releases.get({ secretFormat: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");
-    await change(context, name, readChangeOptions(context, wait), (more) =>
+    await change(context, name, changeOptions(wait), (more) =>
       releases.publish(stable.values, { message: "Rotate keys", baseVersion: stable.version, wait, ...more }),
     );
   },

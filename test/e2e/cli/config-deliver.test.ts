@@ -118,7 +118,7 @@ for (const target of targets()) {
       const check = [`--check-command=! grep -q sick ${files.output}`, "--check-interval=20ms", "--check-timeout=20s"];
       const flags = [...files.flags, files.reload, "--watch", "--instance=proxy", "--labels=zone=eu", ...check];
       const renderer = start(t, "app", ["render", name, ...flags]);
-      const canary = ["--canary-labels=zone=eu", "--wait"];
+      const canary = ["--canary-labels=zone=eu", "--auto-promote"];
       for (const [values, reason] of [
         [{ typo: "two" }, /no value for mode/],
         [{ mode: "bad" }, /the command exited with status 1/],
@@ -166,7 +166,7 @@ for (const target of targets()) {
       const child = start(t, "app", ["exec", name, ...flags, "--", "/bin/sh", "-c", program]);
       await child.waitForOutput("started stuck\n");
       await waitForInstances(name, "app 1 applied");
-      const { status, stderr } = await publish(name, { mode: "crash" }, ["--canary-instances=app", "--wait"]);
+      const { status, stderr } = await publish(name, { mode: "crash" }, ["--canary-instances=app", "--auto-promote"]);
       assert.equal(status, 8, stderr);
       assert.match(stderr, /the program exited with status 5 within the start period/);
       await child.waitForOutput(() => child.stdout === "started stuck\nstarted stuck\n");

@@ -92,6 +92,8 @@ for (const target of targets()) {
         [["--canary-labels=a=b", "--canary-percent=1"], "a: 1", 128, /mutually exclusive/],
         [["--canary-percent=10"], "a: 1", 7, /instance/],
         [["--timeout=1s", "--wait=false"], "a: 1", 128, /--timeout requires --wait/],
+        [["--auto-promote"], "a: 1", 128, /--auto-promote requires --canary-percent/],
+        [["--auto-promote", "--canary-percent=10", "--wait=false"], "a: 1", 128, /--auto-promote requires --wait/],
         [["--secret=a"], "a: 1", 3, /key/],
         [["-w=fields"], "a: 1", 4, /fields not supported/],
       ];
@@ -144,7 +146,7 @@ for (const target of targets()) {
       assert(stored.stdout.includes("shop") && !stored.stdout.includes("hunter2"));
     });
 
-    test("publish --wait validates, rolls back a rejected canary, and promotes one that passes", async () => {
+    test("publish --auto-promote validates, rolls back a rejected canary, and promotes one that passes", async () => {
       const { publish, run, waitForInstances } = cluster;
       const name = "config/canary";
       await publish(name, { limit: 1 });
@@ -159,12 +161,12 @@ for (const target of targets()) {
         assert.equal(invalid.status, 3);
         assert.match(invalid.stderr, /limit: .*number/);
       }
-      const rejected = await publish(name, { limit: 13 }, ["--canary-instances=a", "--wait"]);
+      const rejected = await publish(name, { limit: 13 }, ["--canary-instances=a", "--auto-promote"]);
       assert.equal(rejected.status, 8);
       assert.match(rejected.stderr, /version 2 was rolled back: .*\ba\b.*unlucky/);
       assert.equal(JSON.parse(rejected.stdout).state, "rolledBack");
 
-      const passed = await publish(name, { limit: 2 }, ["--canary-labels=id=a", "--bake-time=0s", "--wait"]);
+      const passed = await publish(name, { limit: 2 }, ["--canary-labels=id=a", "--bake-time=0s", "--auto-promote"]);
       assert.equal(passed.status, 0, passed.stderr);
       assert.match(passed.stderr, /Rolling out version 3 to the canaries\nInstances: \d+ %, [01] of 1 applied/);
       assert.deepEqual(events, [{ limit: 2 }]);
@@ -391,14 +393,14 @@ for (const target of targets()) {
       const first = await startPod("pod-1");
       await using b = await startInstance(name, "b");
       await using c = await startInstance(name, "c");
-      await json(["set", name, "limit=2", "--canary-labels=track=canary", "--bake-time=0s"]);
+      await json(["set", name, "limit=2", "--canary-labels=track=canary", "--bake-time=0s", "--wait"]);
       await first.close();
       await (await startPod("pod-2")).close();
       await using pod = await startPod("pod-3");
       assert.equal((await run("deploy", ["widen", name])).status, 128);
-      assert.equal((await json(["widen", name, "--canary-instances=b"]))["state"], "canary");
+      assert.equal((await json(["widen", name, "--canary-instances=b", "--wait"]))["state"], "canary");
       assert.deepEqual([pod.current.limit, b.current.limit, c.current.limit], [2, 2, 1]);
-      assert.equal((await json(["widen", name, "--canary-percent=100", "--wait"]))["state"], "released");
+      assert.equal((await json(["widen", name, "--canary-percent=100", "--auto-promote"]))["state"], "released");
     });
 
     test("an interrupted wait leaves the canary, which promote then releases", async (t) => {
@@ -420,7 +422,7 @@ for (const target of targets()) {
       assert.equal(a.current.limit, 2);
     });
 
-    test("after SIGKILL during publish --wait, status names the command that finishes the rollout", async (t) => {
+    test("after SIGKILL during publish --auto-promote, status names the command that finishes the rollout", async (t) => {
       const { json, run, publish, start, waitForInstances } = cluster;
       const name = "config/killed";
       await publish(name, { limit: 1 });
@@ -436,7 +438,7 @@ for (const target of targets()) {
       });
       await using b = await startInstance(name, "b");
       await waitForInstances(name, "a 1 applied", "b 1 applied");
-      const flags = ["--canary-instances=a", "--bake-time=0s", "--wait"];
+      const flags = ["--canary-instances=a", "--bake-time=0s", "--auto-promote"];
       const publisher = start(t, "deploy", ["publish", name, "-", ...flags], { input: "limit: 2" });
       await publisher.waitForOutput("Rolling out version 2 to the canaries").finally(() => publisher.kill("SIGKILL"));
       resume();
