@@ -7,6 +7,7 @@ export { ProbeAllowList } from "./experimental/persistent/allow-list.ts";
 export { findQuotedPath } from "./experimental/releases/release-edits.ts";
 export { encryptionKeysVariable, splitKeys } from "./experimental/releases/release-secrets.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
+export { classifyKey, isFlatLock, type RecipeKey } from "./internal/key-classifier.ts";
 export { waitForCluster } from "./internal/waiting.ts";
 export { decodeLimit, decodeSharedLimit, sharedLimitKey } from "./lock/permit-limit.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";

@@ -1,5 +1,6 @@
 // Finds the names of queues and similar objects. The store has no index of them, so their keys are found by a bounded scan.
 
+import { classifyKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 
@@ -14,9 +15,8 @@ const backlogForm = /^(.+?\/\/)(?:delayed|claimed|claims|poison|reasons|ids)\/|^
 
 /** Returns the name of the queue whose state a key belongs to, in either key layout. Ready items are not state. */
 export function parseQueueKey(key: string): string | undefined {
-  const state = /^(?:__)?(.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids)\/)/s.exec(key);
-  // Go's producers write only a key per priority.
-  return (state ?? /^__(.+)\/\d{5}$/s.exec(key))?.[1];
+  const found = classifyKey(key, 0n);
+  return found?.kind === "queue" ? found.name : undefined;
 }
 
 export class NameScan {

@@ -1,25 +1,11 @@
-// Infers the purpose of a leased key from the key layouts of the recipes and of etcd's clients. This is a heuristic for
-// display only: any application can use the same layouts.
-import { formatLeaseId } from "../../../../sdk/internal.ts";
+// Infers the purpose of a leased key from its layout and its value, for display only.
+import { classifyKey } from "../../../../recipes/internal.ts";
 import { fieldsOf, type JsonFields, parseFields } from "../../../lib/json-fields.ts";
 import { type RegistryScope, serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
-import type { KeyUse, LeasedKey } from "../shared/leases.ts";
+import type { LeasedKey } from "../shared/leases.ts";
 
 type Guess = Pick<LeasedKey, "use" | "name" | "owner">;
-
-/**
- * Patterns that identify a key by its name alone; `LEASE` is replaced with the lease ID. Keys are untrusted and can be
- * as long as a request, so the patterns must not backtrack excessively.
- */
-const forms: readonly (readonly [KeyUse, string])[] = [
-  ["readWriteLock", "(.+)/(?:read|write)/(?:read|write)-LEASE-.+"],
-  ["semaphore", "(.+)/holders/LEASE-.+"],
-  ["barrier", "(.+)/waiters/LEASE-.+"],
-  ["message", "(.+)/messages/n-LEASE-.+"],
-  ["item", "(?:__)?(.+)//claims/.+"],
-  ["receipt", "_*([^_].*?)(?://writers)?/LEASE-.+"],
-];
 
 export function useOf(scope: RegistryScope, key: string, leaseId: bigint, value: string): LeasedKey {
   const { use, name, owner } = guess(scope, key, leaseId, value);
@@ -34,20 +20,18 @@ export function useOf(scope: RegistryScope, key: string, leaseId: bigint, value:
 }
 
 function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string): Guess {
-  const lease = formatLeaseId(leaseId);
   const record = parseFields(value);
-  for (const [use, form] of forms) {
-    const name = new RegExp(`^${form.replace("LEASE", lease)}$`, "s").exec(key)?.[1];
-    if (name !== undefined) return { use, name, owner: holderOf(record) };
-  }
-  for (const ending of [`/${lease}`, `/${leaseId}`]) {
-    if (!key.endsWith(ending) || key === ending) continue;
-    const name = key.slice(0, -ending.length);
-    const owner = holderOf(record);
-    // A lock's value is holder metadata or empty. Any other value is an election candidate's.
-    return owner !== undefined || value === "" ? { use: "lock", name, owner } : { use: "election", name, owner: value };
-  }
-  return instanceOf(scope, key, record) ?? memberOf(key, record) ?? { use: "key", name: key };
+  const byValue = instanceOf(scope, key, record) ?? memberOf(key, record);
+  const found = classifyKey(key, leaseId);
+  if (found === undefined) return byValue ?? { use: "key", name: key };
+  const { kind, name } = found;
+  const owner = holderOf(record);
+  // A lock's value is holder metadata or empty. Any other value is an election candidate's.
+  if (kind === "lock" && owner === undefined && value !== "") return { use: "election", name, owner: value };
+  if (kind === "queue" || kind === "readyItem") return { use: "item", name, owner };
+  // An instance or a member can have an ID such as `read-1`, whereas a message can have any value.
+  if (byValue !== undefined && kind !== "message") return byValue;
+  return { use: kind === "flatLock" ? "lock" : kind, name, owner };
 }
 
 function holderOf({ host, pid, label }: JsonFields): string | undefined {

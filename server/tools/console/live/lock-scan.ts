@@ -1,14 +1,26 @@
 // Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
 // usually far fewer than keys.
 
-import { decodeLimit, decodeSharedLimit, parseHolder, sharedLimitKey } from "../../../../recipes/internal.ts";
+import {
+  classifyKey,
+  decodeLimit,
+  decodeSharedLimit,
+  isFlatLock,
+  parseHolder,
+  type RecipeKey,
+  sharedLimitKey,
+} from "../../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
-import { isFlatLock, type LockKey, parseLockKey } from "./lock-keys.ts";
+
+interface LockKey extends Omit<RecipeKey, "kind"> {
+  /** Locks and elections share a key layout and differ only in their values. */
+  readonly kind: Exclude<LockKind, "election">;
+}
 
 /** A holder or waiter, as stored in the cluster. */
 export interface Contender {
@@ -121,9 +133,17 @@ export async function scanName(client: Client, name: string, signal: AbortSignal
 
 type LeasedKey = Omit<Found, keyof Lease>;
 
+const lockKinds: { readonly [kind in RecipeKey["kind"]]?: LockKey["kind"] } = {
+  lock: "lock",
+  flatLock: "lock",
+  readWriteLock: "sharedLock",
+  semaphore: "semaphore",
+};
+
 function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
-  const locks = leaseId === 0n ? undefined : parseLockKey(key, leaseId);
-  return locks === undefined ? [] : [{ ...locks, key, leaseId }];
+  const found = classifyKey(key, leaseId);
+  const kind = found && lockKinds[found.kind];
+  return found && kind ? [{ ...found, kind, key, leaseId }] : [];
 }
 
 async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {

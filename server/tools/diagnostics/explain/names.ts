@@ -1,5 +1,6 @@
 // Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
 
+import { classifyKey } from "../../../../recipes/internal.ts";
 import { isContender, parseHolder } from "../../../../recipes/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../../recipes/ownership/waiter-spec.ts";
 import { isRegistration, toEntry } from "../../../../recipes/registry/records/registry-entry.ts";
@@ -27,17 +28,12 @@ interface Guess {
   readonly info: KeyWithLease;
 }
 
-const lockForm = /^(.+)\/(?:holders\/[^/]+|(read|write)(?:-|\/\2-)[^/]*)$/;
-const readyForm = /^(.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/;
-const stateForm = /^(?:__)?(.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/;
-
 function guess(info: KeyWithLease): Guess {
   const { key, leaseId } = info;
-  const queue = (leaseId === 0n ? readyForm.exec(key) : null) ?? stateForm.exec(key);
-  if (queue !== null) return { name: queue[1]!, kind: "queue", info };
+  const found = classifyKey(key, leaseId);
+  if (found?.kind === "queue" || found?.kind === "readyItem") return { name: found.name, kind: "queue", info };
+  if (found?.kind === "readWriteLock" || found?.kind === "semaphore") return { name: found.name, kind: "lock", info };
   if (leaseId === 0n) return { name: key, kind: "key", info };
-  const lock = lockForm.exec(key);
-  if (lock !== null) return { name: lock[1]!, kind: "lock", info };
   const slash = key.lastIndexOf("/");
   return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "unknown", info };
 }

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
+import { classifyKey } from "../../../../recipes/internal.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
-import { parseLockKey } from "../../../../server/tools/console/live/lock-keys.ts";
 import { scanQueues } from "../../../../server/tools/console/live/queue-scan.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../../server/tools/console/shared/coordination.ts";
 import type { LeasePage } from "../../../../server/tools/console/shared/leases.ts";
@@ -15,26 +15,26 @@ import { waitFor } from "../../../support/wait.ts";
 import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
-test("recognizes the lock key layouts of all clients and ignores other keys", () => {
+test("recognizes the lock key layouts of all clients and tells them from other keys", () => {
   const lease = 0x694d7a1bn;
   const read = (key: string): string => {
-    const found = parseLockKey(key, lease);
+    const found = classifyKey(key, lease);
     return found === undefined ? "" : [found.kind, found.name, found.wants].filter((part) => part).join(" ");
   };
   const expected = {
     "a/b/694d7a1b": "lock a/b",
     [`election/a/${lease}`]: "lock election/a",
     "a/write/694d7a1b": "lock a/write",
-    "a/read/read-694d7a1b-00ff": "sharedLock a read",
-    "a/write/1734000000000000000": "sharedLock a write",
-    "a/write-Lock:abcdefg": "sharedLock a write",
+    "a/read/read-694d7a1b-00ff": "readWriteLock a read",
+    "a/write/1734000000000000000": "readWriteLock a write",
+    "a/write-Lock:abcdefg": "readWriteLock a write",
     "a/holders/694d7a1b-00ff": "semaphore a",
-    "/locks/a": "lock /locks/a",
-    "/tooz/locksa": "lock /tooz/locksa",
+    "/locks/a": "flatLock /locks/a",
+    "/tooz/locksa": "flatLock /tooz/locksa",
     "billing/10.0.0.7:80": "",
     "a/694d7a1c": "",
     "694d7a1b": "",
-    "__a//claims/00100-0-x": "",
+    "__a//claims/00100-0-x": "queue a",
   };
   for (const [key, found] of Object.entries(expected)) assert.equal(read(key), found, key);
   const queues = ["__a/b/00100", "__a//claimed/x", "__a//writers/x", "__a/b"].map(parseQueueKey);

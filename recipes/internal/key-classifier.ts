@@ -1,0 +1,71 @@
+// Infers the recipe that a key belongs to from the key layouts of the recipes and of etcd's other clients. The store has
+// no index of them. This is a heuristic for tools: any application can use the same layouts.
+
+import { formatLeaseId } from "../../sdk/internal.ts";
+
+export interface RecipeKey {
+  /**
+   * - `lock`: also an election, which differs only in its values.
+   * - `flatLock`: a lock that is a single key.
+   * - `queue`: the state of a queue, which excludes each `readyItem`.
+   * - `receipt`: an idempotency key.
+   */
+  readonly kind:
+    | "lock"
+    | "flatLock"
+    | "readWriteLock"
+    | "semaphore"
+    | "barrier"
+    | "message"
+    | "queue"
+    | "readyItem"
+    | "receipt";
+  readonly name: string;
+  /** The side of a read-write lock. */
+  readonly wants: "read" | "write" | undefined;
+}
+
+/**
+ * The first match counts, and the group `lease` must be the key's lease ID. Keys are untrusted and can be as long as a
+ * request, so the patterns must not backtrack excessively.
+ */
+type Forms = readonly (readonly [RecipeKey["kind"], RegExp])[];
+
+const queueState = /^(?:__)?(?<name>.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/s;
+/** The locks of Python clients. Those of Node.js clients have arbitrary keys, like application data. */
+const flatLock = /^(?<name>(?:\/locks\/|\/tooz\/locks).+)$/s;
+
+const leasedForms: Forms = [
+  ["lock", /^(?<name>.+)\/(?<lease>[^/]+)$/s],
+  ["queue", queueState],
+  ["readWriteLock", /^(?<name>.+)\/(?<wants>read|write)\/(?:\k<wants>-[^/]*|\d+)$/s],
+  // One Kotlin library omits the subprefixes.
+  ["readWriteLock", /^(?<name>.+)\/(?<wants>read|write)-[^/]*$/s],
+  ["semaphore", /^(?<name>.+)\/holders\/[^/]+$/s],
+  ["barrier", /^(?<name>.+)\/waiters\/(?<lease>\w+)-[^/]+$/s],
+  ["message", /^(?<name>.+)\/messages\/n-(?<lease>\w+)-[^/]+$/s],
+  ["receipt", /^(?<name>.+)\/receipts\/(?<lease>\w+)-[^/]+$/s],
+  ["receipt", /^(?:__)?(?<name>.+)\/\/writers\/(?<lease>\w+)-[^/]+$/s],
+  ["flatLock", flatLock],
+];
+
+const unleasedForms: Forms = [
+  ["readyItem", /^(?<name>.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/s],
+  ["queue", queueState],
+  // Go's producers write only a key per priority.
+  ["queue", /^__(?<name>.+)\/\d{5}$/s],
+];
+
+/** Returns `undefined` for plain data, and for keys that only their value identifies, such as service instances. */
+export function classifyKey(key: string, leaseId: bigint): RecipeKey | undefined {
+  for (const [kind, form] of leaseId === 0n ? unleasedForms : leasedForms) {
+    const { name, lease, wants } = form.exec(key)?.groups ?? {};
+    // Go, etcdctl, Java, Rust and the recipes write the lease ID in hex. Node.js elections use decimal.
+    if (lease !== undefined && lease !== formatLeaseId(leaseId) && lease !== String(leaseId)) continue;
+    if (name !== undefined) return { kind, name, wants: wants as RecipeKey["wants"] };
+  }
+  return undefined;
+}
+
+/** Reports whether a lock with this name is stored as a single key. */
+export const isFlatLock = (name: string): boolean => flatLock.test(name);
