@@ -10,8 +10,8 @@ import {
   awaitWatch,
   cleanupTimeoutMs,
   hasZeroTimeout,
+  readTxn,
   retry,
-  retryRead,
   type WaitDeadline,
   waitForCluster,
   waitForOthers,
@@ -164,9 +164,8 @@ export class Barrier {
   }
 
   async #readPosition(deadline: WaitDeadline) {
-    const look = this.#client.txn().then(op.keys(this.name));
-    const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
-    return { revision, createRevision: responses[0]?.[0]?.createRevision };
+    const { revision, responses } = await readTxn(this.#client, deadline, [op.keys(this.name)]);
+    return { revision, createRevision: responses[0][0]?.createRevision };
   }
 
   #withDeadline<T>(options: CallOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {

@@ -21,8 +21,8 @@ import {
   anySignal,
   awaitWatch,
   cleanupTimeoutMs,
+  readTxn,
   retry,
-  retryRead,
   startTimeout,
   type WaitDeadline,
   waitForOthers,
@@ -293,9 +293,10 @@ export class BarrierHandle extends Ownership {
   async #readParticipants(deadline: WaitDeadline) {
     const range = { prefix: waitersPrefix(this.name) };
     // Keys created after the ready key belong to the next round.
-    const look = this.client.txn().then(op.keys(range, { createRevision: { max: this.#readyRevision } }));
-    const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
-    const inside = (responses[0] ?? []).filter(({ key }) => isChildKey(range.prefix, key));
+    const { revision, responses } = await readTxn(this.client, deadline, [
+      op.keys(range, { createRevision: { max: this.#readyRevision } }),
+    ]);
+    const inside = responses[0].filter(({ key }) => isChildKey(range.prefix, key));
     return { revision, range, ahead: new Set(inside.map(({ key }) => key)) };
   }
 

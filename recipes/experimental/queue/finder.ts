@@ -1,7 +1,7 @@
 // Reads the items that are next in a queue. The server counts every key of a range, even with a limit, so consecutive
 // reads of a backlog are confined to a window at its head. Otherwise draining it would take quadratic time.
 import { bytesCodec, type Client, type KeyInfo, type KeyValue, op } from "../../../sdk/index.ts";
-import { retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import { readTxn, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import type { ChangedKey } from "../../internal/watch-changes.ts";
 import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
@@ -60,17 +60,11 @@ export class Finder {
     const horizonMs = startMs + maxSleepMs;
     const dueIndex = this.#dueIndexOf(layout);
     const tail = dueIndex.begin(horizonMs);
-    const read = this.#client
-      .txn()
-      .then(
-        op.list(
-          { from: layout.ready.from, to: this.#windowEnd ?? layout.ready.to },
-          { limit: count, codec: bytesCodec },
-        ),
-        op.keys(tail, { limit: segmentSize }),
-      );
-    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    const [head = { items: [], more: false, count: 0 }, keys = []] = responses;
+    const { responses } = await readTxn(this.#client, deadline, [
+      op.list({ from: layout.ready.from, to: this.#windowEnd ?? layout.ready.to }, { limit: count, codec: bytesCodec }),
+      op.keys(tail, { limit: segmentSize }),
+    ]);
+    const [head, keys] = responses;
     const ready = this.#toCandidates(head.items, layout);
 
     // The window has too few items left, but more may follow it, so read the next one.
@@ -139,8 +133,8 @@ export class Finder {
 
   async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
     if (entries.length === 0) return [];
-    const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytesCodec })));
-    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    const gets = entries.map(({ key }) => op.get(key, { codec: bytesCodec }));
+    const { responses } = await readTxn(this.#client, deadline, gets);
     // A missing key was claimed by another consumer in the meantime.
     return entries.flatMap(({ record }, index) => {
       const kv = responses[index];

@@ -8,6 +8,7 @@ import {
   backoff,
   defaultTimeoutMs,
   maxConflictBackoffMs,
+  readTxn,
   retry,
   retryRead,
   type WaitDeadline,
@@ -202,9 +203,10 @@ export class Producer {
     // If the last key is unrelated, read the whole range.
     for (let limit = 1; ; limit = 0) {
       const sort = { by: "key", order: "descending" } as const;
-      const read = client.txn().then(op.keys(layout.readyFrom(priority, stored + 1n), { sort, limit }));
-      const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
-      const keys = responses[0] ?? [];
+      const { responses, revision } = await readTxn(client, deadline, [
+        op.keys(layout.readyFrom(priority, stored + 1n), { sort, limit }),
+      ]);
+      const [keys] = responses;
       const last = keys.find(({ key }) => layout.hasReadyForm(key));
       if (last !== undefined) return { number: layout.numberOf(last.key), revision };
       if (keys.length === 0 || limit === 0) return { number: stored, revision };

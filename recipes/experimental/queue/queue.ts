@@ -20,7 +20,7 @@ import { encodeValue, toMs } from "../../../sdk/internal.ts";
 import { SharedWriters } from "../../internal/batcher.ts";
 import { rollingDeployMs } from "../../internal/rolling-deploy.ts";
 import { toRunTimeoutMs } from "../../internal/run-monitor.ts";
-import { retryRead, type WaitDeadline, waitForCluster, waitForOthers } from "../../internal/waiting.ts";
+import { readTxn, type WaitDeadline, waitForCluster, waitForOthers } from "../../internal/waiting.ts";
 import { checkedName } from "../../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
@@ -277,8 +277,7 @@ export class Queue<T = string> {
     return waitForCluster(client, `queue ${this.name}`, options, async (deadline) => {
       const layout = await this.#context.layout.get("read", deadline);
       const counts = [layout.delayed, layout.claimed, layout.deadLetters].map((prefix) => op.count({ prefix }));
-      const read = client.txn().then(op.count(layout.ready), ...counts);
-      const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+      const { responses } = await readTxn(client, deadline, [op.count(layout.ready), ...counts]);
       const [ready = 0, delayed = 0, claimed = 0, deadLetters = 0] = responses;
       return { ready, delayed, claimed, deadLetters };
     });

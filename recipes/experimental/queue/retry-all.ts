@@ -3,7 +3,7 @@
 import { bytesCodec, type CallOptions, compare, type KeyInfo, type Op, op } from "../../../sdk/index.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf, unconfirmedError } from "../../errors.ts";
-import { backoff, retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
+import { backoff, readTxn, retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
 
@@ -64,9 +64,10 @@ export class RetryAll {
 
   async #count(deadline: WaitDeadline) {
     const layout = await this.#context.layout.get("read", deadline);
-    const read = this.#context.client.txn().then(op.count({ prefix: layout.deadLetters }));
-    const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    return { layout, total: responses[0] ?? 0, revision };
+    const { responses, revision } = await readTxn(this.#context.client, deadline, [
+      op.count({ prefix: layout.deadLetters }),
+    ]);
+    return { layout, total: responses[0], revision };
   }
 
   /** Yields the dead letters that were stored up to `revision`. An item that fails again is thus not retried twice. */
@@ -86,9 +87,9 @@ export class RetryAll {
   /** Requeues as many of the leading `keys` as fit into a transaction. Returns how many it has dealt with. */
   async #requeue(layout: QueueLayout, keys: readonly KeyInfo[], deadline: WaitDeadline): Promise<number> {
     const { client } = this.#context;
-    const read = client.txn().then(...keys.map(({ keyBytes }) => op.get(keyBytes, { codec: bytesCodec })));
+    const gets = keys.map(({ keyBytes }) => op.get(keyBytes, { codec: bytesCodec }));
     for (let attempt = 1; ; attempt++) {
-      const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+      const { responses } = await readTxn(client, deadline, gets);
       const letters = [];
       let count = 0;
       let bytes = 0;

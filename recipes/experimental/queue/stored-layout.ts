@@ -4,7 +4,7 @@
 import { type Client, compare, op, QuorateError } from "../../../sdk/index.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { isDenied } from "../../../sdk/internal.ts";
-import { isRetryable, retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import { isRetryable, readTxn, retry, type WaitDeadline } from "../../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
 /** The check is repeated, because a role that cannot read the `go` layout can start the other one at any time. */
@@ -76,14 +76,13 @@ export class StoredLayout {
   async #probe(kind: QueueKeyLayout, deadline: WaitDeadline) {
     const layout = new QueueLayout(this.#name, kind, this.#client.clock);
     const { marker, tails, delayed, claimed, deadLetters } = layout;
-    const read = this.#client.txn().then(
+    const { responses } = await readTxn(this.#client, deadline, [
       op.keys(marker),
       // This range also holds the keys of nested queues with numeric names.
       op.keys({ from: `${tails}0`, to: `${tails}:` }, { limit: 100 }),
       ...[delayed, claimed, deadLetters].map((prefix) => op.keys({ prefix }, { limit: 1 })),
-    );
-    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    const [markers = [], tailKeys = [], ...items] = responses;
+    ]);
+    const [markers, tailKeys, ...items] = responses;
     const hasTail = tailKeys.some(({ key }) => /^\d{5}$/.test(key.slice(tails.length)));
     return { layout, hasMarker: markers.length > 0, hasItems: items.flat().length > 0, hasTail };
   }

@@ -3,7 +3,7 @@
 // other.
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
 import { PathPatterns } from "../../config/config-tree.ts";
-import { retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import { readTxn, retry, type WaitDeadline } from "../../internal/waiting.ts";
 import { noSecrets, remember, trim, withoutValues } from "./known-secrets.ts";
 import {
   type Canary,
@@ -326,7 +326,6 @@ export class ReleaseStore {
   }
 
   async #read<const Ops extends readonly Op<unknown>[]>(...ops: Ops): Promise<OpResults<Ops>> {
-    const txn = this.#client.txn().then(...ops);
-    return (await retryRead(this.deadline, (signal) => txn.commit({ signal }))).responses as OpResults<Ops>;
+    return (await readTxn(this.#client, this.deadline, ops)).responses;
   }
 }

@@ -27,8 +27,8 @@ import { RunMonitor } from "../../internal/run-monitor.ts";
 import {
   backoff,
   isRetryable,
+  readTxn,
   retry,
-  retryRead,
   WaitDeadline,
   waitForCluster,
   waitForOthers,
@@ -333,16 +333,13 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
 
   async #begin(deadline: WaitDeadline): Promise<Cursor> {
     const { name, from } = this.#options;
-    const read = this.#client
-      .txn()
-      .then(
-        op.get(this.#keyOf("readers"), { codec: lenientText }),
-        op.get(this.#keyOf("counts"), { codec: lenientText }),
-        op.get(publishedKey(this.#name), { codec: bytesCodec }),
-        op.count({ prefix: messageKeyPrefix(this.#name) }),
-      );
-    const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    const [stored, storedCount, published, retained = 0] = responses;
+    const { responses, revision } = await readTxn(this.#client, deadline, [
+      op.get(this.#keyOf("readers"), { codec: lenientText }),
+      op.get(this.#keyOf("counts"), { codec: lenientText }),
+      op.get(publishedKey(this.#name), { codec: bytesCodec }),
+      op.count({ prefix: messageKeyPrefix(this.#name) }),
+    ]);
+    const [stored, storedCount, published, retained] = responses;
     const total = Number(published?.version ?? 0);
     let cursor: Cursor;
     if (name !== undefined && stored !== undefined && /^\d+$/.test(stored.value)) {
@@ -420,14 +417,11 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const range = { prefix: messageKeyPrefix(this.#name) };
     const { position, count } = this.#received;
     const filter = { createRevision: { min: position + 1n }, sort: { by: "createRevision" } } as const;
-    const list = this.#client
-      .txn()
-      .then(
-        op.keys(range, { ...filter, limit: maxListedKeys }),
-        op.get(publishedKey(this.#name), { codec: bytesCodec }),
-        op.count({ prefix: messageKeyPrefix(this.#name) }),
-      );
-    const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
+    const { responses, revision } = await readTxn(this.#client, this.#deadline, [
+      op.keys(range, { ...filter, limit: maxListedKeys }),
+      op.get(publishedKey(this.#name), { codec: bytesCodec }),
+      op.count({ prefix: messageKeyPrefix(this.#name) }),
+    ]);
     if (revision < position) {
       throw new QuorateError(
         "FUTURE_REVISION",
@@ -435,7 +429,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
           "so the store was restored or copied. Delete the saved position, if any, and start a new reader",
       );
     }
-    const [keys = [], published, retained = 0] = responses;
+    const [keys, published, retained] = responses;
     this.#listed = [...keys];
     const isLastPage = keys.length < maxListedKeys;
     // Before the last page, `retained` may include messages that were already read, so further losses can follow.
@@ -459,8 +453,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
 
   async #readListed(): Promise<void> {
     const gets = this.#listed.slice(0, maxReadMessages).map(({ keyBytes }) => op.get(keyBytes, { codec: bytesCodec }));
-    const read = this.#client.txn().then(...gets);
-    const { responses } = await retryRead(this.#deadline, (signal) => read.commit({ signal }));
+    const { responses } = await readTxn(this.#client, this.#deadline, gets);
     for (const [index, info] of this.#listed.splice(0, gets.length).entries()) this.#take(info, responses[index]);
   }
 
