@@ -211,26 +211,18 @@ export class DoubleBarrier {
 
   /** Waits until `missing` more participants have joined or the ready key is written. */
   async #untilArrival(missing: number, revision: bigint, entry: QueueEntry, deadline: WaitDeadline): Promise<void> {
-    const scope = anySignal(entry.session.signal, deadline.signal);
-    try {
-      await awaitWatch(this.#arrival(missing, revision, scope.signal), deadline, scope.signal);
-    } finally {
-      scope.stop();
-    }
+    using scope = anySignal(entry.session.signal, deadline.signal);
+    await awaitWatch(this.#arrival(missing, revision, scope.signal), deadline, scope.signal);
   }
 
   async #arrival(missing: number, revision: bigint, signal: AbortSignal): Promise<void> {
     const following = { startRevision: revision + 1n, only: "put", resync: "error", signal } as const;
-    const watch = this.#client.watch({ prefix: `${this.name}/` }, following);
+    await using watch = this.#client.watch({ prefix: `${this.name}/` }, following);
     let left = missing;
-    try {
-      for await (const { events } of watch) {
-        if (events.some(({ key }) => key === readyKey(this.name))) return;
-        left -= events.filter((event) => event.type === "put" && event.isCreate).length;
-        if (left <= 0) return;
-      }
-    } finally {
-      await watch.close();
+    for await (const { events } of watch) {
+      if (events.some(({ key }) => key === readyKey(this.name))) return;
+      left -= events.filter((event) => event.type === "put" && event.isCreate).length;
+      if (left <= 0) return;
     }
   }
 }

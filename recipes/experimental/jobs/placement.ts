@@ -79,7 +79,7 @@ export class Placement {
     return this.#misplaced.signal;
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     void this.#watch.close();
     this.#timer?.cancel();
   }

@@ -265,18 +265,8 @@ export class Schedule
   /** Runs slots while this instance is the leader. Returning resigns. */
   async #lead(context: SingletonContext): Promise<void> {
     const { signal, leadership } = context;
-    const record = await this.#takeOver(leadership, signal);
-    const placement = new Placement(this.#client, leadership, this.#pattern, this.#warn);
-    try {
-      await this.#runSlots(record, placement, context);
-    } finally {
-      placement.close();
-    }
-  }
-
-  async #runSlots(found: ScheduleRecord, placement: Placement, context: SingletonContext): Promise<void> {
-    const { signal, leadership } = context;
-    let record = found;
+    let record = await this.#takeOver(leadership, signal);
+    using placement = new Placement(this.#client, leadership, this.#pattern, this.#warn);
     let mustResign = false;
     if (record.run !== undefined) {
       this.#checkClockSkew(record.run);
@@ -286,7 +276,7 @@ export class Schedule
     }
     while (!signal.aborted) {
       const slot = this.#closing === undefined ? this.#slots.next() : undefined;
-      if (slot === undefined) return new Promise((resolve) => onAbort(signal, resolve));
+      if (slot === undefined) return await new Promise((resolve) => onAbort(signal, resolve));
       const { position } = this.#slots;
       if (position > positionOf(record)) {
         // Otherwise the next leader would report these skipped slots again, or run them.
@@ -296,7 +286,7 @@ export class Schedule
       if (!mustResign) await this.#waitForSlot(slot, signal, placement.misplaced);
       if (signal.aborted) return;
       if (mustResign || placement.misplaced.aborted) {
-        return this.#write({ ...record, handedOverAt: this.#now() }, leadership);
+        return await this.#write({ ...record, handedOverAt: this.#now() }, leadership);
       }
       if (slot > this.#now()) continue;
       const ended = await this.#start(slot, { ...record, crashes: 0 }, context);
@@ -329,11 +319,10 @@ export class Schedule
   /** Returns when the slot is due or one of the signals has aborted. */
   async #waitForSlot(slot: Date, ...signals: readonly AbortSignal[]): Promise<void> {
     const { clock } = this.#client;
-    const scope = anySignal(...signals);
+    using scope = anySignal(...signals);
     while (slot.getTime() > clock.wallMs() && !scope.signal.aborted) {
       await sleep(clock, Math.min(slot.getTime() - clock.wallMs(), sleepMs), scope.signal, { ref: false });
     }
-    scope.stop();
   }
 
   /** Returns when this instance's pattern took effect. Its earlier slots were never scheduled, so they were not missed. */
@@ -452,20 +441,16 @@ export class Schedule
    * that arrives late would restore an earlier run, and the next leader would repeat the slots since then.
    */
   async #write(record: ScheduleRecord, leadership: Leadership): Promise<void> {
-    const deadline = new WaitDeadline(this.#client, this.name, { signal: leadership.signal });
+    using deadline = new WaitDeadline(this.#client, this.name, { signal: leadership.signal });
     const write = this.#client
       .txn()
       .then(op.put(this.name, encodeRecord(record)))
       .else(op.keys(this.name));
-    try {
-      for (let isWritten = false; !isWritten; ) {
-        const txn = write.if(compare(this.name).modRevision("==", this.#revision));
-        const result = await retry(deadline, (signal) => leadership.commit(txn, { signal }));
-        isWritten = result.succeeded;
-        this.#revision = result.succeeded ? result.revision : (result.responses[0][0]?.modRevision ?? 0n);
-      }
-    } finally {
-      deadline.dispose();
+    for (let isWritten = false; !isWritten; ) {
+      const txn = write.if(compare(this.name).modRevision("==", this.#revision));
+      const result = await retry(deadline, (signal) => leadership.commit(txn, { signal }));
+      isWritten = result.succeeded;
+      this.#revision = result.succeeded ? result.revision : (result.responses[0][0]?.modRevision ?? 0n);
     }
   }
 

@@ -206,15 +206,13 @@ export class Singleton
     const run = async (): Promise<void> => {
       this.#report("running");
       // A schedule monitors each of its runs instead.
-      const monitor = this.#scheduler === undefined ? this.#createMonitor() : undefined;
+      using monitor = this.#scheduler === undefined ? this.#createMonitor() : undefined;
       listeners.push(onAbort(deadlineSignal.signal, () => monitor?.onAborted()));
       try {
         await this.#body({ signal: deadlineSignal.signal, leadership });
       } catch (error) {
         // An error caused by the abort is not a task failure.
         if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
-      } finally {
-        monitor?.[Symbol.dispose]();
       }
     };
     try {

@@ -90,11 +90,10 @@ export class BacklogMonitor {
   async check(signal?: AbortSignal): Promise<void> {
     const { client, name, layout } = this.#context;
     this.#checkedAtMs = client.clock.nowMs();
+    using limit = anySignal(signal);
     // Unlike a deadline's own timer, this one does not keep the process alive.
-    const expiry = new AbortController();
-    const timer = client.clock.setTimer(checkIntervalMs / 2, () => expiry.abort());
-    const limit = anySignal(signal, expiry.signal);
-    const deadline = new WaitDeadline(client, `queue ${name}`, { signal: limit.signal });
+    const timer = client.clock.setTimer(checkIntervalMs / 2, () => limit.abort());
+    using deadline = new WaitDeadline(client, `queue ${name}`, { signal: limit.signal });
     try {
       const waiting = await readWaitingItems(client, await layout.get("read", deadline), deadline.signal);
       this.#report(this.#longestWaitMs(waiting));
@@ -104,8 +103,6 @@ export class BacklogMonitor {
       this.#context.warn(`failed to check the backlog of queue ${name}: ${reasonOf(error)}`, error);
     } finally {
       timer.cancel();
-      limit.stop();
-      deadline.dispose();
     }
   }
 

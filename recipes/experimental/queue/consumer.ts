@@ -161,7 +161,7 @@ export class Consumer<T = string>
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames, "close");
     const { signal, timeout = this.#gracePeriodMs } = options;
-    const deadline = new WaitDeadline(this.#context.client, `the handlers of queue ${this.name}`, { signal, timeout });
+    using deadline = new WaitDeadline(this.#context.client, `the handlers of queue ${this.name}`, { signal, timeout });
     this.#closing.abort();
     if (this.#state === "running") this.#report("closing");
     void this.#source.close();
@@ -175,7 +175,6 @@ export class Consumer<T = string>
       await hasStopped(deadline.cleanupSignal);
       this.#onStopped();
     }
-    deadline.dispose();
   }
 
   /** Calls `close()` at the end of an `await using` block. */

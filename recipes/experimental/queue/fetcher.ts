@@ -199,27 +199,23 @@ export class Fetcher {
   /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
   async #serve(serving: AbortSignal): Promise<number> {
     const { name, sessions } = this.#context;
-    const deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
-    try {
-      while (this.#takers.size > 0) {
-        // A lost session is replaced here; the takers do not need to know.
-        const session = await sessions.get(deadline.signal, deadline.onError);
-        const present = [...this.#takers];
-        const layout = await this.#context.layout.get("write", deadline);
-        const sleepMs = await this.#fetch(layout, session, deadline).catch((error) =>
-          this.#freeQuota(error, layout, deadline),
-        );
-        if (sleepMs === undefined) continue;
-        for (const taker of present) {
-          taker.hasSeenAll = true;
-          if (taker.deadline.signal.aborted) this.#reject(taker, taker.deadline.error);
-        }
-        return sleepMs;
+    using deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
+    while (this.#takers.size > 0) {
+      // A lost session is replaced here; the takers do not need to know.
+      const session = await sessions.get(deadline.signal, deadline.onError);
+      const present = [...this.#takers];
+      const layout = await this.#context.layout.get("write", deadline);
+      const sleepMs = await this.#fetch(layout, session, deadline).catch((error) =>
+        this.#freeQuota(error, layout, deadline),
+      );
+      if (sleepMs === undefined) continue;
+      for (const taker of present) {
+        taker.hasSeenAll = true;
+        if (taker.deadline.signal.aborted) this.#reject(taker, taker.deadline.error);
       }
-      return Number.POSITIVE_INFINITY;
-    } finally {
-      deadline.dispose();
+      return sleepMs;
     }
+    return Number.POSITIVE_INFINITY;
   }
 
   /** Tries to claim an item for each taker. If there is nothing to claim, returns the milliseconds to sleep. */

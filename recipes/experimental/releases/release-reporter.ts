@@ -403,7 +403,7 @@ export class Reporter {
   }
 
   async #write(session: Session): Promise<void> {
-    const scope = anySignal(this.#stopping.signal, session.signal);
+    using scope = anySignal(this.#stopping.signal, session.signal);
     this.#session = session;
     try {
       // What this session has written last. The compare keeps a delayed request from overwriting a newer report.
@@ -444,8 +444,6 @@ export class Reporter {
       this.#unconfirmed = session;
       throwIfNoLease(session, error);
       throw session.lost ?? error;
-    } finally {
-      scope.stop();
     }
   }
 

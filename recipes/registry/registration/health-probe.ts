@@ -79,11 +79,10 @@ export class HealthProbe {
 
   /** Runs the check once. Returns its error, or `undefined` if it passed. */
   async #runOnce(): Promise<unknown> {
-    const late = new AbortController();
+    using scope = anySignal(this.#ending.signal);
     const timer = this.#clock.setTimer(this.#timeoutMs, () =>
-      late.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
+      scope.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
     );
-    const scope = anySignal(late.signal, this.#ending.signal);
     try {
       const result = await raceAbort(Promise.resolve(this.#check.run({ signal: scope.signal })), scope.signal);
       return result === false ? new Error("health check returned false") : undefined;
@@ -91,7 +90,6 @@ export class HealthProbe {
       return error ?? new Error("health check failed without an error");
     } finally {
       timer?.cancel();
-      scope.stop();
     }
   }
 }
