@@ -71,6 +71,12 @@ export function checkChoice(value: string | undefined, choices: readonly string[
   throw new InvalidArgumentError(`invalid ${name} ${JSON.stringify(value)}${hint(String(value), choices)}`);
 }
 
+/** @throws {InvalidArgumentError} The option `name` is not a positive integer. */
+export function checkPositiveInteger(value: number, name: string): void {
+  if (Number.isInteger(value) && value >= 1) return;
+  throw new InvalidArgumentError(`invalid ${name}: expected a positive integer, got ${value}`);
+}
+
 /** {@link CallOptions} for calls that the SDK and the recipes make themselves. */
 export interface InternalCallOptions extends Omit<CallOptions, "signal"> {
   readonly signal?: CancelSignal | undefined;

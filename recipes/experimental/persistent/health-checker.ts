@@ -16,6 +16,7 @@ import { Election, type Leadership } from "../../election/election.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { Catalog } from "../../registry/catalog/catalog.ts";
 import type { CheckState } from "../../registry/catalog/service-instance.ts";
+import { checkThreshold } from "../../registry/records/check-options.ts";
 import { checkerElection, encodeState } from "../../registry/records/state-record.ts";
 import type { Limiter } from "../../registry/registration/health-probe.ts";
 import type { SessionInit } from "../../session/session-source.ts";
@@ -105,11 +106,7 @@ export class HealthChecker
   constructor(client: Client, session: SessionInit | undefined, options: HealthCheckerOptions) {
     super();
     const { startsWith = "", maxConcurrency = 64 } = options;
-    if (!Number.isInteger(maxConcurrency) || maxConcurrency < 1) {
-      throw new InvalidArgumentError(
-        `invalid maxConcurrency: expected an integer of at least 1, got ${maxConcurrency}`,
-      );
-    }
+    checkThreshold(maxConcurrency, "maxConcurrency");
     if (options.hostAddress !== undefined && isIP(options.hostAddress) === 0) {
       throw new InvalidArgumentError(`invalid hostAddress: expected an IP address, got ${options.hostAddress}`);
     }

@@ -1,11 +1,11 @@
 // A pool of workers that process queue items.
 
 import { EventEmitter, setMaxListeners } from "node:events";
-import { type CallOptions, ClosedError, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
+import { type CallOptions, ClosedError, type Duration } from "../../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../../sdk/internal/abort.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
-import { callOptionNames, checkOptions } from "../../../sdk/internal/options.ts";
+import { callOptionNames, checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
 import { toMs } from "../../../sdk/internal.ts";
@@ -104,9 +104,7 @@ export class Consumer<T = string>
     super();
     checkOptions(options, ["concurrency", "runTimeout", "gracePeriod", "signal"], "consume");
     const { concurrency = 1, gracePeriod = "15s", signal } = options;
-    if (!Number.isInteger(concurrency) || concurrency < 1) {
-      throw new InvalidArgumentError(`invalid concurrency: expected a positive integer, got ${concurrency}`);
-    }
+    checkPositiveInteger(concurrency, "concurrency");
     this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
     this.#runTimeoutMs = toRunTimeoutMs(options.runTimeout);
     // Every worker adds a listener to this signal.

@@ -1,8 +1,8 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
-import { bytesCodec, type CallOptions, type Client, type Codec, InvalidArgumentError, op } from "../../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Client, type Codec, op } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { checkCallOptions } from "../../../sdk/internal/options.ts";
+import { checkCallOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../../internal/waiting.ts";
 import { lenientText } from "../../ownership/contenders.ts";
 import type { QueueContext } from "./context.ts";
@@ -85,9 +85,7 @@ export class DeadLetterQueue<T> {
   > {
     const waitOptions = checkCallOptions(options, ["limit"]);
     const { limit = 100 } = options;
-    if (!Number.isInteger(limit) || limit < 1) {
-      throw new InvalidArgumentError(`invalid limit: expected a positive integer, got ${limit}`);
-    }
+    checkPositiveInteger(limit, "limit");
     const { client, name } = this.#context;
     return waitForCluster(client, `queue ${name}`, waitOptions, async (deadline) => {
       const layout = await this.#context.layout.get("read", deadline);

@@ -14,7 +14,7 @@ import {
   stringCodec,
 } from "../../../sdk/index.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
-import { checkCallOptions, checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { checkCallOptions, checkChoice, checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
 import { encodeValue, toMs } from "../../../sdk/internal.ts";
 import { SharedWriters } from "../../internal/batcher.ts";
@@ -147,9 +147,7 @@ export class Queue<T = string> {
     checkOptions(options.retry, ["maxAttempts", "backoff"], "retry");
     const { maxAttempts = 5, backoff = "1s" } = options.retry ?? {};
     const { idRetention, decodeTimeout = rollingDeployMs } = options;
-    if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
-      throw new InvalidArgumentError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
-    }
+    checkPositiveInteger(maxAttempts, "retry.maxAttempts");
     this.name = checkedName(name);
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
     const firstMs = toMs(backoff, "retry.backoff");

@@ -4,7 +4,7 @@ import { ClosedError, type Duration, InvalidArgumentError, type RetryOptions } f
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import { maxTimerMs, sleep } from "../../../sdk/internal/clock.ts";
-import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { systemRandom } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
@@ -90,9 +90,7 @@ export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
   if (typeof budget !== "number" || !(budget >= 0)) {
     throw new InvalidArgumentError(`invalid retry.budget: expected a number of at least 0, got ${budget}`);
   }
-  if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
-    throw new InvalidArgumentError(`invalid retry.maxAttempts: expected a positive integer, got ${maxAttempts}`);
-  }
+  checkPositiveInteger(maxAttempts, "retry.maxAttempts");
   toMs(options.resolveTimeout ?? 0, "resolveTimeout");
   readListOptions(options);
   createPicker(options.strategy, systemRandom);

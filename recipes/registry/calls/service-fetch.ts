@@ -5,7 +5,7 @@ import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import { ClosedError, type Duration, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
-import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
@@ -114,9 +114,7 @@ class FetchClient {
     const names = ["namePrefix", "serviceHosts", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
     checkOptions(options, names, "createFetch");
     const { namePrefix = "", serviceHosts = {}, externalHosts = [], maxServices = 256 } = options;
-    if (!Number.isInteger(maxServices) || maxServices < 1) {
-      throw new InvalidArgumentError(`invalid maxServices: expected a positive integer, got ${maxServices}`);
-    }
+    checkPositiveInteger(maxServices, "maxServices");
     this.#createResolver = createResolver;
     this.#policy = toCallPolicy(options);
     this.#namePrefix = namePrefix;

@@ -188,9 +188,9 @@ export function checkedCheck(options: CheckFields): Check {
   checkChoice(method, ["GET", "HEAD"], "check.method");
   checkChoice(options.initialStatus, checkStatuses, "check.initialStatus");
   const { followRedirects, warningThreshold, successThreshold, runOn } = options;
-  checkFailureThreshold(failureThreshold);
-  checkThreshold(warningThreshold, "warningThreshold");
-  checkThreshold(successThreshold, "successThreshold");
+  checkThreshold(failureThreshold, "check.failureThreshold");
+  checkThreshold(warningThreshold, "check.warningThreshold");
+  checkThreshold(successThreshold, "check.successThreshold");
   if (followRedirects !== undefined && (typeof followRedirects !== "boolean" || http === undefined)) {
     throw new InvalidArgumentError("invalid check.followRedirects: expected a boolean, in an http check");
   }
@@ -240,12 +240,9 @@ export function checkedCheck(options: CheckFields): Check {
   return { id: check.id, ...Object.fromEntries(Object.entries(check).filter(([, value]) => value !== undefined)) };
 }
 
-export const checkFailureThreshold = (threshold: number | undefined): void =>
-  checkThreshold(threshold, "failureThreshold");
-
-function checkThreshold(threshold: number | undefined, field: string): void {
+export function checkThreshold(threshold: number | undefined, name: string): void {
   if (threshold === undefined || (Number.isInteger(threshold) && threshold >= 1)) return;
-  throw new InvalidArgumentError(`invalid check.${field}: expected an integer of at least 1, got ${threshold}`);
+  throw new InvalidArgumentError(`invalid ${name}: expected an integer of at least 1, got ${threshold}`);
 }
 
 /** Parses the target of a probe. @throws {InvalidArgumentError} It is malformed. */

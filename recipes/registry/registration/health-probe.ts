@@ -6,7 +6,7 @@ import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { anySignal } from "../../internal/waiting.ts";
-import { checkFailureThreshold } from "../records/check-options.ts";
+import { checkThreshold } from "../records/check-options.ts";
 
 /** A periodic health check; see {@link RegisterOptions.check}. */
 export interface HealthCheck {
@@ -41,7 +41,7 @@ export class HealthProbe {
     checkOptions(check, ["run", "interval", "timeout", "failureThreshold"], "check");
     this.#clock = clock;
     this.#check = check;
-    checkFailureThreshold(check.failureThreshold);
+    checkThreshold(check.failureThreshold, "check.failureThreshold");
     this.#onResult = onResult;
     this.#limit = limit ?? ((work) => work());
     this.#intervalMs = toMs(check.interval ?? "5s", "check.interval");
