@@ -10,7 +10,7 @@ import {
   QuorateError,
   TimeoutError,
 } from "../../../sdk/index.ts";
-import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import { ageMsOf, type Instant, instantOf } from "../../../sdk/internal/instant.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
@@ -18,7 +18,7 @@ import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { callSafely } from "../../internal/callbacks.ts";
-import { LiveValue } from "../../internal/live-value.ts";
+import { Condition } from "../../internal/condition.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { type ServiceEndpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
@@ -92,7 +92,10 @@ export class Resolver<M = unknown>
   readonly #balancer: Balancer<M>;
   readonly #isFailure: ((error: unknown) => boolean) | undefined;
   readonly #filter: ((endpoint: ServiceEndpoint<M>) => boolean) | undefined;
-  readonly #list = new LiveValue<readonly ServiceEndpoint<M>[]>([]);
+  /** Resolves with the initial list, and rejects if the resolver is closed first. */
+  readonly #loaded = createDeferred<void>();
+  readonly #changed = new Condition();
+  #endpoints: readonly ServiceEndpoint<M>[] = [];
   #revision = 0n;
   /** Number of endpoints excluded by `filter`. */
   #excluded = 0;
@@ -179,12 +182,12 @@ export class Resolver<M = unknown>
 
   /** The endpoints that receive traffic, sorted by ID. */
   get endpoints(): readonly ServiceEndpoint<M>[] {
-    return this.#list.current;
+    return this.#endpoints;
   }
 
   /** @internal Calls `onReady` once the initial list has loaded, or `onNever` if the resolver is closed first. */
   whenReady(onReady: () => void, onNever: (error: Error) => void): void {
-    this.#list.whenReady(onReady, onNever);
+    this.#loaded.promise.then(onReady, onNever);
   }
 
   /** The store revision that the list reflects. */
@@ -285,15 +288,12 @@ export class Resolver<M = unknown>
    */
   async waitForEndpoints(options: CallOptions = {}): Promise<readonly ServiceEndpoint<M>[]> {
     return waitForOthers(this.client, `an instance of ${this.service}`, options, async ({ signal }) => {
-      const lists = this.#list.changes();
-      try {
-        for (;;) {
-          const { done, value } = await raceAbort(lists.next(), signal);
-          if (done) throw new ClosedError("resolver is closed");
-          if (value.length > 0) return value;
-        }
-      } finally {
-        await lists.return?.();
+      await raceAbort(this.#loaded.promise, signal);
+      const failure = () => (this.#isClosed ? new ClosedError("resolver is closed") : undefined);
+      for (;;) {
+        await this.#changed.until(() => !this.#isClosed && this.#endpoints.length > 0, signal, failure);
+        // The list may have changed again before this call resumed.
+        if (this.#endpoints.length > 0) return this.#endpoints;
       }
     });
   }
@@ -303,7 +303,8 @@ export class Resolver<M = unknown>
     const isFirst = !this.#isClosed;
     this.#isClosed = true;
     this.#kept?.close();
-    this.#list.end("resolver");
+    this.#loaded.reject(new ClosedError("resolver is closed"));
+    this.#changed.notifyAll();
     await this.#file?.close();
     await this.#instances.range.close();
     if (isFirst) safeEmit(() => this.emit("close", undefined));
@@ -409,8 +410,10 @@ export class Resolver<M = unknown>
     const removed = [...previous.values()];
     this.#balancer.update(endpoints);
     const isChanged = added.length + updated.length + removed.length > 0;
-    this.#list.show(endpoints, isChanged);
+    this.#endpoints = endpoints;
+    this.#loaded.resolve();
     if (!isChanged) return;
+    this.#changed.notifyAll();
     this.#publish("change");
     safeEmit(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, updated }));
   }
