@@ -22,7 +22,7 @@ import {
 import { promoteCanary, widenCanary } from "./release-canary.ts";
 import { draftCopy } from "./release-copy.ts";
 import { deleteConfig } from "./release-delete.ts";
-import { compareConfigs, diffDraft, diffVersion } from "./release-diff.ts";
+import { compareConfigs, diffRelease } from "./release-diff.ts";
 import { copyValues, draftValues } from "./release-draft.ts";
 import { assignment, checkEdits, draftEdits, type Edit } from "./release-edits.ts";
 import { publishRelease } from "./release-publish.ts";
@@ -134,10 +134,10 @@ export class ConfigReleases {
     checkInteger(options.from, "from", 0);
     if (typeof to === "number") {
       checkInteger(to, "version", 1);
-      return diffVersion(this.#publisher, to, options);
+      return diffRelease(this.#publisher, to, options);
     }
     const values = copyValues(to);
-    return diffDraft(this.#publisher, (context) => draftValues(context, values, options), options);
+    return diffRelease(this.#publisher, (context) => draftValues(context, values, options), options);
   }
 
   async #diffWithOther(other: Publisher, options: DiffOptions): Promise<ReleaseDiff> {
@@ -159,7 +159,7 @@ export class ConfigReleases {
     const timeout = new CallTimeout(this.#publisher, options);
     const source = await readSourceRelease(other, options.version, options);
     const rest = { from: options.from, ...timeout.remaining() };
-    const diff = await diffDraft(this.#publisher, (context) => draftCopy(context, source, content), rest);
+    const diff = await diffRelease(this.#publisher, (context) => draftCopy(context, source, content), rest);
     return { ...diff, version: source.info.version };
   }
 

@@ -52,7 +52,8 @@ function throwIfNotNewest(publisher: Publisher, { current }: Snapshot, expected:
   throw publisher.error("CONFLICT", "roll back", `version ${expected} is no longer the newest release in effect`);
 }
 
-function withdrawOnRequest(
+/** Returns `undefined` after a lost race. */
+async function withdrawOnRequest(
   publisher: Publisher,
   store: ReleaseStore,
   snapshot: Snapshot,
@@ -61,7 +62,9 @@ function withdrawOnRequest(
 ): Promise<PublishResult | undefined> {
   if (plainText.length > 0)
     throw publisher.error("FAILED_PRECONDITION", "roll back", "withdrawing a canary takes no `plainText`");
-  return withdrawCanary(store, snapshot, reason);
+  if (!(await store.withdrawCanary(snapshot, reason))) return undefined;
+  const { version } = snapshot.current.canary!.release;
+  return { state: "rolledBack", version, stableVersion: stableVersionOf(snapshot), reason };
 }
 
 /** Validates the earlier values like new ones, and restores them. Returns `undefined` after a lost race. */
@@ -106,7 +109,7 @@ export async function undoRollout(
 ): Promise<void> {
   const { canary, stable } = snapshot.current;
   if (canary !== undefined) {
-    await withdrawCanary(store, snapshot, reason);
+    await store.withdrawCanary(snapshot, reason);
     return;
   }
   const complete = asStored(await store.readForDraft());
@@ -129,17 +132,6 @@ export async function undoRollout(
 function describeUnreadable(paths: readonly string[], version: number): string {
   const remedy = `deploy the key, or roll back to version ${version} with \`plainText\` (--plain-text)`;
   return `some instances cannot decrypt ${paths.join(", ")} in the restored values either; ${remedy}`;
-}
-
-/** Returns `undefined` after a lost race. */
-async function withdrawCanary(
-  store: ReleaseStore,
-  snapshot: Snapshot,
-  reason: string,
-): Promise<PublishResult | undefined> {
-  if (!(await store.withdrawCanary(snapshot, reason))) return undefined;
-  const { version } = snapshot.current.canary!.release;
-  return { state: "rolledBack", version, stableVersion: stableVersionOf(snapshot), reason };
 }
 
 interface Restoration {
