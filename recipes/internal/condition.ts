@@ -12,7 +12,7 @@ export class Condition {
    * Resolves when `isReached` returns `true`. Rejects with the reason of `signal` if it aborts first, or with the
    * result of `failure` once that is not `undefined`.
    */
-  async until(isReached: () => boolean, signal: AbortSignal | undefined, failure: () => unknown): Promise<void> {
+  async until(isReached: () => boolean, signal: AbortSignal | undefined, failure?: () => unknown): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       const settle = (end: () => void): void => {
         this.#waiting.delete(notifyAll);
@@ -22,7 +22,7 @@ export class Condition {
       const notifyAll = (): void => {
         if (isReached()) settle(resolve);
         else if (signal?.aborted) settle(() => reject(signal.reason));
-        else if (failure() !== undefined) settle(() => reject(failure()));
+        else if (failure?.() !== undefined) settle(() => reject(failure()));
       };
       this.#waiting.add(notifyAll);
       signal?.addEventListener("abort", notifyAll, { once: true });

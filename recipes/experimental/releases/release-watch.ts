@@ -52,11 +52,7 @@ export async function watchStatus<T>(
       const result = await step(store, snapshot, status);
       if (result !== undefined) return result;
       await sleep(client.clock, snapshot.reports.length * pauseMsPerInstance, deadline.signal);
-      await changed.until(
-        () => isChanged,
-        deadline.signal,
-        () => undefined,
-      );
+      await changed.until(() => isChanged, deadline.signal);
     }
   };
   try {

@@ -36,11 +36,7 @@ export async function checkSchemas(
   timeoutMs = defaultTimeoutMs,
 ): Promise<SchemaVerdicts> {
   if (job.schemas.length === 0) return { verdicts: [] };
-  await released.until(
-    () => tryAcquire(name),
-    signal,
-    () => undefined,
-  );
+  await released.until(() => tryAcquire(name), signal);
   try {
     signal.throwIfAborted();
     const worker = takeWorker();
