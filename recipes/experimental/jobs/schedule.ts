@@ -16,7 +16,7 @@ import {
   QuorateError,
 } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
-import { repeat, sleep } from "../../../sdk/internal/clock.ts";
+import { repeat, sleep, waitAtMost } from "../../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
@@ -246,14 +246,10 @@ export class Schedule
 
   /** Resolves with whether the run in progress finished within `gracePeriodMs`. */
   async #close(gracePeriodMs: number): Promise<boolean> {
-    const finished = new AbortController();
-    const hasFinished = await Promise.race([
-      this.#running.then(() => true),
-      sleep(this.#client.clock, gracePeriodMs, finished.signal).then(() => false),
-    ]);
-    finished.abort();
+    // The singleton keeps the process alive meanwhile.
+    const finished = await waitAtMost(this.#client.clock, this.#running, gracePeriodMs, undefined);
     await this.#singleton.close();
-    return hasFinished;
+    return finished !== undefined;
   }
 
   #read(options: CallOptions): Promise<ScheduleRecord> {

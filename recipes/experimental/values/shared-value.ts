@@ -1,6 +1,7 @@
 // A shared value with atomic updates and change notifications.
 
 import { type CallOptions, type Client, type Codec, type KeyValue, stringCodec } from "../../../sdk/index.ts";
+import { onAbort } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { decodeValue, encodeValue } from "../../../sdk/internal.ts";
 import { LatestQueue } from "../../internal/latest-queue.ts";
@@ -127,13 +128,9 @@ export class SharedValue<T = string> {
   changes(options: { readonly signal?: AbortSignal } = {}): AsyncIterableIterator<ValueSnapshot<T>> {
     const ending = new AbortController();
     const queue = new LatestQueue<ValueSnapshot<T>>(() => ending.abort());
-    const onAbort = (): void => queue.end();
-    options.signal?.addEventListener("abort", onAbort, { once: true });
-    ending.signal.addEventListener("abort", () => options.signal?.removeEventListener("abort", onAbort), {
-      once: true,
-    });
-    if (options.signal?.aborted) queue.end();
-    else this.#watch(queue, ending.signal);
+    const stopListening = onAbort(options.signal ?? undefined, () => queue.end());
+    onAbort(ending.signal, stopListening);
+    if (!ending.signal.aborted) this.#watch(queue, ending.signal);
     return queue;
   }
 
