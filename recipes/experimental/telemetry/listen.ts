@@ -31,10 +31,7 @@ export interface Listeners {
 
 /** Subscribes each listener to its channel. Returns a function that unsubscribes them. */
 export function listen(listeners: Listeners): () => void {
-  const entries = Object.entries(listeners).map(([name, listener]) => {
-    const onMessage = (message: unknown): void => listener(message as never);
-    return { channel: `quorate:${name}`, onMessage };
-  });
+  const entries = Object.entries(listeners).map(([name, onMessage]) => ({ channel: `quorate:${name}`, onMessage }));
   for (const { channel, onMessage } of entries) subscribe(channel, onMessage);
   return () => {
     for (const { channel, onMessage } of entries) unsubscribe(channel, onMessage);

@@ -66,22 +66,12 @@ function toEndpoint<M>(
   members: readonly StoredInstance<M>[],
 ): ServiceEndpoint<M> {
   const [only] = members.length === 1 ? members : [];
-  const endpoint =
-    (only && (known.get(only) as ServiceEndpoint<M> | undefined)) ?? madeEndpoint(scope, service, key, members);
-  if (only !== undefined) known.set(only, endpoint);
-  return endpoint;
-}
-
-function madeEndpoint<M>(
-  scope: RegistryScope,
-  service: string,
-  key: string,
-  members: readonly StoredInstance<M>[],
-): ServiceEndpoint<M> {
+  const cached = only && known.get(only);
+  if (cached !== undefined) return cached as ServiceEndpoint<M>;
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
   const { address, metadata, zone, ports, instance } = oldest.value;
-  return {
+  const endpoint = {
     key,
     id: key.slice(instancePrefix(scope, service).length),
     address,
@@ -94,4 +84,6 @@ function madeEndpoint<M>(
     registeredAt: instance?.since,
     revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
   };
+  if (only !== undefined) known.set(only, endpoint);
+  return endpoint;
 }

@@ -86,13 +86,11 @@ export class InstancesByService {
       this.#services.set(after.service, instances.set(key, after));
     }
     for (const [service, { vanished, removed }] of touched) {
-      if (vanished.size > 0) for (const place of this.#placesOf(service)) vanished.delete(place);
+      if (vanished.size > 0) {
+        for (const { key, value } of this.endpointsOf(service)) vanished.delete(placeKeyOf(key, value));
+      }
       for (const place of removed) if (!vanished.has(place)) removed.delete(place);
     }
     return touched;
-  }
-
-  #placesOf(service: string): ReadonlySet<string> {
-    return new Set(this.endpointsOf(service).map(({ key, value }) => placeKeyOf(key, value)));
   }
 }
