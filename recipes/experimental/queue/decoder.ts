@@ -15,13 +15,6 @@ const retryDelay = { minMs: 1000, maxMs: 60_000 } as const;
 /** Minimum interval between the warnings about postponed items, of which a deploy can produce thousands. */
 const warningIntervalMs = 60_000;
 
-/** The call for which an item is decoded. */
-export interface DecodeCall {
-  readonly deadline: WaitDeadline;
-  /** A consumer's `runTimeout`, which also limits an asynchronous codec, or `Infinity`. */
-  readonly runTimeoutMs: number;
-}
-
 export class Decoder<T> {
   readonly #context: QueueContext;
   readonly #codec: Codec<T>;
@@ -34,12 +27,15 @@ export class Decoder<T> {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Returns `undefined` if the item cannot be decoded. It is then postponed or dead-lettered. */
-  async decode(claim: Claim, call: DecodeCall): Promise<QueueItem<T> | undefined> {
-    const { deadline } = call;
+  /**
+   * Returns `undefined` if the item cannot be decoded. It is then postponed or dead-lettered.
+   *
+   * @param runTimeoutMs A consumer's `runTimeout`, which also limits an asynchronous codec, or `Infinity`.
+   */
+  async decode(claim: Claim, deadline: WaitDeadline, runTimeoutMs: number): Promise<QueueItem<T> | undefined> {
     try {
       const decoded = this.#codec.decode(claim.value);
-      const value = isPromiseLike(decoded) ? await this.#awaitCodec(claim, decoded, call) : decoded;
+      const value = isPromiseLike(decoded) ? await this.#awaitCodec(claim, decoded, deadline, runTimeoutMs) : decoded;
       return new QueueItem(this.#context, claim, value);
     } catch (error) {
       if (deadline.cleanupSignal.aborted) {
@@ -52,7 +48,7 @@ export class Decoder<T> {
   }
 
   /** The codec may use the cleanup time of the call, so that `timeout: 0` still returns an available item. */
-  async #awaitCodec(claim: Claim, decoded: PromiseLike<T>, { deadline, runTimeoutMs }: DecodeCall): Promise<T> {
+  async #awaitCodec(claim: Claim, decoded: PromiseLike<T>, deadline: WaitDeadline, runTimeoutMs: number): Promise<T> {
     const { client, name } = this.#context;
     const timedOut = createDeferred<never>();
     using _monitor = new RunMonitor({

@@ -282,12 +282,11 @@ export class Queue<T = string> {
   }
 
   #openSource(context: QueueContext, settings: FetcherOptions): ItemSource<T> {
-    const { runTimeoutMs } = settings;
     const fetcher = new Fetcher(context, settings);
     const decoder = new Decoder(context, this.#codec, this.#decodeTimeoutMs);
     const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
       for (;;) {
-        const item = await decoder.decode(await fetcher.take(deadline), { deadline, runTimeoutMs });
+        const item = await decoder.decode(await fetcher.take(deadline), deadline, settings.runTimeoutMs);
         if (item !== undefined) return item;
       }
     };

@@ -135,17 +135,9 @@ function storedSnapshotOf(keys: ReleaseKeys, stored: StoredState): Snapshot {
   };
 }
 
-interface VerdictEntry {
-  /** The key without its prefix. */
-  readonly id: string;
-  readonly value: string;
-  readonly modRevision: bigint;
-}
-
-const entriesUnder = (prefix: string, verdicts: readonly KeyValue<string>[]): VerdictEntry[] =>
-  verdicts
-    .filter(({ key }) => key.startsWith(prefix))
-    .map(({ key, value, modRevision }) => ({ id: key.slice(prefix.length), value, modRevision }));
+/** Returns the verdicts under `prefix`. `id` is the rest of the key. */
+const entriesUnder = (prefix: string, verdicts: readonly KeyValue<string>[]) =>
+  verdicts.filter(({ key }) => key.startsWith(prefix)).map((kv) => ({ ...kv, id: kv.key.slice(prefix.length) }));
 
 /** A process does not delete its placeholder when it writes its first report, so the report takes precedence. */
 function placeholdersOf(keys: ReleaseKeys, version: number, { reports, verdicts }: StoredState): Report[] {

@@ -16,7 +16,7 @@ import { checkedName } from "../../ownership/contenders.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { IdempotentWriter } from "./idempotent-writer.ts";
 
-type Stored = KeyValue<Uint8Array> | undefined;
+export type Stored = Pick<KeyValue<Uint8Array>, "value" | "modRevision"> | undefined;
 type Decide = (stored: Stored) => Uint8Array | undefined;
 
 export class AtomicValue {
@@ -94,11 +94,8 @@ export class AtomicValue {
     );
     if (result.kind === "rejected") this.#guess = { stored: result.responses[0] };
     if (result.kind !== "written") return undefined;
-    // Only the mod revision and the value of the cached entry are used.
     const { revision } = result;
-    this.#guess = { stored: { ...(stored ?? { ...noInfo, key: this.name }), modRevision: revision, value: next } };
+    this.#guess = { stored: { modRevision: revision, value: next } };
     return revision;
   }
 }
-
-const noInfo = { keyBytes: new Uint8Array(0), createRevision: 0n, version: 0n, leaseId: 0n };

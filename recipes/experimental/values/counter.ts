@@ -5,7 +5,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type Batch, Batcher, SharedWriters } from "../../internal/batcher.ts";
 import type { RecipeOptions } from "../../options.ts";
 import { type Sessions, sessionsOf } from "../../session/session-source.ts";
-import { AtomicValue } from "./atomic-value.ts";
+import { AtomicValue, type Stored } from "./atomic-value.ts";
 
 const batchers = new SharedWriters<Batcher<bigint, bigint>>("counter-batchers");
 const decoder = new TextDecoder();
@@ -70,7 +70,7 @@ export class Counter {
   /** Returns the value after each addition. */
   async #addAll({ deadline, take, putBack }: Batch<bigint>): Promise<readonly bigint[]> {
     let values: readonly bigint[] = [];
-    const add = (stored: { readonly value: Uint8Array } | undefined): Uint8Array | undefined => {
+    const add = (stored: Stored): Uint8Array | undefined => {
       let value = this.#parse(stored?.value);
       values = take().map((amount) => (value += amount));
       return values.length === 0 ? undefined : encoder.encode(String(value));

@@ -1,6 +1,6 @@
 // A shared value with atomic updates and change notifications.
 
-import { type CallOptions, type Client, type Codec, type KeyValue, stringCodec } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, type Codec, stringCodec } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { decodeValue, encodeValue } from "../../../sdk/internal.ts";
@@ -9,7 +9,7 @@ import { ListWatch } from "../../internal/list-watch.ts";
 import { isRetryable, type WaitDeadline } from "../../internal/waiting.ts";
 import type { RecipeOptions } from "../../options.ts";
 import { sessionsOf } from "../../session/session-source.ts";
-import { AtomicValue } from "./atomic-value.ts";
+import { AtomicValue, type Stored } from "./atomic-value.ts";
 
 /**
  * Options of {@link SharedValue}.
@@ -104,10 +104,7 @@ export class SharedValue<T = string> {
     return this.#update(async (stored) => change((await this.#read(stored)).value), options);
   }
 
-  #update(
-    change: (stored: KeyValue<Uint8Array> | undefined) => Promise<T>,
-    options: CallOptions,
-  ): Promise<ValueSnapshot<T>> {
+  #update(change: (stored: Stored) => Promise<T>, options: CallOptions): Promise<ValueSnapshot<T>> {
     return this.#value.withDeadline(options, async (deadline) => {
       for (;;) {
         const stored = await this.#value.read(deadline);
@@ -134,7 +131,7 @@ export class SharedValue<T = string> {
     return queue;
   }
 
-  async #read(stored: KeyValue<Uint8Array> | undefined): Promise<ValueSnapshot<T>> {
+  async #read(stored: Stored): Promise<ValueSnapshot<T>> {
     if (stored === undefined) return { value: undefined, modRevision: 0n };
     return { value: await decodeValue(this.#codec, stored.value, this.name), modRevision: stored.modRevision };
   }

@@ -11,7 +11,7 @@
 //
 // Service names can nest: the instances of `user/admin` are also under `user/`. Permissions apply to keys, so the key
 // alone decides the service; see `serviceOf`.
-import { type Codec, InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../../sdk/index.ts";
+import { type Codec, InvalidArgumentError, type StandardSchema } from "../../../sdk/index.ts";
 import { validate } from "../../../sdk/internal.ts";
 import { checkEnvoySettings } from "./envoy-settings.ts";
 
@@ -205,8 +205,6 @@ const decoder = new TextDecoder("utf-8", { fatal: true });
 /**
  * Returns a decode-only codec for endpoint records. It throws if a record is malformed or its metadata fails `schema`.
  */
-export function endpointCodec<S extends StandardSchema>(schema: S): Codec<EndpointRecord<SchemaOutput<S>>, never>;
-export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, never>;
 export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, never> {
   return {
     name: "endpoint",
