@@ -222,7 +222,7 @@ async function buildMember(
   { logger: rootLogger, logLevel, onFailed, onRemoved }: Required<Omit<StartOptions, "signal">>,
   parts: DisposableStack,
 ): Promise<OpenMember> {
-  const { clock, disk } = env;
+  const { clock } = env;
   const random = createRandom(randomInt(2 ** 32));
   const metrics = new PrometheusMetrics({ hasOwnProcess: env.hasOwnProcess });
   parts.add(() => metrics.close());
@@ -263,21 +263,7 @@ async function buildMember(
 
   const { memberId, clusterId } = credentials.identity;
   const { memory } = storage;
-  parts.add(
-    await startAutoMaintenance({
-      config,
-      core,
-      memory,
-      disk,
-      dirs,
-      clusterId,
-      clock,
-      random,
-      randomId,
-      logger,
-      metrics,
-    }),
-  );
+  parts.add(await startAutoMaintenance(context, { core, memory, dirs, clusterId, randomId }));
   const clientUrls = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : urls.clientUrls;
   const { directoryId } = core.peerVerifier.identity;
   await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });

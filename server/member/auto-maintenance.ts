@@ -1,41 +1,42 @@
 // Wires up the maintenance that runs on a schedule: history retention, automatic defragmentation and backups.
 import { join } from "node:path";
-import type { AutoMaintenanceConfig } from "../config.ts";
 import { type AutoCompaction, AutoCompactor, type CompactorState } from "../core/replica/maintenance/auto-compactor.ts";
 import { AutoDefragmenter } from "../core/replica/maintenance/auto-defragmenter.ts";
-import type { ReplicaConfig } from "../core/replica/options.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
-import type { Disk } from "../lib/disk.ts";
-import type { Random } from "../lib/random.ts";
+import type { MemberContext } from "./context.ts";
 import type { MemberMemory } from "./memory.ts";
 import { type ScheduledBackupsOptions, startScheduledBackups } from "./scheduled-backups.ts";
 
 export interface AutoMaintenanceOptions extends ScheduledBackupsOptions {
-  readonly config: AutoMaintenanceConfig & Pick<ReplicaConfig, "autoCompaction">;
   readonly memory: MemberMemory;
-  readonly disk: Disk;
-  readonly random: Random;
 }
 
 const stateFileName = "compactor.json";
 
 /** Call once the member has caught up with the cluster. Resolves with a function that stops the maintenance. */
-export async function startAutoMaintenance(options: AutoMaintenanceOptions): Promise<() => Promise<void>> {
-  const { autoCompaction, autoDefrag, backup } = options.config;
-  const stopBackups = backup && (await startScheduledBackups(backup, options));
-  const compactor = autoCompaction && startCompactor(autoCompaction, options);
-  const defragmenter = autoDefrag ? startDefragmenter(options) : undefined;
+export async function startAutoMaintenance(
+  context: MemberContext,
+  options: AutoMaintenanceOptions,
+): Promise<() => Promise<void>> {
+  const { autoCompaction, autoDefrag, backup } = context.config;
+  const stopBackups = backup && (await startScheduledBackups(context, backup, options));
+  const compactor = autoCompaction && startCompactor(context, autoCompaction, options);
+  const defragmenter = autoDefrag ? startDefragmenter(context, options) : undefined;
   return async () => {
     defragmenter?.close();
     await Promise.all([compactor?.close(), stopBackups?.()]);
   };
 }
 
-function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOptions): AutoCompactor {
-  const { disk, clock, metrics } = options;
+function startCompactor(
+  context: MemberContext,
+  settings: AutoCompaction,
+  options: AutoMaintenanceOptions,
+): AutoCompactor {
+  const { disk, clock } = context.env;
   const { dir } = options.dirs;
   const { replica } = options.core;
-  const logger = options.logger.child("replica/auto-compactor");
+  const logger = context.logger.child("replica/auto-compactor");
   const path = join(dir, stateFileName);
   // Failures are only logged: without the saved samples, history is merely retained for longer.
   const warn = (verb: string, error: unknown): void =>
@@ -53,7 +54,7 @@ function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOption
     settings,
     clock,
     logger,
-    metrics,
+    metrics: context.metrics,
     isLeader: () => replica.roleState.role === "leader",
     currentRevision: () => replica.machine.mvcc.currentRevision,
     compactRevision: () => replica.machine.mvcc.compactRevision,
@@ -66,19 +67,19 @@ function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOption
   });
 }
 
-function startDefragmenter(options: AutoMaintenanceOptions): AutoDefragmenter {
-  const { core, memory, disk, dirs, clock, random, logger } = options;
+function startDefragmenter({ env, random, logger }: MemberContext, options: AutoMaintenanceOptions): AutoDefragmenter {
+  const { core, memory, dirs } = options;
   const { replica, backend } = core;
   const { health, maintenance } = replica;
   const others = () => replica.machine.members.list().filter(({ id, name }) => id !== replica.memberId && name !== "");
   return new AutoDefragmenter({
     backend,
-    clock,
+    clock: env.clock,
     random: random.fork("defragmentation"),
     logger: logger.child("replica/auto-defragmenter"),
     freeBytes: () => {
       try {
-        return disk.freeBytes(dirs.dir);
+        return env.disk.freeBytes(dirs.dir);
       } catch {
         // DiskSpace logs the error.
         return 0;

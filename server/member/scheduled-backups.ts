@@ -6,9 +6,7 @@ import type { BackupConfig } from "../config.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import type { StateMachine } from "../core/state/state-machine.ts";
-import type { Clock } from "../lib/clock.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
+import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 import type { MemberDirs } from "./env.ts";
 
@@ -17,9 +15,6 @@ export interface ScheduledBackupsOptions {
   readonly clusterId: bigint;
   readonly dirs: MemberDirs;
   readonly randomId: () => bigint;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly metrics: PrometheusMetrics;
 }
 
 /** Digests what an operator has configured. The records of renewals are left out, because clients change them at any time. */
@@ -33,13 +28,15 @@ function credentialsVersionOf({ auth, settings, quotas }: StateMachine): string 
 
 /** Call once the member has caught up with the cluster. Resolves with a function that stops the backups. */
 export async function startScheduledBackups(
+  context: MemberContext,
   config: BackupConfig,
-  options: ScheduledBackupsOptions,
+  { core, clusterId, dirs, randomId }: ScheduledBackupsOptions,
 ): Promise<() => Promise<void>> {
-  const { core, clusterId, dirs, randomId, clock, metrics } = options;
+  const { env, metrics } = context;
+  const { clock } = env;
   const { replica, reforcedHistoryId } = core;
   const { machine } = replica;
-  const logger = options.logger.child("backup/scheduler");
+  const logger = context.logger.child("backup/scheduler");
   const { openBackupLocation } = await import("../backup/location.ts");
   const { BackupScheduler } = await import("../backup/scheduler.ts");
   const { BackupLedger } = await import("../backup/ledger.ts");
