@@ -6,7 +6,7 @@ import type { Backend } from "../core/storage/backend.ts";
 import type { WatchHub } from "../core/watch/watch-hub.ts";
 import { currentFormat, type Identity } from "../datadir/identity.ts";
 import type { Disk } from "../lib/disk.ts";
-import type { Gauge } from "../lib/metrics/metrics.ts";
+import type { Gauge, MetricLabels } from "../lib/metrics/metrics.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/system/system-descriptors.ts";
 import { movedPeerUrls } from "../peers/moved-peers.ts";
@@ -43,18 +43,21 @@ export function describeDisks(metrics: PrometheusMetrics, disk: Disk, { dir, wal
   });
 }
 
-/** Exports the member list. As in etcd, it includes this member, and the series of a removed member drops to 0. */
-function describeKnownPeers(metrics: PrometheusMetrics, { machine, memberId }: Replica): void {
+/** Exports a series of value 1 for each set of labels that is listed at a scrape. Earlier series drop to 0. */
+function describeSet(metrics: PrometheusMetrics, name: string, list: () => readonly MetricLabels[]): void {
   let shown: readonly Gauge[] = [];
   metrics.beforeScrape(() => {
     for (const gauge of shown) gauge.set(0);
-    shown = machine.members
-      .list()
-      .map(({ id }) =>
-        metrics.gauge("etcd_network_known_peers", { Local: memberId.toString(16), Remote: id.toString(16) }),
-      );
+    shown = list().map((labels) => metrics.gauge(name, labels));
     for (const gauge of shown) gauge.set(1);
   });
+}
+
+/** Exports the member list. As in etcd, it includes this member, and the series of a removed member drops to 0. */
+function describeKnownPeers(metrics: PrometheusMetrics, { machine, memberId }: Replica): void {
+  describeSet(metrics, "etcd_network_known_peers", () =>
+    machine.members.list().map(({ id }) => ({ Local: memberId.toString(16), Remote: id.toString(16) })),
+  );
 }
 
 /**
@@ -68,18 +71,13 @@ export function describeMoves(
   { machine, memberId }: Replica,
   oneWayCallerOf: (id: bigint) => Caller | undefined,
 ): void {
-  let shown: readonly Gauge[] = [];
-  metrics.beforeScrape(() => {
-    for (const gauge of shown) gauge.set(0);
-    shown = machine.members.list().flatMap(({ id, peerUrls }) => {
+  describeSet(metrics, "quorate_member_moved", () =>
+    machine.members.list().flatMap(({ id, peerUrls }) => {
       const caller = id === memberId ? { advertisedUrls: initialAdvertisePeerUrls, source: "" } : oneWayCallerOf(id);
       const moved = caller && movedPeerUrls(peerUrls, caller.advertisedUrls, caller.source);
-      return moved
-        ? metrics.gauge("quorate_member_moved", { server_id: id.toString(16), peer_urls: moved.join() })
-        : [];
-    });
-    for (const gauge of shown) gauge.set(1);
-  });
+      return moved ? { server_id: id.toString(16), peer_urls: moved.join() } : [];
+    }),
+  );
 }
 
 /** Exports the feature gates that --feature-gates can change. The others are accepted without effect. */
@@ -108,24 +106,20 @@ export function describeMember(
   describeKnownPeers(metrics, replica);
   const { machine } = replica;
   const { mvcc } = machine;
+  describeSet(metrics, "etcd_cluster_version", () => [
+    { cluster_version: clusterVersionOf(machine, config.apiVersion).split(".", 2).join(".") },
+  ]);
+  describeSet(metrics, "etcd_debugging_server_alarms", () =>
+    replica.health.alarms().map(({ memberId, type }) => ({
+      server_id: memberId.toString(16),
+      alarm_type: type === "corrupt" ? "CORRUPT" : "NOSPACE",
+    })),
+  );
   metrics.gauge("os_fd_limit").set(maxDescriptors());
   const ranges = metrics.counter("etcd_mvcc_range_total");
   let rangesCounted = 0;
-  let shownVersion = "";
-  let shownAlarms: readonly Gauge[] = [];
   metrics.beforeScrape(() => {
-    const version = clusterVersionOf(machine, config.apiVersion).split(".", 2).join(".");
-    if (version !== shownVersion && shownVersion !== "")
-      metrics.gauge("etcd_cluster_version", { cluster_version: shownVersion }).set(0);
-    metrics.gauge("etcd_cluster_version", { cluster_version: version }).set(1);
-    shownVersion = version;
     metrics.gauge("quorate_cluster_feature_version").set(machine.featureVersion);
-    for (const gauge of shownAlarms) gauge.set(0);
-    shownAlarms = replica.health.alarms().map(({ memberId, type }) => {
-      const labels = { server_id: memberId.toString(16), alarm_type: type === "corrupt" ? "CORRUPT" : "NOSPACE" };
-      return metrics.gauge("etcd_debugging_server_alarms", labels);
-    });
-    for (const gauge of shownAlarms) gauge.set(1);
     ranges.add(machine.rangesRead - rangesCounted);
     rangesCounted = machine.rangesRead;
     metrics.gauge("etcd_server_proposals_committed_total").set(replica.raftStatus().commit);
