@@ -26,11 +26,12 @@ import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
 import type { TokenProvider } from "../auth/tokens.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
-import { beforeUserAdd, beforeUserDelete, type RevocationOptions } from "./certificate-revocation.ts";
+import type { CertificateOptions } from "./certificate-renewal.ts";
+import { beforeUserAdd, beforeUserDelete } from "./certificate-revocation.ts";
 import { expectResult } from "./kv-service.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
-export interface AuthServiceOptions extends ServiceOptions, RevocationOptions {
+export interface AuthServiceOptions extends ServiceOptions, CertificateOptions {
   readonly tokens: TokenProvider;
   readonly passwords: Passwords;
 }

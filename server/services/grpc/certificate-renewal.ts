@@ -21,7 +21,7 @@ import type { TokenAuthority } from "../../pki/join-token.ts";
 import type { PkiDir } from "../../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../../pki/revocation.ts";
 
-export interface RenewalOptions {
+export interface CertificateOptions {
   readonly replica: Replica;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -35,12 +35,12 @@ export interface Renewer {
   readonly address: string;
 }
 
-const refusal = (action: string, cause: string): ServerError =>
+export const refusal = (action: string, cause: string): ServerError =>
   new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${cause}`);
 
 /** Checks that the caller may renew the certificate in the request. */
 async function verify(
-  { replica, pki, clock }: RenewalOptions,
+  { replica, pki, clock }: CertificateOptions,
   { certificate: pem, fileId }: CertificateStoredRequest,
   { user, address }: Renewer,
   action: string,
@@ -63,7 +63,7 @@ async function verify(
 }
 
 /** The renewal counts as not stored until the client reports otherwise. */
-export async function renew(options: RenewalOptions, request: CertificateRenewRequest, renewer: Renewer) {
+export async function renew(options: CertificateOptions, request: CertificateRenewRequest, renewer: Renewer) {
   const { replica, clock, logger } = options;
   const { user, address } = renewer;
   const action = "renew the certificate";
@@ -88,7 +88,7 @@ export async function renew(options: RenewalOptions, request: CertificateRenewRe
 
 /** The client may have no record yet, because another process that shares its file has renewed the certificate. */
 export async function recordStored(
-  options: RenewalOptions,
+  options: CertificateOptions,
   request: CertificateStoredRequest,
   renewer: Renewer,
 ): Promise<void> {

@@ -1,30 +1,19 @@
 // The requests that revoke client certificates: CertificateRevoke, and the deletion and creation of a user.
 import { ServerError, Status } from "nice-grpc-common";
 import type { CertificateRevokeRequest } from "../../../proto/gen/quoratepb/certificate.ts";
-import type { Replica } from "../../core/replica/replica.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { rootName } from "../../core/state/auth/auth-store.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { PkiDir } from "../../pki/pki-dir.ts";
 import { credentialOf, immediately } from "../../pki/revocation.ts";
 import { RevocationError, RevocationStore } from "../../pki/revocation-store.ts";
 import { checkKnownUser, keyOf, parseOwnCertificate, recordedKey } from "../../pki/revocation-target.ts";
-
-export interface RevocationOptions {
-  readonly replica: Replica;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** Undefined without managed certificates. */
-  readonly pki?: { readonly dir: PkiDir } | undefined;
-}
+import { type CertificateOptions, refusal } from "./certificate-renewal.ts";
 
 const maxOverlapMs = 365 * 24 * 3600_000;
 
 /** Returns the user of the revoked certificates, and the end of the overlap. */
 export function revokeCertificates(
-  options: RevocationOptions,
+  options: CertificateOptions,
   request: CertificateRevokeRequest,
   principal: Principal,
 ): Promise<{ readonly user: string; readonly dueMs: number }> {
@@ -69,7 +58,7 @@ export function revokeCertificates(
 }
 
 /** Revokes the certificates of a user that is about to be deleted. */
-export async function beforeUserDelete(options: RevocationOptions, user: string, principal: Principal): Promise<void> {
+export async function beforeUserDelete(options: CertificateOptions, user: string, principal: Principal): Promise<void> {
   const { replica, clock, pki } = options;
   if (pki === undefined) return;
   await replica.readBarrier();
@@ -81,7 +70,7 @@ export async function beforeUserDelete(options: RevocationOptions, user: string,
 }
 
 /** Keeps the certificates of a deleted user from working for a new user of the same name. */
-export async function beforeUserAdd(options: RevocationOptions, user: string, principal: Principal): Promise<void> {
+export async function beforeUserAdd(options: CertificateOptions, user: string, principal: Principal): Promise<void> {
   const { replica, clock, pki } = options;
   if (pki === undefined) return;
   await replica.readBarrier();
@@ -93,6 +82,6 @@ export async function beforeUserAdd(options: RevocationOptions, user: string, pr
 function explained<Result>(action: string, work: () => Promise<Result>): Promise<Result> {
   return work().catch((error: unknown) => {
     if (!(error instanceof RevocationError)) throw error;
-    throw new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${error.message}`);
+    throw refusal(action, error.message);
   });
 }

@@ -4,8 +4,6 @@ import { ServerError, Status } from "nice-grpc-common";
 import { type CertificateInfo, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { recoverySetting } from "../../core/state/cluster/settings-table.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
 import {
   type CertificateRecord,
   caIdOf,
@@ -14,32 +12,21 @@ import {
   recordRevokedFromMs,
   survivesRestart,
 } from "../../pki/client-certificates.ts";
-import type { TokenAuthority } from "../../pki/join-token.ts";
-import type { PkiDir } from "../../pki/pki-dir.ts";
 import { recoveryKeyIdOf } from "../../pki/recovery.ts";
 import { minIssuedMsOf } from "../../pki/revocation.ts";
 import { propose } from "../../pki/token-store.ts";
 import { addressOf, type CallContext } from "../../transport/call-context.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
-import { type Renewer, recordStored, renew } from "./certificate-renewal.ts";
+import { type CertificateOptions, type Renewer, recordStored, refusal, renew } from "./certificate-renewal.ts";
 import { revokeCertificates } from "./certificate-revocation.ts";
 import type { ServiceOptions } from "./service-options.ts";
-
-export interface CertificateServiceOptions extends ServiceOptions {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** Undefined without managed certificates. */
-  readonly pki?: { readonly dir: PkiDir; readonly tokenAuthority: () => TokenAuthority } | undefined;
-}
 
 const path = (method: string): string => `/${CertificatesDefinition.fullName}/${method}`;
 const maxCaIds = 16;
 const unmanaged = "the cluster does not manage its certificates";
 
-export function createCertificateService(options: CertificateServiceOptions): BoundService {
+export function createCertificateService(options: ServiceOptions & CertificateOptions): BoundService {
   const { replica, header, interceptor, clock, pki } = options;
-  const refusal = (action: string, cause: string) =>
-    new ServerError(Status.FAILED_PRECONDITION, `failed to ${action}: ${cause}`);
 
   /** One renewal per user is in flight, which limits the work that a client can cause. */
   const renewing = new Set<string>();

@@ -11,19 +11,17 @@ import {
   rotationReason,
   scopeProblem,
   storedToken,
-  type TokenAuthority,
   type TokenRecord,
 } from "../../pki/join-token.ts";
 import { registerJoinToken, revokeJoinToken } from "../../pki/token-store.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
+import type { CertificateOptions } from "./certificate-renewal.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
-export interface TokenServiceOptions extends ServiceOptions {
+export interface TokenServiceOptions extends ServiceOptions, Pick<CertificateOptions, "pki"> {
   readonly clock: Clock;
   /** Undefined without scheduled backups. */
   readonly backup?: { readonly location: string; readonly intervalMs: number; readonly maxBackups: number } | undefined;
-  /** Undefined without managed certificates. */
-  readonly tokenAuthority?: (() => TokenAuthority) | undefined;
 }
 
 const path = (method: string): string => `/${JoinTokensDefinition.fullName}/${method}`;
@@ -52,12 +50,12 @@ function describe(id: string, record: TokenRecord): TokenInfo {
 }
 
 export function createTokenService(options: TokenServiceOptions): BoundService {
-  const { replica, header, interceptor, clock, backup } = options;
-  const hasManagedCertificates = options.tokenAuthority !== undefined;
+  const { replica, header, interceptor, clock, backup, pki } = options;
+  const hasManagedCertificates = pki !== undefined;
   const scope = () => ({
     nowMs: clock.wallMs(),
     historyId: replica.machine.historyId,
-    authority: options.tokenAuthority?.(),
+    authority: pki?.tokenAuthority(),
   });
   const tokens = (): TokenInfo[] => {
     const current = scope();
