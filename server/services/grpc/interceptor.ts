@@ -93,30 +93,30 @@ export class Interceptor {
   }
 
   /** Rejects the call if it requires a leader and there is none, or if this member is a learner and cannot serve it. */
-  #admit(path: string, context: CallContext): void {
+  #checkRole(path: string, context: CallContext): void {
     const { hasLeader, isLearner } = this.#options;
     if (!hasLeader(path) && wantsLeader(context)) throw noLeader;
     if (isLearner() && !learnerPaths.has(path)) throw new ReplicaError("not-for-learners");
   }
 
-  /** Returns an `admit` for the RPC that also counts the request and applies the caller's rate limit. */
-  #meteredAccess(path: string): Pick<Access, "admit"> {
+  /** Returns the checks that precede an RPC's handler: the member's role, the request, access and the rate limit. */
+  #admissionOf<Request>(path: string, checkRequest: ((request: Request) => void) | undefined) {
     const { access, quotaMonitor } = this.#options;
     const rule = accessRuleOf(path);
     // Logins, keepalives and watches are never limited, and delegated RPCs are limited through their local calls.
-    if (quotaMonitor === undefined || rule === "anyone" || rule === "per-message" || rule === "delegated")
-      return access;
+    const isExempt = rule === "anyone" || rule === "per-message" || rule === "delegated";
     const classify = classifierOf(path);
     const meter = (request: unknown, context: CallContext, caller: Caller): Caller => {
-      quotaMonitor.admit(classify(request as never), request, context, caller.principal);
+      quotaMonitor?.admit(classify(request as never), request, context, caller.principal);
       return caller;
     };
-    return {
-      admit(_, request, context) {
-        const caller = access.admit(rule, request, context);
-        if (!(caller instanceof Promise)) return meter(request, context, caller);
-        return caller.then((known) => meter(request, context, known));
-      },
+    return (request: Request, context: CallContext): Caller | Promise<Caller> => {
+      this.#checkRole(path, context);
+      checkRequest?.(request);
+      const caller = access.admit(rule, request, context);
+      if (quotaMonitor === undefined || isExempt) return caller;
+      if (!(caller instanceof Promise)) return meter(request, context, caller);
+      return caller.then((known) => meter(request, context, known));
     };
   }
 
@@ -179,14 +179,11 @@ export class Interceptor {
     handler: (request: Request, context: CallContext, caller: Caller) => Promise<Response>,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => Promise<Response> {
-    const access = this.#meteredAccess(path);
-    const rule = accessRuleOf(path);
+    const admit = this.#admissionOf(path, checkRequest);
     const reject = (error: unknown): Promise<never> => Promise.reject(this.#translate(error));
     return (request, context) => {
       try {
-        this.#admit(path, context);
-        checkRequest?.(request);
-        const caller = access.admit(rule, request, context);
+        const caller = admit(request, context);
         const response =
           caller instanceof Promise
             ? caller.then((known) => handler(request, context, known))
@@ -207,8 +204,7 @@ export class Interceptor {
     handler: (request: Request, reply: Reply<Response>, context: CallContext, caller: Caller) => void,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => Promise<Response> {
-    const access = this.#meteredAccess(path);
-    const rule = accessRuleOf(path);
+    const admit = this.#admissionOf(path, checkRequest);
     const runFor = (request: Request, context: CallContext, reply: Reply<Response>, caller: Caller): void => {
       try {
         handler(request, reply, context, caller);
@@ -218,9 +214,7 @@ export class Interceptor {
     };
     const run = (request: Request, context: CallContext, reply: Reply<Response>): void => {
       try {
-        this.#admit(path, context);
-        checkRequest?.(request);
-        const caller = access.admit(rule, request, context);
+        const caller = admit(request, context);
         if (!(caller instanceof Promise)) handler(request, reply, context, caller);
         else {
           caller.then(
@@ -250,15 +244,12 @@ export class Interceptor {
     handler: (request: Request, context: CallContext, caller: Caller) => AsyncIterable<Response>,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => AsyncIterable<Response> {
-    const access = this.#meteredAccess(path);
-    const rule = accessRuleOf(path);
+    const admit = this.#admissionOf(path, checkRequest);
     return (request, context) => {
       const watched = this.#withLeader(path, context);
       const translate = (error: unknown): unknown => this.#translate(watched.hasLost() ? noLeader : error);
       try {
-        this.#admit(path, context);
-        checkRequest?.(request);
-        const caller = access.admit(rule, request, context);
+        const caller = admit(request, context);
         const responses =
           caller instanceof Promise
             ? streamOnce(caller.then((known) => handler(request, watched.context, known)))
