@@ -9,8 +9,7 @@ import { directoryNode, fileNode, type Node, type NodeTimes } from "./node.ts";
 import { ReadSet } from "./read-set.ts";
 
 export interface Found {
-  readonly revision: bigint;
-  readonly raftTerm: bigint;
+  readonly header: ReadSet["header"];
   readonly node: Node;
 }
 
@@ -29,12 +28,11 @@ export async function readNode(
 ): Promise<Found> {
   for (;;) {
     const found = await ReadSet.read(store, path, caller);
-    const { file, directory, inheritedLease } = found;
-    const { revision, raftTerm } = found.header;
+    const { file, directory, inheritedLease, header } = found;
     if (file !== undefined) {
-      return { revision, raftTerm, node: fileNode(file, await times.fieldsOf(file.lease, inheritedLease)) };
+      return { header, node: fileNode(file, await times.fieldsOf(file.lease, inheritedLease)) };
     }
-    if (directory === undefined && path !== "") throw new V2Error(100, found.missing, revision);
+    if (directory === undefined && path !== "") throw new V2Error(100, found.missing, header.revision);
     const own = directory !== undefined && pathOfKey(directory.key).path === path ? directory.lease : 0n;
     const node: Node =
       directory === undefined || path === ""
@@ -42,13 +40,13 @@ export async function readNode(
         : directoryNode(path, directory, await times.fieldsOf(own, inheritedLease));
     const directories = new Directories(path, node, own, times);
     try {
-      await readContent(store, path, revision, isRecursive, directories, caller);
+      await readContent(store, path, header.revision, isRecursive, directories, caller);
     } catch (error) {
       // The revision was compacted during the read. Retry at the current revision.
       if (error instanceof ServerError && error.code === Status.OUT_OF_RANGE) continue;
       throw error;
     }
-    return { revision, raftTerm, node: await directories.finish() };
+    return { header, node: await directories.finish() };
   }
 }
 

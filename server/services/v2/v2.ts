@@ -7,6 +7,7 @@ import {
   type Member,
   MemberListRequest,
   MemberListResponse,
+  type ResponseHeader,
   StatusRequest,
   StatusResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -110,20 +111,14 @@ class KeysHandler {
     const store = this.#store;
     const times = new NodeTimes(store, caller, clock);
     if (keysRequest.method === "GET") {
-      const { node, revision, raftTerm } = await readNode(
-        store,
-        keysRequest.path,
-        keysRequest.isRecursive,
-        caller,
-        times,
-      );
+      const { node, header } = await readNode(store, keysRequest.path, keysRequest.isRecursive, caller, times);
       const text = toJson({ action: "get", node });
       const body = isHead ? text : toBody(text, { ...caller, clock });
-      return { status: 200, headers: this.#headersAt(revision, raftTerm), body };
+      return { status: 200, headers: this.#headersAt(header), body };
     }
-    const { event, revision, raftTerm } = await change(keysRequest, { store, caller, times, random });
+    const { event, header } = await change(keysRequest, { store, caller, times, random });
     const isNew = event.action === "create" || (event.action === "set" && event.prevNode === undefined);
-    return { status: isNew ? 201 : 200, headers: this.#headersAt(revision, raftTerm), body: toJson(event) };
+    return { status: isNew ? 201 : 200, headers: this.#headersAt(header), body: toJson(event) };
   }
 
   async #wait({ path, isRecursive, isStream, waitIndex }: KeysRequest, caller: LocalCaller): Promise<HttpResponse> {
@@ -134,11 +129,7 @@ class KeysHandler {
     const fromRevision = waitIndex === 0n ? header.revision + 1n : waitIndex;
     await this.#assertNotCompacted(path, fromRevision, header.revision, caller);
     const events = eventsOf(store, { path, ranges, fromRevision }, caller, this.#options.clock);
-    return {
-      status: 200,
-      headers: this.#headersAt(header.revision, header.raftTerm),
-      body: this.#bodyOf(events, isStream),
-    };
+    return { status: 200, headers: this.#headersAt(header), body: this.#bodyOf(events, isStream) };
   }
 
   /**
@@ -189,7 +180,7 @@ class KeysHandler {
     }
   }
 
-  #headersAt(revision: bigint, raftTerm: bigint): { readonly [name: string]: string } {
+  #headersAt({ revision, raftTerm }: ResponseHeader): { readonly [name: string]: string } {
     return {
       "content-type": "application/json",
       ...this.#headers,

@@ -11,8 +11,7 @@ import { directoryNode, fileNode, type Node, type NodeEvent, type NodeTimes } fr
 import { absent, ReadSet } from "./read-set.ts";
 
 export interface Change {
-  readonly revision: bigint;
-  readonly raftTerm: bigint;
+  readonly header: ReadSet["header"];
   readonly event: NodeEvent;
 }
 
@@ -81,14 +80,14 @@ async function commitWithRetry(
     const found = await ReadSet.read(store, await pathNow(), caller);
     const plan = await decide(found);
     if (plan === undefined) continue;
-    if ("action" in plan) return { revision: found.header.revision, raftTerm: found.header.raftTerm, event: plan };
+    if ("action" in plan) return { header: found.header, event: plan };
     const { when = [], operations, toEvent, oldLease } = plan;
     const txn = { compare: [...found.unchanged, ...when], success: [...operations] };
     const { succeeded, header } = await store.txn(txn, caller);
     if (!succeeded) continue;
     // A failure is harmless, because the lease expires anyway.
     if (oldLease !== undefined) store.revokeLease(oldLease, caller).catch(() => undefined);
-    return { revision: header.revision, raftTerm: header.raftTerm, event: toEvent(Number(header.revision)) };
+    return { header, event: toEvent(Number(header.revision)) };
   }
   throw new V2Error(300, "too many concurrent updates to this key");
 }
