@@ -46,8 +46,3 @@ export function pathOfKey(key: Uint8Array): { readonly path: NodePath; readonly 
   const text = Buffer.from(key).toString().slice(keyPrefix.length);
   return text.endsWith("/") ? { path: text.slice(0, -1), isDirectory: true } : { path: text, isDirectory: false };
 }
-
-/** Returns the first key after a directory's contents, for skipping it in a listing. */
-export function keyAfterDirectory(path: NodePath): Uint8Array {
-  return toKey(`${path}0`);
-}

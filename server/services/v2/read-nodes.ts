@@ -4,7 +4,7 @@ import type { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import type { LocalStore } from "../local-store.ts";
 import { V2Error } from "./errors.ts";
-import { contentOf, isHiddenName, keyAfterDirectory, type NodePath, pathOfKey } from "./layout.ts";
+import { contentOf, isHiddenName, type NodePath, pathOfKey } from "./layout.ts";
 import { directoryNode, fileNode, type Node, type NodeTimes } from "./node.ts";
 import { ReadSet } from "./read-set.ts";
 
@@ -67,7 +67,7 @@ async function readContent(
       for (const kv of kvs) {
         if (directories.add(kv, isRecursive)) continue;
         // In a non-recursive listing, skip the subdirectory's contents with a single seek.
-        from = keyAfterDirectory(directories.lastBelow);
+        from = contentOf(directories.lastBelow).rangeEnd;
         break parts;
       }
     }
