@@ -12,7 +12,7 @@ import type { Access } from "../services/auth/access.ts";
 import { BasicAuth } from "../services/basic-auth.ts";
 import { createGateway } from "../services/gateway/gateway.ts";
 import { gatewayRoots } from "../services/gateway/gateway-paths.ts";
-import { errorJson } from "../services/gateway/gateway-status.ts";
+import { errorResponse } from "../services/gateway/gateway-status.ts";
 import { createKeyEvents } from "../services/gateway/key-events.ts";
 import type { BoundService } from "../services/grpc/bound-service.ts";
 import { grpcOverheadBytes } from "../services/grpc/register.ts";
@@ -23,10 +23,10 @@ import { LocalCalls } from "../services/local-calls.ts";
 import { createDisabledV2 } from "../services/v2/disabled.ts";
 import { createV2 } from "../services/v2/v2.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
-import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
+import type { HttpHandler } from "../transport/http/http-handler.ts";
 import { completeLimits } from "../transport/limits.ts";
-import { Pacer, stepAllowance } from "../transport/pacer.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
+import { Pacer, stepAllowance } from "../transport/pacer.ts";
 import type { MemberMemory } from "./memory.ts";
 
 export interface ClientHttpHandlerOptions {
@@ -49,11 +49,7 @@ export interface ClientHttpHandlerOptions {
   readonly isStarting: () => boolean;
 }
 
-const unavailable: HttpResponse = {
-  status: 503,
-  headers: { "content-type": "application/json" },
-  body: errorJson({ code: Status.UNAVAILABLE, details: "etcdserver: no leader" }),
-};
+const unavailable = errorResponse({ code: Status.UNAVAILABLE, details: "etcdserver: no leader" });
 
 export function createClientHttpHandler(options: ClientHttpHandlerOptions): HttpHandler {
   const { config, memory, services, observer, routes, isStarting, clusterId, appliedIndex, clock, random } = options;

@@ -1,6 +1,7 @@
 // Maps gRPC statuses to HTTP responses as grpc-gateway does.
 import { Status } from "nice-grpc-common";
 import { abortKindOf, type GrpcStatus, statusOfError } from "../../transport/grpc/grpc-status.ts";
+import type { HttpResponse } from "../../transport/http/http-handler.ts";
 
 /** HTTP statuses, indexed by gRPC status code. */
 const httpStatuses = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
@@ -8,6 +9,12 @@ const httpStatuses = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400
 export const httpStatusOf = ({ code }: GrpcStatus): number => httpStatuses[code] ?? 500;
 
 export const errorJson = ({ code, details }: GrpcStatus): string => JSON.stringify({ code, message: details });
+
+export const errorResponse = (status: GrpcStatus): HttpResponse => ({
+  status: httpStatusOf(status),
+  headers: { "content-type": "application/json" },
+  body: errorJson(status),
+});
 
 /** Returns the status to send to the client. Rethrows internal errors, which have none. */
 export function clientStatusOf(error: unknown, signal: AbortSignal): GrpcStatus {

@@ -15,7 +15,7 @@ import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
-import { clientStatusOf, errorJson, httpStatusOf, notFound, wrongMethod } from "./gateway-status.ts";
+import { clientStatusOf, errorJson, errorResponse, httpStatusOf, notFound, wrongMethod } from "./gateway-status.ts";
 import { JsonError, JsonValues } from "./json-values.ts";
 import { messageFromJson } from "./message-from-json.ts";
 import { JsonWriter } from "./message-to-json.ts";
@@ -47,7 +47,7 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
     const method = methodAt(pathOf(request));
     if (method === undefined || request.method !== "POST") {
       await discardBody(request);
-      return failure(method === undefined ? notFound : wrongMethod);
+      return errorResponse(method === undefined ? notFound : wrongMethod);
     }
     const shape = methodShapes[method] as MethodShape;
     const share = request.connection.account?.shareOf("receive_buffers");
@@ -67,8 +67,8 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       body.release();
       // Drain the body so that the connection can be reused. A streaming body may never end, so skip it.
       if (!shape.requestStream) await body.finish().catch(() => undefined);
-      if (error instanceof JsonError) return failure({ code: Status.INVALID_ARGUMENT, details: error.message });
-      return failure(clientStatusOf(error, request.signal));
+      if (error instanceof JsonError) return errorResponse({ code: Status.INVALID_ARGUMENT, details: error.message });
+      return errorResponse(clientStatusOf(error, request.signal));
     }
   };
 }
@@ -129,12 +129,6 @@ async function* toLines(
 }
 
 const errorLine = (status: GrpcStatus): string => `{"error":${errorJson(status)}}\n`;
-
-const failure = (status: GrpcStatus): HttpResponse => ({
-  status: httpStatusOf(status),
-  headers,
-  body: errorJson(status),
-});
 
 function pathOf({ target }: HttpRequest): string {
   const path = target.split(/[?#]/, 1)[0] as string;

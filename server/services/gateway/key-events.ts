@@ -13,7 +13,7 @@ import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
-import { clientStatusOf, errorJson, httpStatusOf } from "./gateway-status.ts";
+import { clientStatusOf, errorResponse } from "./gateway-status.ts";
 
 export interface KeyEventsOptions {
   readonly calls: LocalCalls;
@@ -60,10 +60,10 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
       const status = clientStatusOf(error, signal);
       // Make the next request authenticate again.
       if (status.code === Status.UNAUTHENTICATED) options.basicAuth.invalidate(authorization);
-      const json = { "content-type": "application/json" };
+      const response = errorResponse(status);
       // The challenge header makes browsers prompt for credentials.
-      if (isUnknownCaller(status)) return { status: 401, headers: { ...json, ...challenge }, body: errorJson(status) };
-      return { status: httpStatusOf(status), headers: json, body: errorJson(status) };
+      if (isUnknownCaller(status)) return { ...response, status: 401, headers: { ...response.headers, ...challenge } };
+      return response;
     }
   };
 }
