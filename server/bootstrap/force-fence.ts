@@ -11,13 +11,18 @@ import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Lease } from "../core/state/lease/lease-store.ts";
 import { findLockLeases } from "../core/state/lease/lock-leases.ts";
-import { StartError } from "../datadir/identity.ts";
-import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import { writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { proposeWithRetries } from "./publish.ts";
-import { defaultSessionTtlMs, type RestoreFenceOptions, waitForOldSessions, waitMsFor } from "./restore-fence.ts";
+import {
+  defaultSessionTtlMs,
+  type RestoreFenceOptions,
+  readFenceFile,
+  waitForOldSessions,
+  waitMsFor,
+} from "./restore-fence.ts";
 
 export interface ForceFenceOptions extends RestoreFenceOptions {
   /** The longest session TTL in the old cluster. Default: a minute, or the longest TTL of a lock. */
@@ -49,7 +54,8 @@ async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<v
   const closing = new AbortController();
   options.onOpened(() => closing.abort());
   await createForceFence(disk, dir, maxSessionTtlMs);
-  const stored = readFence(disk, join(dir, fenceFileName));
+  const remedy = "To replace the file, start with --max-session-ttl set to the longest TTL of a session";
+  const stored = readFenceFile<{ readonly maxSessionTtlMs?: number }>(disk, join(dir, fenceFileName), remedy);
   // Operators shorten the wait after a long outage. Sessions with the default TTL must still be revoked.
   const sessionTtlSeconds = Math.ceil(Math.max(stored.maxSessionTtlMs ?? 0, defaultSessionTtlMs) / 1000);
   const longLocks = await findLongLocks(replica, sessionTtlSeconds, clock, closing.signal);
@@ -73,15 +79,6 @@ async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<v
     "previous-revision": previous,
     revision: mvcc.currentRevision,
   });
-}
-
-function readFence(disk: Disk, path: string): { readonly maxSessionTtlMs?: number } {
-  try {
-    return readCheckedJson(disk, path);
-  } catch (cause) {
-    const remedy = "To replace the file, start with --max-session-ttl set to the longest TTL of a session";
-    throw new StartError(`failed to read ${path}: ${(cause as Error).message}. ${remedy}`, { cause });
-  }
 }
 
 /** Returns the leases above `sessionTtlSeconds` that have held a lock, longest first. */

@@ -69,7 +69,7 @@ export async function openRestoreFence(options: RestoreFenceOptions): Promise<Re
   const { disk, dir, clock } = options;
   if (!disk.list(dir).includes(restoreRecordName)) return undefined;
   const path = join(dir, restoreRecordName);
-  const { lineageId, oldPeerUrls, waitMs } = readRecord(disk, path);
+  const { lineageId, oldPeerUrls, waitMs } = readFenceFile<RestoreRecord>(disk, path, "Restore the snapshot again");
   const closing = new AbortController();
   options.onOpened(() => closing.abort());
   const running = await findListening(oldPeerUrls, clock);
@@ -101,11 +101,11 @@ export async function waitForOldSessions(
   }
 }
 
-function readRecord(disk: Disk, path: string): RestoreRecord {
+export function readFenceFile<Content>(disk: Disk, path: string, remedy: string): Content {
   try {
-    return readCheckedJson(disk, path) as RestoreRecord;
+    return readCheckedJson(disk, path) as Content;
   } catch (cause) {
-    throw new StartError(`failed to read ${path}: ${(cause as Error).message}. Restore the snapshot again`, { cause });
+    throw new StartError(`failed to read ${path}: ${(cause as Error).message}. ${remedy}`, { cause });
   }
 }
 
