@@ -19,20 +19,10 @@ export interface TokenProvider {
 }
 
 /** A bounded cache of verified tokens with FIFO eviction. */
-export class TokenCache<Known> {
-  readonly #byToken = new Map<string, Known>();
-
-  get(token: string): Known | undefined {
-    return this.#byToken.get(token);
-  }
-
-  set(token: string, known: Known): void {
-    if (this.#byToken.size >= maxCachedTokens) this.#byToken.delete(this.#byToken.keys().next().value!);
-    this.#byToken.set(token, known);
-  }
-
-  delete(token: string): void {
-    this.#byToken.delete(token);
+export class TokenCache<Known> extends Map<string, Known> {
+  override set(token: string, known: Known): this {
+    if (this.size >= maxCachedTokens) this.delete(this.keys().next().value!);
+    return super.set(token, known);
   }
 }
 
