@@ -85,6 +85,8 @@ const allowList = {
   expected: "comma-separated NETWORK:PORTS, or none",
 };
 
+type Report = (label: string, found: string, expected: string, suggestion: string) => void;
+
 /**
  * Validates the sidecar flags up front. Otherwise the sidecar would crash-loop with an error about a flag the user
  * never set.
@@ -92,119 +94,83 @@ const allowList = {
 export async function checkSidecars(table: SettingsTable, environment: Environment): Promise<readonly Problem[]> {
   const isAllowListValid = await isAllowList(table.string(allowList.name));
   const all = [...checks, { ...allowList, isValid: () => isAllowListValid }];
-  const invalid = all.flatMap(({ name, example, expected, isValid }) => {
+  const problems = all.flatMap(({ name, example, expected, isValid }) => {
     const setting = table.setting(name);
     if (setting === undefined || isValid(setting.text)) return [];
     return [table.problem(name, expected, example)];
   });
+  const report: Report = (label, found, expected, suggestion) => problems.push({ label, found, expected, suggestion });
   const registers = table.boolean("registry-consul-register");
   const needsHttp = ["kv-prefix", "advertise-addr"].some((name) => table.string(`registry-consul-${name}`) !== "");
   const required = [
     ...(registers || needsHttp ? ["registry-http-addr"] : []),
     ...(registers ? ["registry-check-allow"] : []),
   ];
-  const missing = all
-    .filter(({ name }) => required.includes(name) && table.string(name) === "")
-    .map(({ name, example, expected }) => ({
-      label: `--${name}`,
-      found: "not set, but a --registry-consul flag requires it",
-      expected,
-      suggestion: `--${name}=${example}`,
-    }));
-  for (const name of ["registry-domain", "registry-max-udp-payload-bytes"]) {
-    // A configuration file may list every key with its default.
-    const isDefault = table.string(name) === flagsByName.get(name)!.default;
-    if (isDefault || table.string("registry-dns-addr") !== "") continue;
-    missing.push({
-      label: table.label(name),
-      found: "set, but DNS is not served",
-      expected: "an address for it",
-      suggestion: "--registry-dns-addr=127.0.0.1:8600",
-    });
+  for (const { name, example, expected } of all) {
+    if (!required.includes(name) || table.string(name) !== "") continue;
+    report(`--${name}`, "not set, but a --registry-consul flag requires it", expected, `--${name}=${example}`);
   }
-  if (!hasConsole(table) && table.string("console-addr") !== flagsByName.get("console-addr")!.default) {
-    missing.push({
-      label: table.label("console-addr"),
-      found: "set, but the console is not served",
-      expected: "--console",
-      suggestion: "adding --console",
-    });
+  // A configuration file may list every key with its default.
+  const isDefault = (name: string): boolean => table.string(name) === flagsByName.get(name)!.default;
+  const dnsExample = "--registry-dns-addr=127.0.0.1:8600";
+  for (const name of ["registry-domain", "registry-max-udp-payload-bytes"]) {
+    if (isDefault(name) || table.string("registry-dns-addr") !== "") continue;
+    report(table.label(name), "set, but DNS is not served", "an address for it", dnsExample);
+  }
+  if (!hasConsole(table) && !isDefault("console-addr")) {
+    report(table.label("console-addr"), "set, but the console is not served", "--console", "adding --console");
   }
   const served = table.setting("registry-namespace");
   if (served !== undefined && !hasRegistry(table)) {
-    const suggestion = "--registry-dns-addr=127.0.0.1:8600";
-    missing.push({
-      label: served.label,
-      found: "set, but the registry is not served",
-      expected: "an address for it",
-      suggestion,
-    });
+    report(served.label, "set, but the registry is not served", "an address for it", dnsExample);
   }
-  return [
-    ...invalid,
-    ...missing,
-    ...checkInheritedPrefix(table, environment),
-    ...checkServerUrls(table),
-    ...checkRegistryTls(table),
-    ...checkConsoleTls(table),
-  ];
+  checkInheritedPrefix(table, environment, report);
+  checkServerUrls(table, report);
+  checkRegistryTls(table, report);
+  checkConsoleTls(table, report);
+  return problems;
 }
 
 /** Without --service-prefix, the sidecars read the clients' variable. */
-function checkInheritedPrefix(table: SettingsTable, environment: Environment): Problem[] {
+function checkInheritedPrefix(table: SettingsTable, environment: Environment, report: Report): void {
   const label = "QUORATECTL_SERVICE_PREFIX";
   const text = environment[label];
   const isInherited = table.setting("service-prefix") === undefined && (hasRegistry(table) || hasConsole(table));
-  if (!isInherited || !text || isServicePrefix(text)) return [];
-  return [{ label, found: `"${text}"`, expected: expectedServicePrefix, suggestion: `${label}=${text}/` }];
+  if (!isInherited || !text || isServicePrefix(text)) return;
+  report(label, `"${text}"`, expectedServicePrefix, `${label}=${text}/`);
 }
 
-function checkServerUrls(table: SettingsTable): Problem[] {
+function checkServerUrls(table: SettingsTable, report: Report): void {
   const isServed = table.string("registry-dns-addr") !== "" || table.string("registry-http-addr") !== "";
-  if (isServed || table.string("registry-server-urls") === "") return [];
-  return [
-    {
-      label: table.label("registry-server-urls"),
-      found: "set, but neither DNS nor the HTTP API is served",
-      expected: "an address for one of them",
-      suggestion: "--registry-http-addr=127.0.0.1:8500",
-    },
-  ];
+  if (isServed || table.string("registry-server-urls") === "") return;
+  const label = table.label("registry-server-urls");
+  const found = "set, but neither DNS nor the HTTP API is served";
+  report(label, found, "an address for one of them", "--registry-http-addr=127.0.0.1:8500");
 }
 
-function checkRegistryTls(table: SettingsTable): Problem[] {
+function checkRegistryTls(table: SettingsTable, report: Report): void {
   const files = ["registry-cert-file", "registry-key-file"].filter((name) => table.string(name) !== "");
-  if (files.length === 0) return [];
+  if (files.length === 0) return;
   const label = files.map(table.label).join(", ");
   if (table.string("registry-http-addr") === "" && table.string("registry-xds-addr") === "") {
     const expected = "--registry-http-addr or --registry-xds-addr";
-    return [
-      { label, found: "no listener that uses TLS", expected, suggestion: "adding --registry-xds-addr=0.0.0.0:8502" },
-    ];
+    report(label, "no listener that uses TLS", expected, "adding --registry-xds-addr=0.0.0.0:8502");
+  } else if (files.length === 1) {
+    report(label, "only one file", "a certificate and its key", "--registry-cert-file=FILE --registry-key-file=FILE");
   }
-  const suggestion = "--registry-cert-file=FILE --registry-key-file=FILE";
-  return files.length === 2
-    ? []
-    : [{ label, found: "only one file", expected: "a certificate and its key", suggestion }];
 }
 
-function checkConsoleTls(table: SettingsTable): Problem[] {
+function checkConsoleTls(table: SettingsTable, report: Report): void {
   const files = ["console-cert-file", "console-key-file"].filter((name) => table.string(name) !== "");
   const given = [...files, ...(table.boolean("console-plaintext") ? ["console-plaintext"] : [])];
-  if (given.length === 0) return [];
+  if (given.length === 0) return;
   const label = given.map(table.label).join(", ");
-  if (!hasConsole(table))
-    return [{ label, found: "no console", expected: "--console", suggestion: "adding --console" }];
-  if (files.length === 0 || (files.length === 2 && given.length === 2)) return [];
-  const expected = "either both a certificate and a key, or --console-plaintext";
-  return [
-    {
-      label,
-      found: "an incomplete or conflicting choice",
-      expected,
-      suggestion: "--console-cert-file=FILE --console-key-file=FILE",
-    },
-  ];
+  if (!hasConsole(table)) {
+    report(label, "no console", "--console", "adding --console");
+  } else if (files.length === 1 || (files.length === 2 && table.boolean("console-plaintext"))) {
+    const expected = "either both a certificate and a key, or --console-plaintext";
+    report(label, "an incomplete or conflicting choice", expected, "--console-cert-file=FILE --console-key-file=FILE");
+  }
 }
 
 const hasConsole = (table: SettingsTable): boolean =>
