@@ -213,9 +213,9 @@ function isServicePrefix(text: string): boolean {
   }
 }
 
-/** An unset flag is omitted, so that the sidecar's own environment variable applies. */
-const servicePrefixFlags = (table: SettingsTable): readonly string[] =>
-  table.setting("service-prefix") === undefined ? [] : [`--service-prefix=${table.string("service-prefix")}`];
+/** Passes the member's flag `prefix + name` as `--name`. An unset flag is omitted, so that the sidecar's variable applies. */
+const forward = (table: SettingsTable, name: string, prefix = ""): readonly string[] =>
+  table.setting(prefix + name) === undefined ? [] : [`--${name}=${table.string(prefix + name)}`];
 
 async function isAllowList(text: string): Promise<boolean> {
   if (text === "") return true;
@@ -231,14 +231,11 @@ async function isAllowList(text: string): Promise<boolean> {
 
 export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
-  // Unset flags are omitted, so that the sidecar's own environment variables apply.
   const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
   const listeners = ["xds-addr", "cert-file", "key-file", "domain", "max-udp-payload-bytes"];
-  const forwarded = ["namespace", ...listeners, "server-urls", "check-allow", ...consul].flatMap((name) => {
-    const setting = table.setting(`registry-${name}`);
-    return setting === undefined ? [] : [`--${name}=${setting.text}`];
-  });
-  forwarded.push(...servicePrefixFlags(table));
+  const names = ["namespace", ...listeners, "server-urls", "check-allow", ...consul];
+  const forwarded = names.flatMap((name) => forward(table, name, "registry-"));
+  forwarded.push(...forward(table, "service-prefix"));
   for (const [name, values] of [
     ["cors", table.list("cors")],
     ["allowed-hosts", allowedHostsOf(table)],
@@ -274,8 +271,8 @@ function consoleOf(table: SettingsTable): Sidecar {
     flags: [
       `--addr=${listenAddress}`,
       `--write=${table.boolean("console-write")}`,
-      ...(table.setting("console-namespace") === undefined ? [] : [`--namespace=${table.string("console-namespace")}`]),
-      ...servicePrefixFlags(table),
+      ...forward(table, "namespace", "console-"),
+      ...forward(table, "service-prefix"),
       `--allowed-hosts=${hosts.join()}`,
       `--plaintext=${isPlaintext}`,
       `--cert-file=${cert}`,
