@@ -1,8 +1,10 @@
 // Builds the member configuration from flags, environment variables and the configuration file. Validates rules that
 // span several flags, and collects all errors instead of stopping at the first.
 
+import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
+import type { ClientOptions } from "../../../sdk/index.ts";
 import type { MemberConfig } from "../../config.ts";
 import { defaultApiVersion, defaultQuotaBytes } from "../../config.ts";
 import type { AutoCompaction } from "../../core/replica/maintenance/auto-compactor.ts";
@@ -494,28 +496,32 @@ function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery 
   }
   if (domain !== "") return { kind: "srv", domain, suffix: table.string("discovery-srv-name") };
   if (endpoints.length === 0) return undefined;
-  const [certFile, keyFile, caFile] = ["discovery-cert", "discovery-key", "discovery-cacert"].map(table.string);
+  const [certFile, keyFile] = ["discovery-cert", "discovery-key"].map(table.string);
   if ((certFile === "") !== (keyFile === "")) {
     const missing = certFile === "" ? "--discovery-cert" : "--discovery-key";
     const expected = "both a certificate and a key";
     problems.push({ label: missing, found: "not set", expected, suggestion: `${missing}=FILE` });
   }
+  return { kind: "registry", token, endpoints, readClientOptions: () => readDiscoveryOptions(table) };
+}
+
+function readDiscoveryOptions(table: SettingsTable): ClientOptions {
+  const scheme = table.boolean("discovery-insecure-transport") ? "http" : "https";
+  const probeAfter = table.durationMs("discovery-keepalive-time");
+  const read = (name: string): Buffer => readFileSync(table.string(name));
   // As in etcdctl, the password is given either as `user:password` or in its own flag.
-  const [user = "", ...rest] = table.string("discovery-user").split(":");
+  const [username = "", ...rest] = table.string("discovery-user").split(":");
+  const password = table.string("discovery-password") || rest.join(":");
   return {
-    kind: "registry",
-    token,
-    endpoints,
-    connectTimeoutMs: table.durationMs("discovery-dial-timeout"),
-    requestTimeoutMs: table.durationMs("discovery-request-timeout"),
-    keepaliveMs: table.durationMs("discovery-keepalive-time"),
-    keepaliveTimeoutMs: table.durationMs("discovery-keepalive-timeout"),
-    usesTls: !table.boolean("discovery-insecure-transport"),
-    skipsVerification: table.boolean("discovery-insecure-skip-tls-verify"),
-    certFile: certFile ?? "",
-    keyFile: keyFile ?? "",
-    caFile: caFile ?? "",
-    user,
-    password: table.string("discovery-password") === "" ? rest.join(":") : table.string("discovery-password"),
+    endpoints: table.list("discovery-endpoints").map((url) => (url.includes("://") ? url : `${scheme}://${url}`)),
+    connectTimeout: table.durationMs("discovery-dial-timeout"),
+    requestTimeout: table.durationMs("discovery-request-timeout"),
+    liveness: { probeAfter, deadAfter: probeAfter + table.durationMs("discovery-keepalive-timeout") },
+    tls: {
+      ...(table.string("discovery-cacert") === "" ? {} : { ca: read("discovery-cacert") }),
+      ...(table.string("discovery-cert") === "" ? {} : { cert: read("discovery-cert"), key: read("discovery-key") }),
+      ...(table.boolean("discovery-insecure-skip-tls-verify") ? { rejectUnauthorized: false } : {}),
+    },
+    ...(username === "" ? {} : { credentials: { username, password } }),
   };
 }

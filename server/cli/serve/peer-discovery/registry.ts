@@ -4,8 +4,7 @@
 //   /_etcd/registry/TOKEN/_config/size     3
 //   /_etcd/registry/TOKEN/members/ID       name=http://10.0.1.10:2380
 
-import { readFileSync } from "node:fs";
-import { AuthError, type Client, type ClientOptions, connect, QuorateError } from "../../../../sdk/index.ts";
+import { AuthError, type Client, connect, QuorateError } from "../../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
 import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../config.ts";
@@ -33,7 +32,7 @@ const backoff: Backoff = { initialMs: 500, maxMs: 30_000 };
  * @throws StartError if the size key is missing or invalid, the cluster is full, or authentication fails.
  */
 export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own, logger: Logger): Promise<string> {
-  const client = await connect({ ...clientOptions(settings), lazy: true });
+  const client = await connect({ ...settings.readClientOptions(), lazy: true });
   try {
     for (let attempt = 1; ; attempt++) {
       const delayMs = Math.round(backoffMs(backoff, attempt));
@@ -109,21 +108,4 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
     });
   }
   throw new StartError("discovery: the watch on the member keys was closed");
-}
-
-function clientOptions(settings: RegistryDiscovery): ClientOptions {
-  const { endpoints, usesTls, certFile, keyFile, caFile, user, password } = settings;
-  const scheme = usesTls ? "https" : "http";
-  return {
-    endpoints: endpoints.map((endpoint) => (endpoint.includes("://") ? endpoint : `${scheme}://${endpoint}`)),
-    connectTimeout: settings.connectTimeoutMs,
-    requestTimeout: settings.requestTimeoutMs,
-    liveness: { probeAfter: settings.keepaliveMs, deadAfter: settings.keepaliveMs + settings.keepaliveTimeoutMs },
-    tls: {
-      ...(caFile === "" ? {} : { ca: readFileSync(caFile) }),
-      ...(certFile === "" ? {} : { cert: readFileSync(certFile), key: readFileSync(keyFile) }),
-      ...(settings.skipsVerification ? { rejectUnauthorized: false } : {}),
-    },
-    ...(user === "" ? {} : { credentials: { username: user, password } }),
-  };
 }

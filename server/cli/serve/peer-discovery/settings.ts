@@ -1,4 +1,5 @@
 // Settings for discovering the initial cluster when --initial-cluster is not set.
+import type { ClientOptions } from "../../../../sdk/index.ts";
 
 /** Discovery through DNS SRV records. */
 export interface SrvDiscovery {
@@ -13,19 +14,8 @@ export interface RegistryDiscovery {
   readonly kind: "registry";
   readonly token: string;
   readonly endpoints: readonly string[];
-  readonly connectTimeoutMs: number;
-  readonly requestTimeoutMs: number;
-  /** Idle time before a keepalive probe. */
-  readonly keepaliveMs: number;
-  readonly keepaliveTimeoutMs: number;
-  /** Applies to endpoints that have no URL scheme. */
-  readonly usesTls: boolean;
-  readonly skipsVerification: boolean;
-  readonly certFile: string;
-  readonly keyFile: string;
-  readonly caFile: string;
-  readonly user: string;
-  readonly password: string;
+  /** Reads the TLS files, which need to exist only at the first start. */
+  readClientOptions(): ClientOptions;
 }
 
 export type Discovery = SrvDiscovery | RegistryDiscovery;
