@@ -4,7 +4,7 @@
 //   /_etcd/registry/TOKEN/_config/size     3
 //   /_etcd/registry/TOKEN/members/ID       name=http://10.0.1.10:2380
 
-import { AuthError, type Client, connect, QuorateError } from "../../../../sdk/index.ts";
+import { AuthError, type Client, connect, type KeyValue, QuorateError } from "../../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
 import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../config.ts";
@@ -14,13 +14,6 @@ import type { Logger } from "../../../lib/logger.ts";
 import type { RegistryDiscovery } from "./settings.ts";
 
 type Own = Pick<MemberConfig, "name" | "initialAdvertisePeerUrls">;
-
-interface Registered {
-  readonly key: string;
-  /** `name=url,name=url` */
-  readonly text: string;
-  readonly createRevision: bigint;
-}
 
 const backoff: Backoff = { initialMs: 500, maxMs: 30_000 };
 
@@ -32,26 +25,22 @@ const backoff: Backoff = { initialMs: 500, maxMs: 30_000 };
  * @throws StartError if the size key is missing or invalid, the cluster is full, or authentication fails.
  */
 export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own, logger: Logger): Promise<string> {
-  const client = await connect({ ...settings.readClientOptions(), lazy: true });
-  try {
-    for (let attempt = 1; ; attempt++) {
-      const delayMs = Math.round(backoffMs(backoff, attempt));
-      try {
-        return await join(client, settings.token, own, logger);
-      } catch (error) {
-        if (!(error instanceof QuorateError)) throw error;
-        if (error instanceof AuthError)
-          throw new StartError(`failed to authenticate with the discovery service: ${error.message}`, { cause: error });
-        logger.log("warn", "retry connecting to discovery service", {
-          "discovery-endpoints": settings.endpoints.join(),
-          reason: error.message,
-          backoff: `${delayMs}ms`,
-        });
-      }
-      await sleep(systemClock, delayMs);
+  await using client = await connect({ ...settings.readClientOptions(), lazy: true });
+  for (let attempt = 1; ; attempt++) {
+    const delayMs = Math.round(backoffMs(backoff, attempt));
+    try {
+      return await join(client, settings.token, own, logger);
+    } catch (error) {
+      if (!(error instanceof QuorateError)) throw error;
+      if (error instanceof AuthError)
+        throw new StartError(`failed to authenticate with the discovery service: ${error.message}`, { cause: error });
+      logger.log("warn", "retry connecting to discovery service", {
+        "discovery-endpoints": settings.endpoints.join(),
+        reason: error.message,
+        backoff: `${delayMs}ms`,
+      });
     }
-  } finally {
-    await client.close();
+    await sleep(systemClock, delayMs);
   }
 }
 
@@ -72,8 +61,8 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
   const id = memberIdOf(own.initialAdvertisePeerUrls, token).toString(16);
   const ownKey = `${dir}/members/${id}`;
   const text = own.initialAdvertisePeerUrls.map((url) => `${own.name}=${url}`).join(",");
-  const registered = new Map<string, Registered>();
-  const first = (): readonly Registered[] =>
+  const registered = new Map<string, KeyValue<string>>();
+  const first = (): readonly KeyValue<string>[] =>
     [...registered.values()].sort((a, b) => (a.createRevision < b.createRevision ? -1 : 1)).slice(0, maxSize);
   let isRegistered = false;
   await using watch = client.watch({ prefix: `${dir}/members/` }, { snapshot: true });
@@ -81,16 +70,13 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
     for (const event of batch.events) {
       // The first registration of a key counts; later updates and deletes are ignored.
       if (event.type !== "put" || registered.has(event.key) || !event.kv.value.includes("=")) continue;
-      registered.set(event.key, {
-        key: event.key,
-        text: event.kv.value.trim(),
-        createRevision: event.kv.createRevision,
-      });
+      registered.set(event.key, event.kv);
     }
     const members = first();
+    const entries = members.map(({ value }) => value.trim());
     const hasPlace = members.some(({ key }) => key === ownKey);
     if (members.length === maxSize && !hasPlace) {
-      throw new StartError(`discovery: cluster is full: ${members.map((member) => member.text).join(",")}`);
+      throw new StartError(`discovery: cluster is full: ${entries.join(",")}`);
     }
     if (!isRegistered) {
       await client.kv.put(ownKey, text);
@@ -98,8 +84,8 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
       logger.log("info", "registered with the discovery service", { key: ownKey, value: text });
     }
     if (members.length === maxSize) {
-      const names = members.map((member) => member.text.split("=", 1)[0]);
-      if (new Set(names).size === maxSize) return members.map((member) => member.text).join(",");
+      const names = entries.map((entry) => entry.split("=", 1)[0]);
+      if (new Set(names).size === maxSize) return entries.join(",");
       throw new StartError(`discovery: member names must be unique (--name), got ${names.join(", ")}`);
     }
     logger.log("info", "waiting for peers from discovery service", {
