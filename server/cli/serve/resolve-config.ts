@@ -323,7 +323,7 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
       problems.push(table.problem(name, "at least one URL", example, "no URL"));
     }
     for (const url of urls) {
-      const expected = listenFlags.includes(name) ? faultOfListenUrl(url) : faultOfUrl(url);
+      const expected = faultOfUrl(url, listenFlags.includes(name));
       if (expected !== undefined) problems.push(table.problem(name, expected, example, url));
       else if (isTaken(name, url)) {
         const apart = "a URL that is not also in --listen-client-urls";
@@ -333,29 +333,20 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
   }
 }
 
-function faultOfUrl(url: string): string | undefined {
+function faultOfUrl(url: string, isListener: boolean): string | undefined {
   try {
     const { isTls, target } = parseListenUrl(url);
+    if (target.kind === "unix") return undefined;
     // An advertised https URL is valid without local TLS settings, because a proxy may terminate TLS.
-    return target.kind === "tcp" && target.host === "" && !isTls ? "a URL with a host" : undefined;
-  } catch (error) {
-    return expectedBy(error);
-  }
-}
-
-/** As in etcd, `localhost` is the only hostname allowed, because a name can resolve to several addresses. */
-function faultOfListenUrl(url: string): string | undefined {
-  try {
-    const { target } = parseListenUrl(url);
-    if (target.kind === "unix" || target.host === "localhost" || isIP(target.host) !== 0) return undefined;
+    if (!isListener) return target.host === "" && !isTls ? "a URL with a host" : undefined;
+    // As in etcd, `localhost` is the only hostname allowed, because a name can resolve to several addresses.
+    if (target.host === "localhost" || isIP(target.host) !== 0) return undefined;
     return "an IP address or localhost as the host";
   } catch (error) {
-    return expectedBy(error);
+    // Keep only the expectation. The problem report shows the value separately.
+    return (error as Error).message.replace(/^expected |, found .*$/g, "");
   }
 }
-
-/** Extracts the expectation from a URL parse error. The problem report shows the value separately. */
-const expectedBy = (error: unknown): string => (error as Error).message.replace(/^expected |, found .*$/g, "");
 
 // Parses --auth-token: `simple`, an empty string, or `jwt,sign-method=RS512,pub-key=FILE,priv-key=FILE,ttl=10m`.
 
