@@ -91,32 +91,20 @@ export async function resolveConfig(
     warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
   }
   const discovery = resolveDiscovery(merged.table, problems);
-  const member = {
-    ...resolveMember(merged.table, environment, problems, warnings),
-    ...(derived.length > 0 && { hasDerivedPeerUrls: true }),
-  };
+  const configured = resolveMember(merged.table, environment, problems, warnings);
   const log = resolveLog(merged.table, problems);
   problems.push(...(await checkSidecars(merged.table, environment)));
   if (problems.length > 0) return { kind: "problems", problems };
   const sidecarUser = sidecarUserOf(merged.table, environment);
-  return {
-    kind: "config",
-    config: {
-      member: memberOf(
-        pki === undefined ? member : { ...member, pki: { ...pki, ...(sidecarUser && { sidecarUser }) } },
-        discovery,
-      ),
-      discovery,
-      log,
-      sidecars: resolveSidecars(merged.table),
-      warnings,
-    },
+  const member: MemberConfig = {
+    ...configured,
+    ...(derived.length > 0 && { hasDerivedPeerUrls: true }),
+    ...(pki && { pki: { ...pki, ...(sidecarUser && { sidecarUser }) } }),
+    // With a discovery service, the discovery token replaces --initial-cluster-token.
+    ...(discovery?.kind === "registry" && { initialClusterToken: discovery.token }),
   };
+  return { kind: "config", config: { member, discovery, log, sidecars: resolveSidecars(merged.table), warnings } };
 }
-
-/** With a discovery service, the discovery token replaces --initial-cluster-token. */
-const memberOf = (member: MemberConfig, discovery: Discovery | undefined): MemberConfig =>
-  discovery?.kind === "registry" ? { ...member, initialClusterToken: discovery.token } : member;
 
 async function fileSettings(parts: readonly Settings[]): Promise<Settings> {
   const { table } = mergeSettings(parts.flatMap(({ settings }) => settings));
@@ -457,9 +445,7 @@ function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery 
   const endpoints = table.list("discovery-endpoints");
   const [domain, token] = [table.string("discovery-srv"), table.string("discovery-token")];
   const ways = [
-    ...(table.string("initial-cluster") === "" || table.setting("initial-cluster") === undefined
-      ? []
-      : ["initial-cluster"]),
+    ...(table.setting("initial-cluster")?.text ? ["initial-cluster"] : []),
     ...(endpoints.length === 0 ? [] : ["discovery-endpoints"]),
     ...(domain === "" ? [] : ["discovery-srv"]),
   ];
