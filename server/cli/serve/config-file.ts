@@ -7,30 +7,25 @@ import { nearestName } from "../nearest-name.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Problem, Setting, Settings } from "./setting.ts";
 
-const tlsKeys = ["cert-file", "key-file", "client-cert-file", "client-key-file", "client-cert-auth"];
-const tlsOf = (prefix: string, allowed: string): [string, string][] => [
-  ...[...tlsKeys, "trusted-ca-file", "auto-tls", "skip-client-san-verification"].map((key): [string, string] => [
-    key,
-    prefix + key,
-  ]),
-  ["allowed-cn", `${allowed}-allowed-cn`],
-  ["allowed-hostname", `${allowed}-allowed-hostname`],
-];
-const same = (prefix: string, keys: readonly string[]): [string, string][] => keys.map((key) => [key, prefix + key]);
+/** Maps each of `keys` in the mapping at `path` to the flag `prefix + key`. */
+const section = (path: string, prefix: string, keys: readonly string[]): [string, string][] =>
+  keys.map((key) => [`${path}.${key}`, prefix + key]);
+
+const certificateKeys = ["cert-file", "key-file", "client-cert-file", "client-key-file"];
+const tlsKeys = [...certificateKeys, "client-cert-auth", "trusted-ca-file", "auto-tls", "skip-client-san-verification"];
+const clientKeys = ["endpoints", "dial-timeout", "request-timeout", "keepalive-time", "keepalive-timeout"];
+const secureKeys = ["cert", "key", "cacert", "insecure-transport", "insecure-skip-tls-verify"];
 
 /** Maps the dotted paths of nested keys to flag names. */
 const nested: ReadonlyMap<string, string> = new Map([
-  ...tlsOf("", "client-cert").map(([key, flag]): [string, string] => [`client-transport-security.${key}`, flag]),
-  ...tlsOf("peer-", "peer-cert").map(([key, flag]): [string, string] => [`peer-transport-security.${key}`, flag]),
-  ["socket-options.reuse-port", "socket-reuse-port"],
-  ["socket-options.reuse-address", "socket-reuse-address"],
+  ...section("client-transport-security", "", tlsKeys),
+  ...section("client-transport-security", "client-cert-", ["allowed-cn", "allowed-hostname"]),
+  ...section("peer-transport-security", "peer-", tlsKeys),
+  ...section("peer-transport-security", "peer-cert-", ["allowed-cn", "allowed-hostname"]),
+  ...section("socket-options", "socket-", ["reuse-port", "reuse-address"]),
   ["discovery-config.token", "discovery-token"],
-  ...same("discovery-", ["endpoints", "dial-timeout", "request-timeout", "keepalive-time", "keepalive-timeout"]).map(
-    ([key, flag]): [string, string] => [`discovery-config.client.${key}`, flag],
-  ),
-  ...same("discovery-", ["cert", "key", "cacert", "insecure-transport", "insecure-skip-tls-verify"]).map(
-    ([key, flag]): [string, string] => [`discovery-config.client.secure.${key}`, flag],
-  ),
+  ...section("discovery-config.client", "discovery-", clientKeys),
+  ...section("discovery-config.client.secure", "discovery-", secureKeys),
   ["discovery-config.client.auth.username", "discovery-user"],
   ["discovery-config.client.auth.password", "discovery-password"],
   ["experimental-snapshot-catch-up-entries", "experimental-snapshot-catchup-entries"],
