@@ -2,14 +2,8 @@
 // -i, reads watch requests from stdin, one per line.
 
 import { constants } from "node:os";
-import {
-  bytesCodec,
-  type KeyOrRange,
-  QuorateError,
-  type Watch,
-  type WatchBatch,
-  type WatchEvent,
-} from "../../../sdk/index.ts";
+import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { bytesCodec, type KeyOrRange, QuorateError, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import type { wireKv } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
 import type { Command } from "../client/command.ts";
@@ -167,7 +161,8 @@ async function readEvents(
         if (isProgressWanted()) await context.out.write(`progress notify: ${batch.revision}\n`);
         continue;
       }
-      await printBatch(context, batch);
+      const response = WatchResponse.create({ header: batch.header, events: batch.events.map(toWire) });
+      await context.print({ kind: "watch", response });
       for (const event of batch.events) if (exec.length > 0) await runFor(event, exec, context, programs);
       if (context.out.isGone) return;
     }
@@ -178,20 +173,6 @@ async function readEvents(
     context.warn(`watch was canceled (${reason})`);
     throw new CommandError("watch is canceled by the server", exitStatus.interrupted, { cause: error });
   }
-}
-
-async function printBatch(context: CommandContext, batch: WatchBatch<Uint8Array>): Promise<void> {
-  const response = {
-    header: batch.header,
-    watchId: 0n,
-    created: false,
-    canceled: false,
-    compactRevision: 0n,
-    cancelReason: "",
-    fragment: false,
-    events: batch.events.map(toWire),
-  };
-  await context.print({ kind: "watch", response });
 }
 
 const none = new Uint8Array(0);
@@ -252,7 +233,7 @@ async function runFor(
 async function runInteractive(context: CommandContext, programs: RunningPrograms): Promise<void> {
   const lines = new LineReader(context.io.input);
   const running: Promise<never>[] = [];
-  const watches = new Set<Watch<Uint8Array>>();
+  let first: Watch<Uint8Array> | undefined;
   let progressRequests = 0;
   for (;;) {
     const line = await Promise.race([lines.next(), ...running]);
@@ -263,7 +244,6 @@ async function runInteractive(context: CommandContext, programs: RunningPrograms
     if (word === undefined) continue;
     if (word === "progress") {
       progressRequests += 1;
-      const [first] = watches;
       first?.requestProgress();
       continue;
     }
@@ -275,10 +255,9 @@ async function runInteractive(context: CommandContext, programs: RunningPrograms
       const { given, args, dashAt } = parseCommandArguments(rest, watchFlags, ["watch"]);
       const command = readWatch(args, dashAt, new FlagValues(watchFlags, given, {}, []), context.io.environment);
       const watch = await startWatch(context, command, true);
-      watches.add(watch);
+      first ??= watch;
       const isProgressWanted = (): boolean => {
         if (command.flags.boolean("progress-notify")) return true;
-        const [first] = watches;
         return first === watch && progressRequests > 0 && progressRequests-- > 0;
       };
       running.push(
