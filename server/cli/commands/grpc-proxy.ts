@@ -2,7 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { mkdirSync } from "node:fs";
-import { type Client, type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
+import { type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { readTls as loadTls, type TlsSource } from "../../../sdk/internal.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { repeat } from "../../lib/sleep.ts";
@@ -119,7 +119,10 @@ async function run(context: CommandContext): Promise<void> {
         followMembership: false,
       });
       client.ref();
-      const stopSyncing = keepEndpoints(client, flags.durationMs("endpoints-auto-sync-interval"));
+      const syncIntervalMs = flags.durationMs("endpoints-auto-sync-interval");
+      // On failure, keep the current endpoints.
+      const sync = (): void => void client.refreshEndpoints().catch(() => undefined);
+      const syncing = syncIntervalMs === 0 ? undefined : repeat(systemClock, syncIntervalMs, sync);
       const tls = await openListenerTls(flags, logger);
       const metricsUrl = flags.string("metrics-addr");
       const proxy = await GrpcProxy.start({
@@ -151,7 +154,7 @@ async function run(context: CommandContext): Promise<void> {
         .log("info", "started gRPC proxy", { address: flags.string("listen-addr"), endpoints });
       return {
         async close(timeoutMs) {
-          stopSyncing();
+          syncing?.cancel();
           await proxy.close(timeoutMs);
           tls?.close();
           await client.close();
@@ -197,14 +200,6 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
     // The proxy may start before the cluster.
     lazy: true,
   };
-}
-
-/** Refreshes the client's endpoints from the member list every `intervalMs`. Returns a function that stops it. */
-function keepEndpoints(client: Client, intervalMs: number): () => void {
-  if (intervalMs === 0) return () => undefined;
-  // On failure, keep the current endpoints.
-  const timer = repeat(systemClock, intervalMs, () => void client.refreshEndpoints().catch(() => undefined));
-  return () => timer.cancel();
 }
 
 async function openListenerTls(flags: FlagValues, logger: Logger): Promise<TlsContext | undefined> {

@@ -2,7 +2,7 @@
 
 import { checkNamespace } from "../../../sdk/context.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { repeat, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -76,16 +76,14 @@ async function run(context: CommandContext): Promise<void> {
     signal: stop.signal,
     log: (text) => context.warn(text),
   });
-  const done = new AbortController();
-  const counting = printCounts(context, mirror, done.signal);
+  const counting = repeat(systemClock, countIntervalMs, () => void context.out.write(`${mirror.written}\n`));
   try {
     await mirror.run();
   } catch (error) {
     reportProgress(context, mirror);
     if (!stop.signal.aborted || !isInterruption(error)) throw error;
   } finally {
-    done.abort();
-    await counting;
+    counting.cancel();
   }
 }
 
@@ -112,12 +110,4 @@ function reportProgress(context: CommandContext, { written, revision }: Mirror):
   const keys = `${written} keys written or deleted`;
   if (revision === undefined) context.warn(`${keys}; the initial copy did not complete`);
   else context.warn(`${keys}, up to revision ${revision}; resume with --rev=${revision + 1n}`);
-}
-
-async function printCounts(context: CommandContext, mirror: Mirror, done: AbortSignal): Promise<void> {
-  for (;;) {
-    await sleep(systemClock, countIntervalMs, done);
-    if (done.aborted) return;
-    await context.out.write(`${mirror.written}\n`);
-  }
 }

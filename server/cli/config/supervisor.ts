@@ -1,7 +1,8 @@
 // Runs the program of `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { systemClock } from "../../../sdk/internal/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
+import { raceTimeout } from "../../lib/sleep.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { Program, terminationSignals } from "../process/program.ts";
 
@@ -84,7 +85,7 @@ export class Supervisor {
     await previous.ended;
     if (this.#stopSignal !== undefined) throw new Error("the program is shutting down");
     const program = await this.#start(environment);
-    const status = await exitWithin(program, startPeriodMs);
+    const status = await raceTimeout(systemClock, startPeriodMs, program.exited);
     if (status !== undefined && this.#stopSignal === undefined) {
       // Wait for the program's remaining processes, which may hold a port that the next run needs.
       await program.ended;
@@ -117,12 +118,4 @@ export class Supervisor {
       this.#end.resolve(status);
     });
   }
-}
-
-/** Resolves with the program's exit status, or with `undefined` if it is still running after `timeoutMs`. */
-async function exitWithin(program: Program, timeoutMs: number): Promise<number | undefined> {
-  const timer = new AbortController();
-  const status = await Promise.race([program.exited, sleep(systemClock, timeoutMs, timer.signal)]);
-  timer.abort();
-  return status ?? undefined;
 }

@@ -185,19 +185,15 @@ async function* longScan(
     const rest = { from: start, ...(to === undefined ? {} : { to: bytesOf(to) }) };
     const { revision } = await retry(() => client.kv.list(rest, { codec: bytesCodec, limit: 1, signal }), options);
     onRevision(start, revision);
-    const scan = client.kv.scan(rest, { codec: bytesCodec, revision, signal });
-    for (;;) {
-      let next: Awaited<ReturnType<typeof scan.next>>;
-      try {
-        next = await scan.next();
-      } catch (error) {
-        const canResume = error instanceof QuorateError && (error.code === "COMPACTED" || error.retryable);
-        if (!canResume || signal.aborted) throw error;
-        break;
+    try {
+      for await (const found of client.kv.scan(rest, { codec: bytesCodec, revision, signal })) {
+        yield found;
+        start = Buffer.concat([found.keyBytes, Buffer.alloc(1)]);
       }
-      if (next.done) return;
-      yield next.value;
-      start = Buffer.concat([next.value.keyBytes, Buffer.alloc(1)]);
+      return;
+    } catch (error) {
+      const canResume = error instanceof QuorateError && (error.code === "COMPACTED" || error.retryable);
+      if (!canResume || signal.aborted) throw error;
     }
   }
 }
