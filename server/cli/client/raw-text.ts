@@ -18,13 +18,8 @@ export function exactArguments(args: readonly string[]): readonly string[] {
     // /proc is unavailable (not Linux), so the original bytes cannot be recovered.
     return args;
   }
-  const parts: string[] = [];
-  for (let start = 0; start < line.length; ) {
-    const end = line.indexOf(0, start);
-    parts.push(fromBytes(line.subarray(start, end < 0 ? line.length : end)));
-    start = end < 0 ? line.length : end + 1;
-  }
-  return args.length === 0 ? [] : parts.slice(-args.length);
+  const parts = fromBytes(line).replace(/\0$/, "").split("\0");
+  return parts.slice(-args.length);
 }
 
 /** Encodes a key or value from the command line, restoring non-UTF-8 bytes. */

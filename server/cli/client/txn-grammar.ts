@@ -149,27 +149,23 @@ function readQuoted(line: string, start: number): { readonly text: string; reado
       continue;
     }
     const found = /^\\(?:x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))/s.exec(line.slice(at));
-    const [whole = "", hex, octal, short, long, single] = found ?? [];
-    bytes.push(escapedBytes(hex, octal, short ?? long, single, line));
-    at += whole.length;
+    const escaped = found && escapedBytes(found);
+    if (!escaped) throw invalid(`invalid escape in ${line}`);
+    bytes.push(escaped);
+    at += found[0].length;
   }
   throw invalid(`unclosed quote: ${line}`);
 }
 
-function escapedBytes(
-  hex: string | undefined,
-  octal: string | undefined,
-  code: string | undefined,
-  single: string | undefined,
-  line: string,
-): Buffer {
+/** Returns undefined for an invalid escape sequence. */
+function escapedBytes([, hex, octal, short, long, single]: RegExpExecArray): Buffer | undefined {
   if (hex !== undefined) return Buffer.from([Number.parseInt(hex, 16)]);
   if (octal !== undefined && Number.parseInt(octal, 8) < 256) return Buffer.from([Number.parseInt(octal, 8)]);
+  const code = short ?? long;
   if (code !== undefined) {
     const point = Number.parseInt(code, 16);
     if (point <= 0x10ffff && (point < 0xd800 || point > 0xdfff)) return Buffer.from(String.fromCodePoint(point));
   }
   const known = single === undefined ? undefined : simpleEscapes[single];
-  if (known === undefined) throw invalid(`invalid escape in ${line}`);
-  return Buffer.from(known);
+  return known === undefined ? undefined : Buffer.from(known);
 }
