@@ -12,16 +12,7 @@ import type { Io } from "./io.ts";
 import type { Output } from "./output.ts";
 import { ProgressBar } from "./progress-bar.ts";
 
-export interface CommandContextOptions {
-  readonly commandTable: CommandTable;
-  readonly args: readonly string[];
-  readonly dashAt: number | undefined;
-  readonly flags: FlagValues;
-  readonly io: Io;
-  readonly out: Output;
-  readonly printer: Printer;
-  readonly namespace: string;
-}
+type CommandState = Pick<CommandContext, "commandTable" | "args" | "dashAt" | "flags" | "io" | "out" | "namespace">;
 
 export class CommandContext implements AsyncDisposable {
   /** The table of all commands, for `completion`. */
@@ -40,7 +31,7 @@ export class CommandContext implements AsyncDisposable {
   #options: Promise<Omit<ClientOptions, "endpoints">> | undefined;
   #client: Promise<Client> | undefined;
 
-  constructor({ commandTable, args, dashAt, flags, io, out, printer, namespace }: CommandContextOptions) {
+  constructor({ commandTable, args, dashAt, flags, io, out, namespace }: CommandState, printer: Printer) {
     this.commandTable = commandTable;
     this.args = args;
     this.dashAt = dashAt;

@@ -64,7 +64,7 @@ async function runCommand(
   const printer = command.isStandalone
     ? await createPrinter("simple", false)
     : await createPrinter(flags.string("write-out"), flags.boolean("hex"));
-  await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, printer, namespace });
+  await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, namespace }, printer);
   if (notice !== undefined) context.warn(notice);
   try {
     await command.run(context);
