@@ -86,19 +86,16 @@ interface ChangeOptions {
   /** Whether the user requested a rollback, which makes that outcome a success. */
   readonly isRollback?: boolean;
   /** The time limit without --timeout; 0 for none. */
-  readonly timeoutMs: number;
-}
-
-/** The default time limit leaves room for the bake time. */
-function changeOptions(isWaiting: boolean, bakeTimeMs = 0): ChangeOptions {
-  return { isWaiting, timeoutMs: defaultTimeoutMs + bakeTimeMs };
+  readonly timeoutMs?: number;
+  /** Extends that limit. */
+  readonly bakeTimeMs?: number | undefined;
 }
 
 /** Runs a call that changes releases, prints its result, and maps the outcome to an exit status. */
 async function change(
   context: CommandContext,
   name: string,
-  { isWaiting, isRollback = false, timeoutMs }: ChangeOptions,
+  { isWaiting, isRollback = false, timeoutMs = defaultTimeoutMs, bakeTimeMs = 0 }: ChangeOptions,
   call: (options: RolloutOptions) => Promise<PublishResult>,
 ): Promise<void> {
   const { flags, io } = context;
@@ -106,7 +103,7 @@ async function change(
   using stop = onStop();
   const bar = new ProgressBar("Instances", { stream: io.errors });
   const onProgress = progressReporter(bar, (io.errors as Partial<NodeJS.WriteStream>).isTTY === true);
-  const timeout = (flags.isSet("timeout") ? flags.durationMs("timeout") : timeoutMs) || undefined;
+  const timeout = (flags.isSet("timeout") ? flags.durationMs("timeout") : timeoutMs + bakeTimeMs) || undefined;
   const options = isWaiting ? { timeout, onProgress } : context.callOptions;
   const result = await call({ ...options, signal: stop.signal })
     .catch((error: unknown) => {
@@ -208,7 +205,7 @@ async function release(
   call: (releases: ConfigReleases, options: PublishOptions) => Promise<PublishResult>,
 ): Promise<void> {
   const releases = await openReleases(context, name);
-  await change(context, name, changeOptions(options.wait, options.bakeTime), (more) =>
+  await change(context, name, { isWaiting: options.wait, bakeTimeMs: options.bakeTime }, (more) =>
     call(releases, { ...options, ...more }),
   );
 }
@@ -380,7 +377,7 @@ const widen = configCommand({
     const { rollout } = await releases.status(context.callOptions);
     // Before a promotion, the new canaries bake too.
     const bakeTimeMs = (rollout?.bakeTimeMs ?? 0) * (options.autoPromote ? 2 : 1);
-    await change(context, name, changeOptions(options.wait, bakeTimeMs), (more) =>
+    await change(context, name, { isWaiting: options.wait, bakeTimeMs }, (more) =>
       releases.widen(selector, { ...options, ...more }),
     );
   },
@@ -410,7 +407,7 @@ const promote = configCommand({
       wait: flags.isSet("wait") ? flags.boolean("wait") : !flags.boolean("force"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, changeOptions(options.wait), (more) => releases.promote({ ...options, ...more }));
+    await change(context, name, { isWaiting: options.wait }, (more) => releases.promote({ ...options, ...more }));
   },
 });
 
@@ -446,7 +443,7 @@ const rollback = configCommand({
       wait: flags.boolean("wait"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, { ...changeOptions(options.wait), isRollback: true }, (more) =>
+    await change(context, name, { isWaiting: options.wait, isRollback: true }, (more) =>
       releases.rollback({ ...options, ...more }),
     );
   },
@@ -508,7 +505,7 @@ const rotateKeys = configCommand({
     const stable = await releases.get({ secretFormat: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");
-    await change(context, name, changeOptions(wait), (more) =>
+    await change(context, name, { isWaiting: wait }, (more) =>
       releases.publish(stable.values, { message: "Rotate keys", baseVersion: stable.version, wait, ...more }),
     );
   },
