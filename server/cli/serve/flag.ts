@@ -57,12 +57,8 @@ export const used = (name: string, type: FlagType, preset: string, help: string,
 const withReason =
   (kind: "no-effect" | "unsupported") =>
   (name: string, type: FlagType, preset: string, help: string, reason: string, more: More = {}): Flag => ({
-    name,
-    type,
-    default: preset,
+    ...used(name, type, preset, help, more),
     effect: { kind, reason },
-    help,
-    ...more,
   });
 
 export const noEffect = withReason("no-effect");

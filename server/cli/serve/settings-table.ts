@@ -58,13 +58,8 @@ export function mergeSettings(settings: readonly Setting[]): MergedSettings {
       warnings.push(`${setting.label} is ignored: ${winner.label} overrides it with a different value`);
     }
   }
-  for (const setting of winners.values()) {
-    const result = checkEffect(setting);
-    if (typeof result === "string") warnings.push(result);
-    else if (result !== undefined) problems.push(result);
-  }
-  const gatesSetting = winners.get(gatesName);
-  for (const result of [...checkGates(gatesSetting), ...gates.flatMap(checkGateEffect)]) {
+  const effects = [...winners.values()].flatMap((setting) => checkEffect(setting) ?? []);
+  for (const result of [...effects, ...checkGates(winners.get(gatesName)), ...gates.flatMap(checkGateEffect)]) {
     if (typeof result === "string") warnings.push(result);
     else problems.push(result);
   }
