@@ -13,14 +13,11 @@ export const corsFlag = flag.list("cors", "Comma-separated origins whose web pag
 
 /** Returns the entries of --cors or --allowed-hosts. @throws CommandError if no request can match one. */
 export const readSites = (flags: FlagValues, name: string, parse: (text: string) => ParsedSite): string[] =>
-  flags
-    .list(name)
-    .filter(Boolean)
-    .map((text) => {
-      const site = parse(text);
-      if (typeof site === "string") return site;
-      throw badArguments(`invalid --${name} "${text}": expected ${site.expected}, such as ${site.example}`);
-    });
+  flags.list(name).map((text) => {
+    const site = parse(text);
+    if (typeof site === "string") return site;
+    throw badArguments(`invalid --${name} "${text}": expected ${site.expected}, such as ${site.example}`);
+  });
 
 /**
  * Returns --allowed-hosts with the listener's own names, which often resolve to a loopback address on its machine.

@@ -49,6 +49,7 @@ const add: Command = {
 };
 
 const readSize = method(MembershipDefinition, MembershipDefinition.methods.resize, "read");
+const writeSize = method(MembershipDefinition, MembershipDefinition.methods.resize, "write");
 
 const remove: Command = {
   name: "member remove",
@@ -125,11 +126,7 @@ const resize: Command = {
     const [text] = context.args;
     if (text !== undefined && !/^[1-9]\d?$/.test(text))
       throw badArguments(`invalid size "${text}": expected an integer from 1 to 99`);
-    const rpc = method(
-      MembershipDefinition,
-      MembershipDefinition.methods.resize,
-      text === undefined ? "read" : "write",
-    );
+    const rpc = text === undefined ? readSize : writeSize;
     const { size, voters } = await callExtension(context, "member resize", rpc, { size: Number(text ?? 0) });
     const summary = `Configured size: ${size || "none"}\nVoting members: ${voters}\n`;
     await print(context, { size: size || null, voters }, () => summary);

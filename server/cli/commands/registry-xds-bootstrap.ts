@@ -41,7 +41,7 @@ function bootstrapOf(flags: FlagValues): object {
   const options: BootstrapOptions = {
     server,
     caFile: flags.string("xds-cacert") === "" ? undefined : resolve(flags.string("xds-cacert")),
-    zones: flags.list("zone").filter(Boolean),
+    zones: flags.list("zone"),
     hasOutlierDetection: flags.boolean("outlier-detection"),
   };
   if (client === "grpc") {

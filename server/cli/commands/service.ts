@@ -34,9 +34,8 @@ const list: Command = {
     context.expectAtMost(1, "service list takes at most a prefix");
     const [prefix = ""] = context.args;
     const registry = new Registry(await context.client());
-    const timeout = context.flags.durationMs("command-timeout");
     await using catalog = await registry
-      .openCatalog({ startsWith: prefix, timeout })
+      .openCatalog({ startsWith: prefix, ...context.callOptions })
       .catch(advise(context, "read", prefix));
     const services = summarizeServices(catalog);
     await print(context, { kind: "service-list", services });
@@ -56,9 +55,8 @@ const show: Command = {
       throw badArguments("service show requires a service name: run quorate service list to see all services");
     context.expectAtMost(1, "service show takes one name");
     const client = await context.client();
-    const timeout = context.flags.durationMs("command-timeout");
     const service = checked(() => checkedService(name));
-    const instances = await inspectLeasedInstances(client, service, { timeout }).catch(
+    const instances = await inspectLeasedInstances(client, service, context.callOptions).catch(
       advise(context, "read", `${service}/`),
     );
     if (instances.length === 0) {

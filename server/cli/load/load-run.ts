@@ -36,7 +36,6 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
   const startMs = performance.now();
   const elapsedMs = (): number => performance.now() - startMs;
   let begun = 0;
-  let isOver = false;
 
   const write = async (): Promise<void> => {
     const beganMs = performance.now();
@@ -62,9 +61,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
     return begun < allowed;
   };
   const call = async (): Promise<void> => {
-    for (;;) {
-      isOver ||= signal.aborted || begun >= writes || elapsedMs() >= durationMs;
-      if (isOver) return;
+    while (!signal.aborted && begun < writes && elapsedMs() < durationMs) {
       if (isDue()) {
         begun += 1;
         await write();

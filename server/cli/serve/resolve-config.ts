@@ -284,15 +284,12 @@ function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluste
 
 function resolveHttpAccess(table: SettingsTable, problems: Problem[]): MemberConfig["httpAccess"] {
   const read = (name: string, parse: (text: string) => ParsedSite): string[] =>
-    table
-      .list(name)
-      .filter(Boolean)
-      .flatMap((text) => {
-        const site = parse(text);
-        if (typeof site === "string") return [site];
-        problems.push(table.problem(name, site.expected, site.example, `"${text}"`));
-        return [];
-      });
+    table.list(name).flatMap((text) => {
+      const site = parse(text);
+      if (typeof site === "string") return [site];
+      problems.push(table.problem(name, site.expected, site.example, `"${text}"`));
+      return [];
+    });
   return { corsOrigins: read("cors", parseOrigin), hostWhitelist: read("host-whitelist", parseHost) };
 }
 
