@@ -5,7 +5,7 @@ import { formatLeaseId } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
-import type { RequestContext, Route } from "../http/routes.ts";
+import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
 import type { Contender, LockState } from "../live/lock-scan.ts";
 import { acquireLockView, type LockView } from "../live/lock-view.ts";
@@ -28,42 +28,43 @@ export const coordinationRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/coordination",
-    read: (context): Promise<Coordination> =>
-      withView(context, async (view) => {
-        const [scan, { queues, isTruncated }] = await Promise.all([view.all.get(), view.queues.get()]);
-        const locks = scan.locks.map((one) => toRow(view, one, context.clock));
-        return {
-          locks: locks.sort(byUrgency).slice(0, maxRows),
-          queues,
-          isTruncated: scan.isTruncated || scan.locks.length > maxRows || isTruncated,
-          isHidden: scan.isHidden,
-        };
-      }),
+    async read({ client, user, clock }): Promise<Coordination> {
+      using pooled = await acquireLockView(client, user, clock);
+      const { view } = pooled;
+      const [scan, { queues, isTruncated }] = await Promise.all([view.all.get(), view.queues.get()]);
+      const locks = scan.locks.map((one) => toRow(view, one, clock));
+      return {
+        locks: locks.sort(byUrgency).slice(0, maxRows),
+        queues,
+        isTruncated: scan.isTruncated || scan.locks.length > maxRows || isTruncated,
+        isHidden: scan.isHidden,
+      };
+    },
   },
   {
     method: "GET",
     path: "/coordination/names/:name{.+}",
-    read: (context): Promise<LockDetail> =>
-      withView(context, async (view) => {
-        const { clock, signal } = context;
-        const name = context.params["name"]!;
-        const lines = await view.scan(name, signal);
-        const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
-        return {
-          lines: lines.map(({ kind, permits, holders, waiters }) => ({
-            kind,
-            ...(permits === undefined ? {} : { permits }),
-            holders: holders.slice(0, maxContenders).map(describe),
-            waiters: waiters.slice(0, maxContenders).map(describe),
-            omitted: Math.max(0, holders.length - maxContenders) + Math.max(0, waiters.length - maxContenders),
-          })),
-          earlier: view.previousHoldersOf(name).map(({ contender, goneAtMs }) => ({
-            contender: describe(contender),
-            goneMs: clock.nowMs() - goneAtMs,
-          })),
-          watchedMs: clock.nowMs() - view.sinceMs,
-        };
-      }),
+    async read({ client, user, clock, signal, params }): Promise<LockDetail> {
+      using pooled = await acquireLockView(client, user, clock);
+      const { view } = pooled;
+      const name = params["name"]!;
+      const lines = await view.scan(name, signal);
+      const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
+      return {
+        lines: lines.map(({ kind, permits, holders, waiters }) => ({
+          kind,
+          ...(permits === undefined ? {} : { permits }),
+          holders: holders.slice(0, maxContenders).map(describe),
+          waiters: waiters.slice(0, maxContenders).map(describe),
+          omitted: Math.max(0, holders.length - maxContenders) + Math.max(0, waiters.length - maxContenders),
+        })),
+        earlier: view.previousHoldersOf(name).map(({ contender, goneAtMs }) => ({
+          contender: describe(contender),
+          goneMs: clock.nowMs() - goneAtMs,
+        })),
+        watchedMs: clock.nowMs() - view.sinceMs,
+      };
+    },
   },
   {
     method: "POST",
@@ -79,15 +80,6 @@ export const coordinationRoutes: readonly Route[] = [
 const byUrgency = (a: LockRow, b: LockRow): number => stuckMs(b) - stuckMs(a) || (a.name < b.name ? -1 : 1);
 
 const stuckMs = ({ longestWaitMs = 0 }: LockRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
-
-async function withView<T>({ client, user, clock }: RequestContext, work: (view: LockView) => Promise<T>): Promise<T> {
-  const { shared, release } = await acquireLockView(client, user, clock);
-  try {
-    return await work(shared);
-  } finally {
-    release();
-  }
-}
 
 function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
   const { kind, name, permits, holders, waiters } = locks;

@@ -11,7 +11,7 @@ import { sleep } from "../../../lib/sleep.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
-import { ChangeSet } from "../live/change-set.ts";
+import type { ChangeSet } from "../live/change-set.ts";
 import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type {
@@ -58,19 +58,11 @@ export const serviceRoutes: readonly Route[] = [
     async *stream(context): AsyncGenerator<ServiceListUpdate> {
       const { client, clock, signal, query } = context;
       const prefix = query.get("prefix") ?? "";
-      const { shared: view, release } = await acquireServiceView(client, prefix, clock).catch(
-        async (error: unknown) => {
-          throw await withReadablePrefixes(error, context);
-        },
-      );
-      const changes = new ChangeSet();
-      const unlisten = view.listen(changes);
-      try {
-        yield* streamServiceList(view, changes, { clock, signal });
-      } finally {
-        unlisten();
-        release();
-      }
+      using pooled = await acquireServiceView(client, prefix, clock).catch(async (error: unknown) => {
+        throw await withReadablePrefixes(error, context);
+      });
+      using changes = pooled.view.listen();
+      yield* streamServiceList(pooled.view, changes, { clock, signal });
     },
   },
   {
@@ -78,19 +70,13 @@ export const serviceRoutes: readonly Route[] = [
     path: "/services/:name{.+}",
     async *stream({ client, clock, signal, params }): AsyncGenerator<ServiceUpdate> {
       const name = params["name"]!;
-      const { shared: view, release } = await acquireViewOf(client, name, clock);
-      const changes = new ChangeSet();
-      const unlisten = view.listen(changes);
-      try {
-        while (!signal.aborted) {
-          const update = await serviceUpdate(view, name, clock);
-          yield update;
-          const count = update.instances.length + update.omitted;
-          await waitForChange(changes, name, Math.max(leasePollIntervalMs, count * leaseMs), { clock, signal });
-        }
-      } finally {
-        unlisten();
-        release();
+      using pooled = await acquireViewOf(client, name, clock);
+      using changes = pooled.view.listen();
+      while (!signal.aborted) {
+        const update = await serviceUpdate(pooled.view, name, clock);
+        yield update;
+        const count = update.instances.length + update.omitted;
+        await waitForChange(changes, name, Math.max(leasePollIntervalMs, count * leaseMs), { clock, signal });
       }
     },
   },
@@ -105,12 +91,8 @@ function drainRoute(path: string, work: "drain" | "resume"): Route {
     path,
     async write({ client, clock, body }): Promise<DrainResponse> {
       const { service, key, address, instanceId } = validate(instanceSchemaOf(client), body);
-      const { shared: view, release } = await acquireViewOf(client, service, clock);
-      try {
-        return { result: await view.request(work, { service, key, address, registrationId: instanceId }) };
-      } finally {
-        release();
-      }
+      using pooled = await acquireViewOf(client, service, clock);
+      return { result: await pooled.view.request(work, { service, key, address, registrationId: instanceId }) };
     },
   };
 }

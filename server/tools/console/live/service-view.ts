@@ -14,7 +14,7 @@ import type { Client } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { toApiError } from "../http/api-error.ts";
-import type { ChangeSet } from "./change-set.ts";
+import { ChangeSet } from "./change-set.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";
 
 /** An instance whose removal the console observed. */
@@ -66,10 +66,11 @@ export class ServiceView implements PooledView {
     return new ServiceView(registry, catalog, clock);
   }
 
-  /** Reports the names of changed services to `listener`. Returns a function that unsubscribes. */
-  listen(listener: ChangeSet): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
+  /** Collects the names of changed services until the result is disposed. */
+  listen(): ChangeSet & Disposable {
+    const changes = new ChangeSet();
+    this.#listeners.add(changes);
+    return Object.assign(changes, { [Symbol.dispose]: () => void this.#listeners.delete(changes) });
   }
 
   /** Returns when the service last changed, or `undefined` if no change was observed. */
@@ -163,7 +164,7 @@ const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, 
  */
 export async function acquireServiceView(client: Client, prefix: string, clock: Clock) {
   const taken = await views.acquire(client, prefix, clock);
-  const timeoutMs = taken.shared.catalog.staleForMs() === 0 ? requestTimeoutMs : unavailableTimeoutMs;
+  const timeoutMs = taken.view.catalog.staleForMs() === 0 ? requestTimeoutMs : unavailableTimeoutMs;
   try {
     // Recheck permissions with a new watch. The server authorizes a watch when it is created, and the view's watch may
     // predate a permission change.
@@ -175,7 +176,7 @@ export async function acquireServiceView(client: Client, prefix: string, clock: 
   } catch (error) {
     // While the cluster is unavailable, serve the last known state to the client that loaded it.
     if (toApiError(error)?.code === "UNAVAILABLE") return taken;
-    taken.release();
+    taken[Symbol.dispose]();
     throw error;
   }
   return taken;

@@ -27,11 +27,8 @@ export class ViewPool<T extends PooledView> {
     this.#create = create;
   }
 
-  /**
-   * Returns the view for `name`, creating it if needed, and a function that releases it. A failed creation is not
-   * cached.
-   */
-  async acquire(client: Client, name: string, clock: Clock): Promise<{ readonly shared: T; release(): void }> {
+  /** Returns the view for `name` until the result is disposed, creating it if needed. A failed creation is not cached. */
+  async acquire(client: Client, name: string, clock: Clock): Promise<{ readonly view: T } & Disposable> {
     const all = this.#byClient.get(client) ?? new Map<string, Entry<T>>();
     this.#byClient.set(client, all);
     const entry = all.get(name) ?? this.#start(all, client, name, clock);
@@ -43,7 +40,7 @@ export class ViewPool<T extends PooledView> {
       entry.timer = clock.setTimer(idleTimeoutMs, () => end(all, name, entry));
     };
     try {
-      return { shared: await entry.created, release };
+      return { view: await entry.created, [Symbol.dispose]: release };
     } catch (error) {
       if (all.get(name) === entry) all.delete(name);
       throw error;
