@@ -97,16 +97,16 @@ function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
 }
 
 function toContenderInfo(view: LockView, name: string, contender: Contender, clock: Clock): ContenderInfo {
-  const { key, leaseId, token, since, host, processId, label, value, wants, remainingMs, ttlMs } = contender;
+  const { key, leaseId, token, info, value, wants, remainingMs, ttlMs } = contender;
+  // By the clock of the contender.
+  const since = info?.requestedAt;
   const observation = view.observationOf(name, contender);
   const nowMs = clock.nowMs();
   return {
     key,
     leaseId: formatLeaseId(leaseId),
     token: token.toString(),
-    ...(host === undefined ? {} : { host }),
-    ...(processId === undefined ? {} : { processId }),
-    ...(label === undefined ? {} : { label }),
+    ...(info && { host: info.host, processId: info.pid, label: info.label }),
     ...(value === undefined ? {} : { value }),
     ...(wants === undefined ? {} : { wants }),
     ageMs:

@@ -5,6 +5,7 @@ import {
   classifyKey,
   decodeLimit,
   decodeSharedLimit,
+  type HolderInfo,
   isFlatLock,
   parseHolder,
   type RecipeKey,
@@ -12,6 +13,7 @@ import {
 } from "../../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
+import { groupBy } from "../../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -23,20 +25,11 @@ interface LockKey extends Omit<RecipeKey, "kind"> {
 }
 
 /** A holder or waiter, as stored in the cluster. */
-export interface Contender {
-  readonly key: string;
-  readonly leaseId: bigint;
+export interface Contender extends Found {
   readonly token: bigint;
-  readonly wants: LockKey["wants"];
-  readonly host: string | undefined;
-  readonly processId: number | undefined;
-  readonly label: string | undefined;
-  /** When it requested the lock, according to its own clock. */
-  readonly since: Date | undefined;
+  readonly info: HolderInfo | undefined;
   /** The key's value if it is not holder metadata, which makes it an election candidate's value. */
   readonly value: string | undefined;
-  readonly remainingMs: number;
-  readonly ttlMs: number;
 }
 
 /** A lock, election or semaphore with its holders and waiters. */
@@ -165,17 +158,13 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
     [...found.map(({ key }) => key), ...[...semaphores].map(sharedLimitKey)],
     signal,
   );
-  const lines = new Map<string, { readonly first: LockKey; readonly contenders: Contender[] }>();
-  for (const entry of found) {
+  const current = found.flatMap((entry) => {
     const kv = values.get(entry.key);
     // The key was deleted, or attached to another lease, after it was listed.
-    if (kv === undefined || kv.leaseId !== entry.leaseId) continue;
-    const id = `${entry.kind} ${entry.name}`;
-    const line = lines.get(id) ?? { first: entry, contenders: [] };
-    line.contenders.push(toContender(entry, kv));
-    lines.set(id, line);
-  }
-  return [...lines.values()].map(({ first: { kind, name }, contenders }) => {
+    return kv?.leaseId === entry.leaseId ? [toContender(entry, kv)] : [];
+  });
+  return [...groupBy(current, ({ kind, name }) => `${kind} ${name}`).values()].map((contenders) => {
+    const { kind, name } = contenders[0]!;
     contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
     const shared = decodeSharedLimit(values.get(sharedLimitKey(name))?.value);
     // During a change of the limit, the larger one applies.
@@ -208,23 +197,10 @@ function toLockState(
 const decoder = new TextDecoder();
 
 function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Array>): Contender {
-  const { key, leaseId, wants, remainingMs, ttlMs, kind } = entry;
   const text = decoder.decode(value);
   const info = parseHolder(text);
-  const isProclaimed = kind === "lock" && key !== entry.name && info === undefined && text !== "";
-  return {
-    key,
-    leaseId,
-    wants,
-    remainingMs,
-    ttlMs,
-    token: createRevision,
-    host: info?.host,
-    processId: info?.pid,
-    label: info?.label,
-    since: info?.requestedAt,
-    value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
-  };
+  const isProclaimed = entry.kind === "lock" && entry.key !== entry.name && info === undefined && text !== "";
+  return { ...entry, token: createRevision, info, value: isProclaimed ? text.slice(0, maxValueLength) : undefined };
 }
 
 async function readAll(

@@ -17,7 +17,7 @@ export interface ContenderInfo {
   /** Absent if the client stores no holder metadata, as with etcdctl and the Go client. */
   readonly host?: string;
   readonly processId?: number;
-  readonly label?: string;
+  readonly label?: string | undefined;
   /** An election candidate's value. */
   readonly value?: string;
   readonly wants?: "read" | "write";
