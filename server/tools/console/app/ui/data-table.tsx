@@ -15,11 +15,14 @@ export interface DataTableProps<Row> {
   readonly caption: string;
   readonly columns: readonly Column<Row>[];
   readonly rows: readonly Row[];
+  /** Replaces the table if there are no rows. */
+  readonly empty?: JSX.Element;
   keyOf(row: Row): string;
 }
 
 /** A table whose first column holds the row headers. */
-export function DataTable<Row>({ caption, columns, rows, keyOf }: DataTableProps<Row>): JSX.Element {
+export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTableProps<Row>): JSX.Element {
+  if (rows.length === 0 && empty !== undefined) return empty;
   const classOf = ({ isNumber, isMinor }: Column<Row>): string | undefined =>
     [isNumber ? "number" : "", isMinor ? "minor" : ""].filter((name) => name !== "").join(" ") || undefined;
   return (

@@ -57,40 +57,37 @@ export function Instances({ instances }: { readonly instances: readonly ConfigIn
   });
   return (
     <Section title={t.title} actions={<div class="shares">{totals}</div>}>
-      {rows.length === 0 ? (
-        <p class="quiet">{t.none}</p>
-      ) : (
-        <DataTable
-          caption={t.caption}
-          rows={rows}
-          keyOf={({ index }) => String(index)}
-          columns={[
-            {
-              title: t.instance,
-              cell: ({ id, isCanary }) => (
-                <>
-                  <TruncatedText>{id}</TruncatedText> {isCanary && <Badge level="warning">{t.canary}</Badge>}
-                </>
-              ),
-            },
-            {
-              title: t.labels,
-              isMinor: true,
-              cell: ({ labels }) => <TruncatedText>{labelText(labels)}</TruncatedText>,
-            },
-            { title: t.version, cell: ({ version }) => version || "—" },
-            {
-              title: t.state,
-              cell: ({ state, reason }) => (
-                <>
-                  <Badge level={levels[state]}>{t.states[state]}</Badge>
-                  {reason !== undefined && <span class="sub reason">{reason}</span>}
-                </>
-              ),
-            },
-          ]}
-        />
-      )}
+      <DataTable
+        caption={t.caption}
+        rows={rows}
+        empty={<p class="quiet">{t.none}</p>}
+        keyOf={({ index }) => String(index)}
+        columns={[
+          {
+            title: t.instance,
+            cell: ({ id, isCanary }) => (
+              <>
+                <TruncatedText>{id}</TruncatedText> {isCanary && <Badge level="warning">{t.canary}</Badge>}
+              </>
+            ),
+          },
+          {
+            title: t.labels,
+            isMinor: true,
+            cell: ({ labels }) => <TruncatedText>{labelText(labels)}</TruncatedText>,
+          },
+          { title: t.version, cell: ({ version }) => version || "—" },
+          {
+            title: t.state,
+            cell: ({ state, reason }) => (
+              <>
+                <Badge level={levels[state]}>{t.states[state]}</Badge>
+                {reason !== undefined && <span class="sub reason">{reason}</span>}
+              </>
+            ),
+          },
+        ]}
+      />
       {instances.length > maxRows && <small>{t.more(count(instances.length - maxRows))}</small>}
     </Section>
   );

@@ -169,26 +169,23 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
         {permits !== undefined && <small>{t.permits(count(holders.length), count(permits))}</small>}
       </Section>
       <Section title={t.waiters}>
-        {waiters.length === 0 ? (
-          <p class="quiet">{t.noWaiters}</p>
-        ) : (
-          <DataTable
-            caption={t.captions.waiters}
-            rows={waiters}
-            keyOf={({ key }) => key}
-            columns={[
-              who,
-              { title: t.waitsFor, cell: (contender) => <WaitsFor contender={contender} elapsedMs={elapsedMs} /> },
-              {
-                title: t.place,
-                isMinor: true,
-                isNumber: true,
-                cell: (contender) => count(waiters.indexOf(contender) + 1),
-              },
-              expires,
-            ]}
-          />
-        )}
+        <DataTable
+          caption={t.captions.waiters}
+          rows={waiters}
+          empty={<p class="quiet">{t.noWaiters}</p>}
+          keyOf={({ key }) => key}
+          columns={[
+            who,
+            { title: t.waitsFor, cell: (contender) => <WaitsFor contender={contender} elapsedMs={elapsedMs} /> },
+            {
+              title: t.place,
+              isMinor: true,
+              isNumber: true,
+              cell: (contender) => count(waiters.indexOf(contender) + 1),
+            },
+            expires,
+          ]}
+        />
         {omitted > 0 && <small>{t.more(count(omitted))}</small>}
       </Section>
     </>
@@ -207,20 +204,17 @@ function Earlier({
   const t = text();
   return (
     <Section title={t.earlier}>
-      {detail.earlier.length === 0 ? (
-        <p class="quiet">{t.noneEarlier(duration(detail.watchedMs + elapsedMs))}</p>
-      ) : (
-        <DataTable
-          caption={t.captions.earlier}
-          rows={detail.earlier}
-          keyOf={({ contender }) => `${contender.token} ${contender.key}`}
-          columns={[
-            { title: t.who, cell: ({ contender }) => <ContenderName contender={contender} /> },
-            { title: t.gone, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
-            { title: t.token, isMinor: true, isNumber: true, cell: ({ contender }) => contender.token },
-          ]}
-        />
-      )}
+      <DataTable
+        caption={t.captions.earlier}
+        rows={detail.earlier}
+        empty={<p class="quiet">{t.noneEarlier(duration(detail.watchedMs + elapsedMs))}</p>}
+        keyOf={({ contender }) => `${contender.token} ${contender.key}`}
+        columns={[
+          { title: t.who, cell: ({ contender }) => <ContenderName contender={contender} /> },
+          { title: t.gone, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
+          { title: t.token, isMinor: true, isNumber: true, cell: ({ contender }) => contender.token },
+        ]}
+      />
     </Section>
   );
 }

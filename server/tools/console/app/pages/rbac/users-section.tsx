@@ -118,11 +118,13 @@ export function UsersSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
         )
       }
     >
-      {rbac.users.length === 0 ? (
-        <EmptyState title={text().none} hint={text().noneHint} command="quorate user add NAME" />
-      ) : (
-        <DataTable caption={text().list} columns={columns} rows={rbac.users} keyOf={({ name }) => name} />
-      )}
+      <DataTable
+        caption={text().list}
+        columns={columns}
+        rows={rbac.users}
+        empty={<EmptyState title={text().none} hint={text().noneHint} command="quorate user add NAME" />}
+        keyOf={({ name }) => name}
+      />
       {isAdding && <AddUser onClose={() => setAdding(false)} onChanged={onChanged} />}
       {user !== undefined && (
         <ManageUser rbac={rbac} user={user} onClose={() => setManaged(undefined)} onChanged={onChanged} />

@@ -144,11 +144,13 @@ function Tokens({ tokens }: { readonly tokens: readonly JoinTokenView[] }): JSX.
   ];
   return (
     <Section title={text().tokens}>
-      {tokens.length === 0 ? (
-        <EmptyState title={text().noTokens} command="quorate token create" />
-      ) : (
-        <DataTable caption={text().tokenTable} columns={columns} rows={tokens} keyOf={({ id }) => id} />
-      )}
+      <DataTable
+        caption={text().tokenTable}
+        columns={columns}
+        rows={tokens}
+        empty={<EmptyState title={text().noTokens} command="quorate token create" />}
+        keyOf={({ id }) => id}
+      />
     </Section>
   );
 }
@@ -171,16 +173,13 @@ function Certificates({ certificates }: { readonly certificates: readonly Certif
   ];
   return (
     <Section title={text().certificates}>
-      {certificates.length === 0 ? (
-        <EmptyState title={text().noCertificates} command="quorate app create NAME" />
-      ) : (
-        <DataTable
-          caption={text().certificateTable}
-          columns={columns}
-          rows={certificates}
-          keyOf={({ serialNumber }) => serialNumber}
-        />
-      )}
+      <DataTable
+        caption={text().certificateTable}
+        columns={columns}
+        rows={certificates}
+        empty={<EmptyState title={text().noCertificates} command="quorate app create NAME" />}
+        keyOf={({ serialNumber }) => serialNumber}
+      />
     </Section>
   );
 }

@@ -46,22 +46,19 @@ export function Departures({ update, atMs }: { readonly update: ServiceUpdate; r
   const { departures, watchedMs } = update;
   return (
     <Section title={t.title}>
-      {departures.length === 0 ? (
-        <p class="quiet">{t.none(duration(watchedMs + elapsedMs))}</p>
-      ) : (
-        <DataTable
-          caption={t.caption}
-          rows={departures}
-          keyOf={({ revision, id }) => `${revision}/${id}`}
-          columns={[
-            { title: t.address, cell: ({ address }) => <TruncatedText>{address}</TruncatedText> },
-            { title: t.how, cell: ({ how }) => <How how={how} /> },
-            { title: t.when, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
-            { title: t.version, isMinor: true, cell: ({ version }) => version ?? "—" },
-            { title: t.zone, isMinor: true, cell: ({ zone }) => zone ?? "—" },
-          ]}
-        />
-      )}
+      <DataTable
+        caption={t.caption}
+        rows={departures}
+        empty={<p class="quiet">{t.none(duration(watchedMs + elapsedMs))}</p>}
+        keyOf={({ revision, id }) => `${revision}/${id}`}
+        columns={[
+          { title: t.address, cell: ({ address }) => <TruncatedText>{address}</TruncatedText> },
+          { title: t.how, cell: ({ how }) => <How how={how} /> },
+          { title: t.when, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
+          { title: t.version, isMinor: true, cell: ({ version }) => version ?? "—" },
+          { title: t.zone, isMinor: true, cell: ({ zone }) => zone ?? "—" },
+        ]}
+      />
     </Section>
   );
 }
