@@ -7,6 +7,8 @@ export interface Column<Row> {
   readonly isNumber?: boolean;
   /** Hides the column on narrow screens. */
   readonly isMinor?: boolean;
+  /** Omits the column, such as an action that the user cannot take. */
+  readonly isOmitted?: boolean;
   cell(row: Row): ComponentChildren;
 }
 
@@ -23,6 +25,7 @@ export interface DataTableProps<Row> {
 /** A table whose first column holds the row headers. */
 export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTableProps<Row>): JSX.Element {
   if (rows.length === 0 && empty !== undefined) return empty;
+  const shown = columns.filter(({ isOmitted }) => !isOmitted);
   const classOf = ({ isNumber, isMinor }: Column<Row>): string | undefined =>
     [isNumber ? "number" : "", isMinor ? "minor" : ""].filter((name) => name !== "").join(" ") || undefined;
   return (
@@ -32,7 +35,7 @@ export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTab
         <caption class="hidden">{caption}</caption>
         <thead>
           <tr>
-            {columns.map((column) => (
+            {shown.map((column) => (
               <th key={column.title} scope="col" class={classOf(column)}>
                 {column.isTitleHidden ? <span class="hidden">{column.title}</span> : column.title}
               </th>
@@ -42,7 +45,7 @@ export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTab
         <tbody>
           {rows.map((row) => (
             <tr key={keyOf(row)}>
-              {columns.map((column, index) =>
+              {shown.map((column, index) =>
                 index === 0 ? (
                   <th key={column.title} scope="row">
                     {column.cell(row)}

@@ -140,6 +140,7 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
   const action: Column<ContenderInfo> = {
     title: t.action,
     isTitleHidden: true,
+    isOmitted: !session.value?.canWrite,
     cell: (contender) => (
       <button
         type="button"
@@ -163,7 +164,7 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
             { title: t.heldFor, cell: (contender) => <HeldFor contender={contender} elapsedMs={elapsedMs} /> },
             { title: t.token, isMinor: true, isNumber: true, cell: ({ token }) => token },
             expires,
-            ...(session.value?.canWrite ? [action] : []),
+            action,
           ]}
         />
         {permits !== undefined && <small>{t.permits(count(holders.length), count(permits))}</small>}

@@ -166,20 +166,17 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
           />
         ),
     },
-    ...(session.value!.canWrite
-      ? [
-          {
-            title: text().restore,
-            cell: (version: KeyVersion) =>
-              version.kind === "put" &&
-              version !== versions[0] && (
-                <button type="button" class="plain" onClick={() => setRestored(version)}>
-                  {text().restore}
-                </button>
-              ),
-          },
-        ]
-      : []),
+    {
+      title: text().restore,
+      isOmitted: !session.value!.canWrite,
+      cell: (version) =>
+        version.kind === "put" &&
+        version !== versions[0] && (
+          <button type="button" class="plain" onClick={() => setRestored(version)}>
+            {text().restore}
+          </button>
+        ),
+    },
   ];
   return (
     <div class="stack">

@@ -159,24 +159,18 @@ function Table({ leases, loadedAtMs, onRevoke }: TableProps): JSX.Element {
     { title: text().lastRenewed, isMinor: true, cell: (lease) => <LastRenewed {...lease} loadedAtMs={loadedAtMs} /> },
     { title: text().ttl, isMinor: true, cell: ({ ttlMs }) => duration(ttlMs) },
     { title: text().holds, cell: (lease) => <Holds lease={lease} /> },
+    {
+      title: text().revoke,
+      isTitleHidden: true,
+      isOmitted: !session.value?.canWrite,
+      cell: ({ id }) => (
+        <button type="button" class="plain" aria-label={text().revokeOf(id)} onClick={() => onRevoke(id)}>
+          {text().revoke}
+        </button>
+      ),
+    },
   ];
-  const action: Column<LeaseView> = {
-    title: text().revoke,
-    isTitleHidden: true,
-    cell: ({ id }) => (
-      <button type="button" class="plain" aria-label={text().revokeOf(id)} onClick={() => onRevoke(id)}>
-        {text().revoke}
-      </button>
-    ),
-  };
-  return (
-    <DataTable
-      caption={text().title}
-      columns={session.value?.canWrite ? [...columns, action] : columns}
-      rows={leases}
-      keyOf={({ id }) => id}
-    />
-  );
+  return <DataTable caption={text().title} columns={columns} rows={leases} keyOf={({ id }) => id} />;
 }
 
 function Holds({ lease: { keys, keyCount } }: { readonly lease: LeaseView }): JSX.Element {

@@ -93,19 +93,16 @@ export function UsersSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
         </span>
       ),
     },
-    ...(canEdit
-      ? [
-          {
-            title: text().manage,
-            cell: ({ name }: User) => (
-              <button type="button" class="plain" onClick={() => setManaged(name)}>
-                {text().manage}
-                <span class="hidden"> {name}</span>
-              </button>
-            ),
-          },
-        ]
-      : []),
+    {
+      title: text().manage,
+      isOmitted: !canEdit,
+      cell: ({ name }) => (
+        <button type="button" class="plain" onClick={() => setManaged(name)}>
+          {text().manage}
+          <span class="hidden"> {name}</span>
+        </button>
+      ),
+    },
   ];
   return (
     <Section

@@ -209,6 +209,7 @@ function columnsOf(
   const action: Column<InstanceRow> = {
     title: t.action,
     isTitleHidden: true,
+    isOmitted: !session.value?.canWrite,
     cell: (instance) =>
       // go-zero restores a deleted key at once, so its instances cannot be drained.
       instance.kind === "go-zero" ? null : instance.health === "leaving" || instance.health === "drained" ? (
@@ -242,7 +243,7 @@ function columnsOf(
       cell: ({ zone }) => (zone === undefined ? "—" : <TruncatedText>{zone}</TruncatedText>),
     },
     { title: t.weight, isNumber: true, isMinor: true, cell: ({ weight }) => count(weight) },
-    ...(session.value?.canWrite ? [action] : []),
+    action,
   ];
 }
 
