@@ -87,3 +87,13 @@ export function Stat({ label, value, hint }: StatProps): JSX.Element {
 export function Stats({ children }: { readonly children: ComponentChildren }): JSX.Element {
   return <dl class="stats">{children}</dl>;
 }
+
+/** A named value in a `<dl class="facts">`. */
+export function Fact({ label, value, ...rest }: Omit<StatProps, "hint"> & { readonly class?: string }): JSX.Element {
+  return (
+    <div>
+      <dt>{label}</dt>
+      <dd {...rest}>{value}</dd>
+    </div>
+  );
+}

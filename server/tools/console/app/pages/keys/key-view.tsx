@@ -1,6 +1,6 @@
 // Detail panel of a key: value, metadata, history, edit and delete.
 
-import type { ComponentChildren, JSX } from "preact";
+import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { DeleteRequest, KeyId, KeyRevision, StoredKey } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
@@ -13,7 +13,7 @@ import { useMutation } from "../../lib/use-mutation.ts";
 import { CopyButton } from "../../ui/copy-button.tsx";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
-import { Section } from "../../ui/page.tsx";
+import { Fact, Section } from "../../ui/page.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
 import { drafts } from "./drafts.ts";
@@ -159,31 +159,19 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
 
 function Facts({ stored }: { readonly stored: StoredKey }): JSX.Element {
   const { value, version, createRevision, modRevision, leaseId, leaseRemainingMs } = stored;
-  const facts: readonly (readonly [string, ComponentChildren])[] = [
-    [text().size, bytes(value.bytes)],
-    [text().changed, String(modRevision)],
-    [text().created, String(createRevision)],
-    [text().version, count(version)],
-    [
-      text().lease,
-      leaseId === undefined ? (
-        text().noLease
-      ) : (
-        <>
-          <Link to={pathTo("leases", leaseId)}>{leaseId}</Link>{" "}
-          {leaseRemainingMs !== undefined && <small>{text().left(duration(leaseRemainingMs))}</small>}
-        </>
-      ),
-    ],
-  ];
+  const lease = leaseId && (
+    <>
+      <Link to={pathTo("leases", leaseId)}>{leaseId}</Link>{" "}
+      {leaseRemainingMs !== undefined && <small>{text().left(duration(leaseRemainingMs))}</small>}
+    </>
+  );
   return (
     <dl class="facts">
-      {facts.map(([name, fact]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>{fact}</dd>
-        </div>
-      ))}
+      <Fact label={text().size} value={bytes(value.bytes)} />
+      <Fact label={text().changed} value={modRevision} />
+      <Fact label={text().created} value={createRevision} />
+      <Fact label={text().version} value={count(version)} />
+      <Fact label={text().lease} value={lease ?? text().noLease} />
     </dl>
   );
 }

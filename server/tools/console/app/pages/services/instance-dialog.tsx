@@ -6,7 +6,7 @@ import { Link, pathTo } from "../../lib/router.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Notice } from "../../ui/notice.tsx";
-import { Badge } from "../../ui/page.tsx";
+import { Badge, Fact } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
 import { toKey } from "../keys/urls.ts";
@@ -52,31 +52,17 @@ export interface InstanceDialogProps {
 export function InstanceDialog({ instance, onClose }: InstanceDialogProps): JSX.Element {
   const { address, key, leaseId, revision, metadata, isMetadataTruncated, checks, health } = instance;
   const t = text();
+  // The key exists only while the instance receives traffic.
+  const hasKey = health !== "unhealthy" && health !== "drained";
+  const keyName = key.slice(0, 2_000);
+  const lease = leaseId && <Link to={pathTo("leases", leaseId)}>{leaseId}</Link>;
   return (
     <Dialog title={address.slice(0, 200)} isWide onClose={onClose}>
       <div class="stack">
         <dl class="facts">
-          <div>
-            <dt>{t.key}</dt>
-            <dd class="mono">
-              {/* The key exists only while the instance receives traffic. */}
-              {health === "unhealthy" || health === "drained" ? (
-                key.slice(0, 2_000)
-              ) : (
-                <Link to={toKey(key)}>{key.slice(0, 2_000)}</Link>
-              )}
-            </dd>
-          </div>
-          <div>
-            <dt>{t.lease}</dt>
-            <dd class="mono">
-              {leaseId === undefined ? t.noLease : <Link to={pathTo("leases", leaseId)}>{leaseId}</Link>}
-            </dd>
-          </div>
-          <div>
-            <dt>{t.revision}</dt>
-            <dd class="mono">{revision}</dd>
-          </div>
+          <Fact label={t.key} class="mono" value={hasKey ? <Link to={toKey(key)}>{keyName}</Link> : keyName} />
+          <Fact label={t.lease} class="mono" value={lease ?? t.noLease} />
+          <Fact label={t.revision} class="mono" value={revision} />
         </dl>
         {checks.length > 0 && (
           <>
