@@ -2,7 +2,8 @@ import type { JSX } from "preact";
 
 export interface ChoiceProps<Value extends string> {
   readonly label: string;
-  readonly options: readonly { readonly value: Value; readonly title: string }[];
+  /** The title of each value, in display order. */
+  readonly options: { readonly [Option in Value]?: string };
   /** `undefined` selects none. */
   readonly value: Value | undefined;
   onChange(value: Value): void;
@@ -12,24 +13,17 @@ export interface ChoiceProps<Value extends string> {
 export function Choice<Value extends string>({ label, options, value, onChange }: ChoiceProps<Value>): JSX.Element {
   return (
     <fieldset class="choice" aria-label={label}>
-      {options.map((option) => (
-        <button
-          key={option.value}
-          type="button"
-          aria-pressed={option.value === value}
-          onClick={() => onChange(option.value)}
-        >
-          {option.title}
+      {Object.entries<string | undefined>(options).map(([option, title]) => (
+        <button key={option} type="button" aria-pressed={option === value} onClick={() => onChange(option as Value)}>
+          {title}
         </button>
       ))}
     </fieldset>
   );
 }
 
-export interface SelectProps<Value extends string> extends Pick<ChoiceProps<Value>, "onChange"> {
+export interface SelectProps<Value extends string> extends Pick<ChoiceProps<Value>, "options" | "onChange"> {
   readonly value: Value;
-  /** The title of each value. */
-  readonly options: { readonly [Option in Value]: string };
   readonly label?: string;
 }
 
@@ -37,7 +31,7 @@ export interface SelectProps<Value extends string> extends Pick<ChoiceProps<Valu
 export function Select<Value extends string>({ label, options, value, onChange }: SelectProps<Value>): JSX.Element {
   return (
     <select aria-label={label} value={value} onChange={({ currentTarget }) => onChange(currentTarget.value as Value)}>
-      {Object.entries<string>(options).map(([option, title]) => (
+      {Object.entries<string | undefined>(options).map(([option, title]) => (
         <option key={option} value={option}>
           {title}
         </option>

@@ -56,7 +56,7 @@ export function ValueView({ text: value, encoding, yaml }: ValueViewProps): JSX.
     <div class="value">
       <Choice
         label={text().as}
-        options={forms.map((one) => ({ value: one, title: text().forms[one] }))}
+        options={Object.fromEntries(forms.map((one) => [one, text().forms[one]]))}
         value={form}
         onChange={(next: Form) => setSelected(next)}
       />

@@ -62,8 +62,7 @@ const text = texts({
   },
 });
 
-const decisions = ["keep", "restore"] as const;
-type Decision = (typeof decisions)[number];
+type Decision = "keep" | "restore";
 
 export interface Action {
   readonly kind: "promote" | "withdraw" | "restore";
@@ -113,12 +112,7 @@ export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.
           </Field>
         )}
         {needsDecision && (
-          <Choice<Decision>
-            label={t.secrets}
-            options={decisions.map((value) => ({ value, title: t.decisions[value] }))}
-            value={secrets}
-            onChange={setSecrets}
-          />
+          <Choice<Decision> label={t.secrets} options={t.decisions} value={secrets} onChange={setSecrets} />
         )}
         <ErrorNotice error={error} loadedAtMs={0} />
         <div class="actions">

@@ -52,8 +52,7 @@ const text = texts({
   },
 });
 
-const audiences = ["all", "percent", "instances", "labels"] as const;
-type Audience = (typeof audiences)[number];
+type Audience = "all" | "percent" | "instances" | "labels";
 
 const selectorPatterns = {
   percent: "\\d+(\\.\\d+)?",
@@ -185,12 +184,7 @@ function Review({ request, diff, create, onBack, onPublished }: ReviewProps): JS
           <Field label={t.message}>
             <input value={message} onInput={({ currentTarget }) => setMessage(currentTarget.value)} />
           </Field>
-          <Choice
-            label={t.audience}
-            options={audiences.map((value) => ({ value, title: t.audiences[value] }))}
-            value={audience}
-            onChange={selectAudience}
-          />
+          <Choice label={t.audience} options={t.audiences} value={audience} onChange={selectAudience} />
           {audience !== "all" && (
             <Field label={t.selectors[audience]}>
               <input

@@ -76,15 +76,7 @@ export function KeyBrowser({ tree, selected }: KeyBrowserProps): JSX.Element {
         onInput={({ currentTarget }) => setWanted(currentTarget.value)}
         spellcheck={false}
       />
-      <Choice
-        label={text().mode}
-        options={[
-          { value: "prefix", title: text().modes.prefix },
-          { value: "contains", title: text().modes.contains },
-        ]}
-        value={mode}
-        onChange={(next: SearchMode) => setMode(next)}
-      />
+      <Choice<SearchMode> label={text().mode} options={text().modes} value={mode} onChange={setMode} />
       {wanted === "" ? (
         <PrefixTree tree={tree} selected={selected} />
       ) : (
