@@ -1,18 +1,16 @@
 // A small time series chart, with a text summary for screen readers.
 import type { JSX, TargetedPointerEvent } from "preact";
 import { texts } from "../lib/language.ts";
-import { duration } from "../lib/time.ts";
+import { ago, duration } from "../lib/time.ts";
 
 const text = texts({
   en: {
-    ago: (age: string) => `${age} ago`,
     now: "now",
     none: "no data",
     sentence: (title: string, last: string, least: string, most: string, age: string) =>
       `${title}: ${last} now, between ${least} and ${most} in the last ${age}`,
   },
   zh: {
-    ago: (age) => `${age}前`,
     now: "现在",
     none: "暂无数据",
     sentence: (title, last, least, most, age) => `${title}：当前 ${last}，最近 ${age}内介于 ${least} 和 ${most} 之间`,
@@ -43,7 +41,7 @@ export function Chart({ title, hint, agesMs, values, format, hovered, onHover }:
   const top = roundUp(Math.max(...known, 0));
   const x = (index: number): number => width * (1 - agesMs[index]! / spanMs);
   const y = (value: number): number => height * (1 - value / top);
-  const runs = runsOf(values).map((run) => run.map(({ index, value }) => [x(index), y(value)] as const));
+  const runs = runsOf(values.map((value, index) => (value === null ? null : [x(index), y(value)])));
   const last = values.at(-1) ?? null;
   const shown = hovered === undefined ? last : (values[hovered] ?? null);
   const label =
@@ -66,7 +64,7 @@ export function Chart({ title, hint, agesMs, values, format, hovered, onHover }:
       <figcaption>
         <span title={hint}>{title}</span>
         <strong>{shown === null ? "—" : format(shown)}</strong>
-        <small>{hovered === undefined ? hint : text().ago(duration(agesMs[hovered] ?? 0))}</small>
+        <small>{hovered === undefined ? hint : ago(agesMs[hovered] ?? 0)}</small>
       </figcaption>
       <div class="plot">
         <span class="top" aria-hidden="true">
@@ -96,27 +94,21 @@ export function Chart({ title, hint, agesMs, values, format, hovered, onHover }:
         </svg>
       </div>
       <div class="axis" aria-hidden="true">
-        <span>{text().ago(duration(spanMs))}</span>
+        <span>{ago(spanMs)}</span>
         <span>{text().now}</span>
       </div>
     </figure>
   );
 }
 
-interface Entry {
-  readonly index: number;
-  readonly value: number;
-}
-
 /** Splits the series at missing samples, which are drawn as gaps. */
-function runsOf(values: readonly (number | null)[]): readonly (readonly Entry[])[] {
-  const runs: Entry[][] = [];
-  for (const [index, value] of values.entries()) {
-    if (value === null) continue;
-    if (index > 0 && values[index - 1] !== null) runs.at(-1)!.push({ index, value });
-    else runs.push([{ index, value }]);
+function runsOf(places: readonly (Place | null)[]): readonly (readonly Place[])[] {
+  const runs: Place[][] = [[]];
+  for (const place of places) {
+    if (place === null) runs.push([]);
+    else runs.at(-1)!.push(place);
   }
-  return runs;
+  return runs.filter((run) => run.length > 0);
 }
 
 type Place = readonly [x: number, y: number];
