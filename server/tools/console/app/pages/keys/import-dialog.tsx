@@ -110,9 +110,8 @@ function useUpload() {
   /** Uploads the file in chunks and sums the responses. Resolves to true if every chunk succeeded. */
   const send = async (
     given: File,
-    request: (
-      part: Pick<ImportRequest, "format" | "text">,
-    ) => readonly [path: string, body: ImportRequest | ApplyImportRequest],
+    path: string,
+    options: Pick<ImportRequest, "withLeased"> | Pick<ApplyImportRequest, "withLeased" | "revision">,
     show: (report: Report) => void,
   ): Promise<boolean> => {
     abort();
@@ -122,7 +121,7 @@ function useUpload() {
     show(report);
     try {
       for await (const { text: part, progress } of readChunks(given, format === "yaml" ? "- " : "")) {
-        const response = await post<ImportResponse>(...request({ format, text: part }), { signal });
+        const response = await post<ImportResponse>(path, { format, text: part, ...options }, { signal });
         report = sum(report, response, progress);
         show(report);
       }
@@ -149,17 +148,13 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
     setFile(given);
     setWithLeased(isWithLeased);
     setStep("comparing");
-    const isComplete = await send(
-      given,
-      (part) => ["/keys/import-preview", { ...part, withLeased: isWithLeased }],
-      setPreview,
-    );
+    const isComplete = await send(given, "/keys/import-preview", { withLeased: isWithLeased }, setPreview);
     setStep((old) => (old === "comparing" ? (isComplete ? "reviewing" : "choosing") : old));
   };
   const write = async (): Promise<void> => {
     setStep("writing");
     const { revision } = preview;
-    await send(file!, (part) => ["/keys/import", { ...part, withLeased, revision }], setDone);
+    await send(file!, "/keys/import", { withLeased, revision }, setDone);
     setStep("finished");
   };
   const changing = preview.counts.new + preview.counts.different;
