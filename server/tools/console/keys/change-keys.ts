@@ -84,36 +84,25 @@ export async function deleteBatch(
   const { keys, count } = await readKeys(client, span, { limit: maxPageSize, signal });
   let deleted = 0;
   let kept = 0;
+  /** Deletes a range. If it contains a modified key, bisects the range until that key is isolated. */
+  const deleteUnchanged = async (batch: readonly ByteString[], to: ByteString): Promise<void> => {
+    const range = rangeOf({ from: batch[0]!, to });
+    const { succeeded, responses } = await client
+      .txn()
+      .if(compare(range).modRevision("<", BigInt(revision) + 1n))
+      .then(op.delete(range))
+      .commit({ signal });
+    if (succeeded) deleted += responses[0].deleted;
+    else if (batch.length === 1) kept += 1;
+    else {
+      const middle = batch.length >> 1;
+      await deleteUnchanged(batch.slice(0, middle), batch[middle]!);
+      await deleteUnchanged(batch.slice(middle), to);
+    }
+  };
   for (let start = 0; start < keys.length; start += maxBatch) {
     const batch = keys.slice(start, start + maxBatch);
-    const batchSpan = { from: batch[0]!, to: after(batch.at(-1)!) };
-    const done = await deleteUnchanged(client, batchSpan, batch, revision, signal);
-    deleted += done.deleted;
-    kept += done.kept;
+    await deleteUnchanged(batch, after(batch.at(-1)!));
   }
   return { deleted, kept, ...(keys.length < count ? { next: after(keys.at(-1)!) } : {}) };
-}
-
-/** Deletes a range. If it contains a modified key, bisects the range until that key is isolated. */
-async function deleteUnchanged(
-  client: Client,
-  span: KeySpan,
-  keys: readonly ByteString[],
-  revision: number,
-  signal: AbortSignal,
-): Promise<{ readonly deleted: number; readonly kept: number }> {
-  const range = rangeOf(span);
-  const { succeeded, responses } = await client
-    .txn()
-    .if(compare(range).modRevision("<", BigInt(revision) + 1n))
-    .then(op.delete(range))
-    .commit({ signal });
-  if (succeeded) return { deleted: responses[0].deleted, kept: 0 };
-  if (keys.length <= 1) return { deleted: 0, kept: 1 };
-  const middle = keys.length >> 1;
-  const first = { from: span.from, to: keys[middle]! };
-  const second = { from: keys[middle]!, to: span.to };
-  const before = await deleteUnchanged(client, first, keys.slice(0, middle), revision, signal);
-  const behind = await deleteUnchanged(client, second, keys.slice(middle), revision, signal);
-  return { deleted: before.deleted + behind.deleted, kept: before.kept + behind.kept };
 }
