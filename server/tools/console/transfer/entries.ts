@@ -3,7 +3,7 @@
 
 import { type Document, isScalar, parseDocument, stringify, visit } from "yaml";
 import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
-import { isObject } from "../../../lib/json-fields.ts";
+import { isObject, type JsonFields } from "../../../lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
@@ -15,8 +15,6 @@ export interface Entry {
   readonly isLeased: boolean;
 }
 
-type Fields = { readonly [name: string]: unknown };
-
 export function writeEntry({ key, value, isLeased }: Entry, format: TransferFormat): string {
   const fields = {
     ...written("key", bytesOf(key)),
@@ -26,7 +24,7 @@ export function writeEntry({ key, value, isLeased }: Entry, format: TransferForm
   return format === "jsonl" ? `${JSON.stringify(fields)}\n` : stringify([fields], { lineWidth: 0 });
 }
 
-function written(name: string, bytes: Uint8Array): Fields {
+function written(name: string, bytes: Uint8Array): JsonFields {
   const { text, encoding } = storedValue(bytes);
   return { [encoding === "utf-8" ? name : `${name}Base64`]: text };
 }
@@ -34,6 +32,8 @@ function written(name: string, bytes: Uint8Array): Fields {
 /** Formats the trailer, which lets an import detect a truncated file. */
 export const writeEnd = (keys: number, format: TransferFormat): string =>
   format === "jsonl" ? `${JSON.stringify({ end: keys })}\n` : `- end: ${keys}\n`;
+
+const invalidFile = (cause: string): ApiError => new ApiError("INVALID", `invalid import file: ${cause}`);
 
 export interface Entries {
   readonly entries: readonly Entry[];
@@ -57,7 +57,7 @@ export function readEntries(text: string, format: TransferFormat): Entries {
   return { entries: [...entries.values()], end };
 }
 
-function readLines(text: string): readonly Fields[] {
+function readLines(text: string): readonly JsonFields[] {
   return text
     .split("\n")
     .filter((line) => line.trim() !== "")
@@ -66,12 +66,12 @@ function readLines(text: string): readonly Fields[] {
         return fieldsOf(JSON.parse(line));
       } catch (error) {
         if (error instanceof ApiError) throw error;
-        throw new ApiError("INVALID", `invalid import file: malformed JSON line: ${line.slice(0, 200)}`);
+        throw invalidFile(`malformed JSON line: ${line.slice(0, 200)}`);
       }
     });
 }
 
-function readYaml(text: string): readonly Fields[] {
+function readYaml(text: string): readonly JsonFields[] {
   // The failsafe schema parses every scalar as a string, so values such as 1.10 are preserved. The parser's duplicate
   // key check and pretty errors take quadratic time and could block the event loop for hours, so both are disabled.
   const linear = { uniqueKeys: false, prettyErrors: false };
@@ -79,55 +79,42 @@ function readYaml(text: string): readonly Fields[] {
   const [problem] = document.errors;
   if (problem !== undefined) {
     const line = text.slice(0, problem.pos[0]).split("\n").length;
-    throw new ApiError("INVALID", `invalid import file: line ${line}: ${problem.message.slice(0, 500)}`);
+    throw invalidFile(`line ${line}: ${problem.message.slice(0, 500)}`);
   }
-  const violation = findViolation(document);
-  if (violation !== undefined) throw new ApiError("INVALID", violation);
+  checkNodes(document);
   const list: unknown = document.toJS();
   if (list === null) return [];
-  if (!Array.isArray(list))
-    throw new ApiError("INVALID", 'invalid import file: expected a list of entries with "key" and "value" fields');
+  if (!Array.isArray(list)) throw invalidFile('expected a list of entries with "key" and "value" fields');
   return list.map(fieldsOf);
 }
 
-function findViolation(document: Document): string | undefined {
-  let violation: string | undefined;
+function checkNodes(document: Document): void {
   visit(document, {
     /** Aliases can expand exponentially and exhaust memory. */
     Alias() {
-      violation = "invalid import file: YAML aliases (*name) are not supported";
-      return visit.BREAK;
+      throw invalidFile("YAML aliases (*name) are not supported");
     },
     Map(_, { items }) {
       const names = new Set(items.map(({ key }) => (isScalar(key) ? key.value : key)));
-      if (names.size === items.length) return undefined;
-      violation = "invalid import file: an entry has a duplicate field";
-      return visit.BREAK;
+      if (names.size < items.length) throw invalidFile("an entry has a duplicate field");
     },
   });
-  return violation;
 }
 
-function fieldsOf(value: unknown): Fields {
+function fieldsOf(value: unknown): JsonFields {
   if (isObject(value)) return value;
-  throw new ApiError(
-    "INVALID",
-    `invalid import file: expected an entry with "key" and "value" fields, got ${JSON.stringify(value)?.slice(0, 200)}`,
-  );
+  throw invalidFile(`expected an entry with "key" and "value" fields, got ${JSON.stringify(value)?.slice(0, 200)}`);
 }
 
-function toEntry(fields: Fields): Entry {
+function toEntry(fields: JsonFields): Entry {
   const key = byteStringFrom(readBytes(fields, "key"));
-  if (key === "") throw new ApiError("INVALID", "invalid import file: an entry has an empty key");
+  if (key === "") throw invalidFile("an entry has an empty key");
   return { key, value: readBytes(fields, "value"), isLeased: fields["leased"] !== undefined };
 }
 
-function readBytes(fields: Fields, name: string): Uint8Array {
+function readBytes(fields: JsonFields, name: string): Uint8Array {
   const [text, base64] = [fields[name], fields[`${name}Base64`]];
   if (typeof text === "string") return Buffer.from(text, "utf8");
   if (typeof base64 === "string") return Buffer.from(base64, "base64");
-  throw new ApiError(
-    "INVALID",
-    `invalid import file: expected a string field "${name}", got ${JSON.stringify(fields).slice(0, 200)}`,
-  );
+  throw invalidFile(`expected a string field "${name}", got ${JSON.stringify(fields).slice(0, 200)}`);
 }
