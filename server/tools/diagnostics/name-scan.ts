@@ -1,4 +1,4 @@
-// Finds the names of queues and similar objects. The store has no index of them, so their keys are found by a bounded scan.
+// Finds the names of queues. The store has no index of them, so their keys are found by a bounded scan.
 
 import { classifyKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -24,13 +24,10 @@ export class NameScan {
   isTruncated = false;
   readonly #client: Client;
   readonly #signal: AbortSignal;
-  readonly #nameOf: (key: string) => string | undefined;
   readonly #pagesByPrefix = new Map<string, number>();
   #pages = 0;
 
-  /** `nameOf` returns the name of the object that a key belongs to, if it is one of those to find. */
-  constructor(client: Client, signal: AbortSignal, nameOf: (key: string) => string | undefined) {
-    this.#nameOf = nameOf;
+  constructor(client: Client, signal: AbortSignal) {
     this.#client = client;
     this.#signal = signal;
   }
@@ -46,7 +43,7 @@ export class NameScan {
       const range = end === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(end) };
       const page = await this.#client.kv.keys(range, { limit: pageSize, signal: this.#signal });
       for (const { key } of page) {
-        const name = this.#nameOf(key);
+        const name = parseQueueKey(key);
         if (name !== undefined) this.names.add(name);
       }
       if (page.length < pageSize) return;

@@ -4,7 +4,7 @@ import { Queue } from "../../../../recipes/index.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { maxNames, NameScan, parseQueueKey } from "../../diagnostics/name-scan.ts";
+import { maxNames, NameScan } from "../../diagnostics/name-scan.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow } from "../shared/coordination.ts";
 
@@ -16,7 +16,7 @@ export interface QueueScan {
 
 /** Lists the queues that `user` can read. `user` is empty if auth is disabled. */
 export async function scanQueues(client: Client, user: string, signal: AbortSignal): Promise<QueueScan> {
-  const scan = new NameScan(client, signal, parseQueueKey);
+  const scan = new NameScan(client, signal);
   try {
     await scan.read("");
   } catch (error) {

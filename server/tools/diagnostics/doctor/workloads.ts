@@ -4,7 +4,7 @@ import { reasonOf } from "../../../../recipes/errors.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import type { ReportOptions } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import { maxNames, NameScan, parseQueueKey } from "../name-scan.ts";
+import { maxNames, NameScan } from "../name-scan.ts";
 import { checkQueueProgress } from "./queues.ts";
 import { checkSchedules } from "./schedules.ts";
 
@@ -18,7 +18,7 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
   const findings: Finding[] = [];
   let isTruncated = false;
   const queues = async (): Promise<void> => {
-    const scan = new NameScan(client, signal, parseQueueKey);
+    const scan = new NameScan(client, signal);
     await scan.read("");
     for (const name of [...scan.names].slice(0, maxNames)) {
       findings.push(...(await checkQueueProgress({ client, name, signal, nowMs: client.clock.wallMs() })));
