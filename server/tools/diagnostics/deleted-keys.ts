@@ -88,33 +88,25 @@ async function scanDeletions(
 ): Promise<Departures> {
   const last = until ?? (await client.kv.list(keys, { limit: 1, codec: bytesCodec, signal })).revision;
   const since = last >= maxRevisions ? last - maxRevisions + 1n : 1n;
+  const collect = async (first: bigint): Promise<Omit<Departures, "isCompactedBefore">> => {
+    const departures: Departure[] = [];
+    let sinceRevision = first;
+    await replayEvents(client, keys, { first, last, signal, only: "delete", previous: true }, (event) => {
+      if (event.type !== "delete") return;
+      departures.push({ key: event.key, revision: event.modRevision, last: event.previous });
+      if (departures.length > maxDepartures) sinceRevision = departures.shift()!.revision + 1n;
+    });
+    return { departures: departures.reverse(), sinceRevision };
+  };
   try {
-    return { ...(await collect(client, keys, since, last, maxDepartures, signal)), isCompactedBefore: false };
+    return { ...(await collect(since)), isCompactedBefore: false };
   } catch (error) {
     if (!(error instanceof CompactedError) || error.compactRevision === undefined) throw error;
     const compacted = error.compactRevision;
     if (compacted > last) return { departures: [], sinceRevision: last + 1n, isCompactedBefore: true };
-    const found = await collect(client, keys, compacted, last, maxDepartures, signal);
+    const found = await collect(compacted);
     return { ...found, isCompactedBefore: found.sinceRevision === compacted };
   }
-}
-
-async function collect(
-  client: Client,
-  keys: KeyOrRange,
-  startRevision: bigint,
-  last: bigint,
-  most: number,
-  signal: AbortSignal,
-): Promise<Omit<Departures, "isCompactedBefore">> {
-  const departures: Departure[] = [];
-  let sinceRevision = startRevision;
-  await replayEvents(client, keys, { first: startRevision, last, signal, only: "delete", previous: true }, (event) => {
-    if (event.type !== "delete") return;
-    departures.push({ key: event.key, revision: event.modRevision, last: event.previous });
-    if (departures.length > most) sinceRevision = departures.shift()!.revision + 1n;
-  });
-  return { departures: departures.reverse(), sinceRevision };
 }
 
 interface ReplayOptions {

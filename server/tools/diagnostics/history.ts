@@ -6,7 +6,7 @@ import { formatLeaseId } from "../../../sdk/internal.ts";
 import { asBuffer } from "../../lib/byte-string.ts";
 import { withAttributions } from "./attribution.ts";
 import { ignoreCodes } from "./client-errors.ts";
-import { type Departure, readDepartures } from "./deleted-keys.ts";
+import { type Departures, readDepartures } from "./deleted-keys.ts";
 import type { KeyHistory, KeyVersion, StoredValue } from "./history-types.ts";
 
 export interface HistoryOptions {
@@ -53,7 +53,7 @@ async function readVersions(client: Client, key: Key, options: HistoryOptions): 
   let current = items[0];
   /** The revision from which to search backwards for the previous deletion. */
   let absentAt = until || revision;
-  let deletions: PastDeletions | undefined;
+  let deletions: Departures | undefined;
   for (;;) {
     while (current !== undefined) {
       if (!add(putOf(current))) return result("more");
@@ -68,31 +68,24 @@ async function readVersions(client: Client, key: Key, options: HistoryOptions): 
     if (onlySinceCreation) return result("unknown");
     deletions ??= await findDeletions(client, key, absentAt, options);
     const deletion = deletions.departures.find(({ revision }) => revision <= absentAt);
-    if (deletion === undefined) return result(deletions.before);
+    if (deletion === undefined) {
+      if (deletions.isCompactedBefore) return result("compacted");
+      return result(deletions.sinceRevision > 1n ? "unknown" : "nothing");
+    }
     if (!add({ kind: "delete", revision: Number(deletion.revision) })) return result("more");
     if (deletion.last === undefined) return result("compacted");
     current = deletion.last;
   }
 }
 
-interface PastDeletions {
-  readonly departures: readonly Departure[];
-  readonly before: "nothing" | "compacted" | "unknown";
-}
-
-async function findDeletions(
+function findDeletions(
   client: Client,
   key: Key,
   until: bigint,
   { signal, maxVersions = 50, fullSearchTimeoutMs: timeoutMs }: HistoryOptions,
-): Promise<PastDeletions> {
+): Promise<Departures> {
   const search = timeoutMs === undefined ? {} : { maxRevisions: until, maxDepartures: maxVersions + 1, timeoutMs };
-  const { departures, sinceRevision, isCompactedBefore } = await readDepartures(client, key, {
-    until,
-    signal,
-    ...search,
-  });
-  return { departures, before: isCompactedBefore ? "compacted" : sinceRevision > 1n ? "unknown" : "nothing" };
+  return readDepartures(client, key, { until, signal, ...search });
 }
 
 function putOf({ modRevision, version, value, leaseId }: KeyValue<Uint8Array>): KeyVersion {
