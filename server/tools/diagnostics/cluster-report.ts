@@ -119,13 +119,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     client.clone({ endpoints: url, connectTimeout: timeoutMs, requestTimeout: timeoutMs });
   const { clientOf = own } = options;
   const prober = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
-  const known = (options.knownMembers ?? []).map(({ id, name, clientUrls, peerUrls, isLearner }) => ({
-    id: BigInt(`0x${id}`),
-    name,
-    clientUrls,
-    peerUrls,
-    isLearner,
-  }));
+  const known = (options.knownMembers ?? []).map((member): Member => ({ ...member, id: BigInt(`0x${member.id}`) }));
   const endpoints = client.inspect().endpoints.map(({ url }) => url.replace(/\/$/, ""));
   const { listed, probes: all } = await probeAll(client, endpoints, prober, known);
   signal?.throwIfAborted();

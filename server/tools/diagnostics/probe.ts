@@ -2,7 +2,7 @@
 // respond. A member can be running and still fail the status request: it may be starting, have no leader to process a
 // login, or expect other TLS settings.
 import { X509Certificate } from "node:crypto";
-import { type Client, type MemberStatus, QuorateError, type TlsOptions } from "../../../sdk/index.ts";
+import type { Client, MemberStatus, TlsOptions } from "../../../sdk/index.ts";
 import { HttpStatusError, httpGet } from "../../lib/system/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
 import { connectFailureOf, type Failure, isTlsFailure, withOtherScheme } from "./port.ts";
@@ -186,5 +186,5 @@ function isStarting(url: string, { tls, signal, timeoutMs }: Prober): Promise<bo
 
 export function failureOf(error: unknown): Failure {
   const { code = "UNKNOWN", message } = error as Error & { readonly code?: string };
-  return { code: error instanceof QuorateError ? error.code : code, reason: message };
+  return { code, reason: message };
 }

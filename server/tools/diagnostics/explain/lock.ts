@@ -59,14 +59,14 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
     ];
   });
   const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
-  const participants = [...queue.holders.map((holder) => participantOf("present", holder)), ...waiters, ...past];
-  if (participants.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
   const holders = await Promise.all(
     queue.holders.map((holder, index) => {
       const participant = participantOf("present", holder);
       return index < maxListed ? withLease(participant, context) : participant;
     }),
   );
+  const participants = [...holders, ...waiters, ...past];
+  if (participants.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
   const earlier = past.filter((participant) => queue.isIn(participant, outlivedBy(participant, participants)));
   // A truncated listing does not prove that the lock is free.
   const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
@@ -82,7 +82,7 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
     ...below.remarks,
     ...(earlier.length === 0 ? remarks : earlier.slice(0, maxListed).map(pastFinding)),
   ];
-  return { kind: "lock", name, isThere: true, findings, parties: [...holders, ...waiters, ...past] };
+  return { kind: "lock", name, isThere: true, findings, parties: participants };
 }
 
 const isOfLock = (name: string, info: KeyWithLease): boolean =>
