@@ -3,13 +3,8 @@
 import { type ClusterReport, type MemberReport, ratesBetween } from "../../diagnostics/index.ts";
 import type { LeaderChange, Overview, OverviewMember, Timeline } from "../shared/overview.ts";
 
-interface Point {
-  readonly atMs: number;
-  readonly requestsPerSecond: number | null;
-  readonly latencyMs: number | null;
-  readonly walFsyncMs: number | null;
-  readonly responseTimeMs: number | null;
-}
+/** One sample of each series. */
+type Point = { readonly atMs: number } & { readonly [Series in Exclude<keyof Timeline, "agesMs">]: number | null };
 
 interface Change extends Omit<LeaderChange, "ageMs"> {
   readonly atMs: number;

@@ -15,22 +15,18 @@ import { unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { routes } from "../api/index.ts";
 import type { Authenticator, Principal } from "../auth.ts";
 import type { HealthMonitor } from "../health/health-monitor.ts";
-import type { ErrorResponse } from "../shared/session.ts";
+import type { ErrorResponse, SessionState } from "../shared/session.ts";
 import { ApiError, toApiError } from "./api-error.ts";
 import { csrfHeader, isFromConsoleUi } from "./request-guard.ts";
 import type { Download, RequestContext, Route } from "./routes.ts";
 import { nonEmptyString, validate } from "./validate.ts";
 
-export interface ConsoleApiOptions {
+export interface ConsoleApiOptions extends Omit<SessionState, "isLoginRequired" | "user"> {
   readonly authenticator: Authenticator;
   readonly health: HealthMonitor;
   readonly cookieName: string;
   /** Whether the console serves HTTPS. Sets the cookie's `Secure` attribute. */
   readonly isSecure: boolean;
-  readonly namespace?: string | undefined;
-  readonly servicePrefix?: string | undefined;
-  readonly canWrite: boolean;
-  readonly version: string;
   readonly clock: Clock;
   readonly logger: Logger;
 }

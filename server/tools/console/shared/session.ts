@@ -5,9 +5,9 @@ export interface SessionState {
   readonly isLoginRequired: boolean;
   readonly user?: string;
   /** The prefix that all keys on the pages are relative to. */
-  readonly namespace?: string;
+  readonly namespace?: string | undefined;
   /** The value of --service-prefix, if it is set. */
-  readonly servicePrefix?: string;
+  readonly servicePrefix?: string | undefined;
   readonly canWrite: boolean;
   readonly version: string;
 }
