@@ -1,49 +1,17 @@
 // Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type,
 // and others fail if a field is missing that Consul always sends.
 import type { CheckStatus } from "../../../../../recipes/index.ts";
-import type { Instance, TaggedAddresses } from "../../instance.ts";
+import type { Instance } from "../../instance.ts";
 import { integerWeights } from "../../integer-weights.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { textsOfMetadata } from "../metadata-strings.ts";
 import type { Node } from "./catalog.ts";
 import { fieldOfRevision, lowestIndex } from "./indexes.ts";
 
-export interface Texts {
-  readonly [name: string]: string;
-}
-
 interface Indexes {
   readonly CreateIndex: number;
   /** Changes with every update of the instance. Clients compare it to detect changes, and block on it. */
   readonly ModifyIndex: number;
-}
-
-export interface NodeRecord extends Indexes {
-  readonly ID: string;
-  readonly Node: string;
-  readonly Address: string;
-  readonly Datacenter: string;
-  readonly TaggedAddresses: Texts;
-  readonly Meta: Texts;
-}
-
-/** A service as the agent endpoints show it. */
-export interface AgentServiceRecord {
-  readonly ID: string;
-  readonly Service: string;
-  readonly Tags: readonly string[];
-  readonly Address: string;
-  readonly TaggedAddresses: TaggedAddresses;
-  readonly Meta: Texts;
-  readonly Port: number;
-  readonly Weights: { readonly Passing: number; readonly Warning: number };
-  readonly EnableTagOverride: boolean;
-}
-
-export interface ServiceRecord extends AgentServiceRecord, Indexes {
-  /** The settings of the service mesh, which are empty. */
-  readonly Proxy: { readonly MeshGateway: object; readonly Expose: object };
-  readonly Connect: object;
 }
 
 export interface CheckRecord extends Indexes {
@@ -59,12 +27,6 @@ export interface CheckRecord extends Indexes {
   readonly Type: string;
   /** Empty, as in Consul for the checks that an agent runs. */
   readonly Definition: object;
-}
-
-export interface HealthRecord {
-  readonly Node: NodeRecord;
-  readonly Service: ServiceRecord;
-  readonly Checks: readonly CheckRecord[];
 }
 
 /** The conversion of weights for each list of instances. A service gets a new list with every change. */
@@ -85,7 +47,7 @@ const indexesOf = ({ createRevision, revision }: Instance): Indexes => {
   return { CreateIndex: Math.min(fieldOfRevision(createRevision), ModifyIndex), ModifyIndex };
 };
 
-export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string): NodeRecord {
+export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string) {
   return {
     ID: "",
     Node: name,
@@ -99,7 +61,8 @@ export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacent
   };
 }
 
-export function agentServiceRecord(instance: Instance, view: RegistryView): AgentServiceRecord {
+/** Builds a service as the agent endpoints show it. */
+export function agentServiceRecord(instance: Instance, view: RegistryView) {
   const { service, host, port, ports, tags, consul } = instance;
   return {
     ID: consulIdOf(instance),
@@ -115,7 +78,8 @@ export function agentServiceRecord(instance: Instance, view: RegistryView): Agen
   };
 }
 
-export function serviceRecord(instance: Instance, view: RegistryView): ServiceRecord {
+export function serviceRecord(instance: Instance, view: RegistryView) {
+  // The settings of the service mesh are empty.
   const mesh = { Proxy: { MeshGateway: {}, Expose: {} }, Connect: {} };
   return { ...agentServiceRecord(instance, view), ...mesh, ...indexesOf(instance) };
 }
@@ -176,7 +140,7 @@ export function healthRecord(
   preservedSince: Date | undefined,
   view: RegistryView,
   datacenter: string,
-): HealthRecord {
+) {
   return {
     Node: nodeRecord({ name: instance.host, zone: instance.zone }, datacenter),
     Service: serviceRecord(instance, view),
