@@ -64,102 +64,79 @@ interface Part {
 export class DiscoveryServer {
   readonly view: RegistryView;
   /** `undefined` if DNS is disabled. */
-  readonly dnsPort: number | undefined;
+  dnsPort: number | undefined;
   /** `undefined` if the HTTP API is disabled. */
-  readonly httpPort: number | undefined;
+  httpPort: number | undefined;
   /** `undefined` if xDS is disabled. */
-  readonly xdsPort: number | undefined;
-  readonly #parts: readonly Part[];
+  xdsPort: number | undefined;
+  readonly #options: DiscoveryOptions;
+  readonly #others: OtherServers;
+  /** In start order. */
+  readonly #parts: Part[];
 
-  private constructor(
-    view: RegistryView,
-    parts: readonly Part[],
-    dnsPort?: number,
-    httpPort?: number,
-    xdsPort?: number,
-  ) {
-    this.view = view;
-    this.dnsPort = dnsPort;
-    this.httpPort = httpPort;
-    this.xdsPort = xdsPort;
-    this.#parts = parts;
+  private constructor(options: DiscoveryOptions) {
+    const { client, serverUrls = [], clock, logger } = options;
+    this.#options = options;
+    this.view = new RegistryView(client, options);
+    this.#others = new OtherServers({ urls: serverUrls, view: this.view, clock, logger });
+    this.#parts = [this.view, this.#others];
   }
 
   /** Starts listening immediately. Queries fail with a retryable error until the registry has been loaded. */
   static async start(options: DiscoveryOptions): Promise<DiscoveryServer> {
-    const { client, prefix, datacenter, checker, metrics, clock, logger } = options;
-    const view = new RegistryView(client, options);
-    const others = new OtherServers({ urls: options.serverUrls ?? [], view, clock, logger });
-    const isSuperseded = (): boolean => others.isSuperseded;
-    const parts: Part[] = [view, others];
+    const { client, prefix, datacenter, checker, dns, xds, http, metrics, clock, logger } = options;
+    const server = new DiscoveryServer(options);
+    const isSuperseded = (): boolean => server.#others.isSuperseded;
+    const shared = { view: server.view, isSuperseded, datacenter, metrics, clock, logger };
     try {
-      if (checker !== undefined) parts.push(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
-      const dns = options.dns && (await startDns(view, isSuperseded, options, options.dns, parts));
-      const xds = options.xds === undefined ? undefined : await startXds(view, options, options.xds, parts);
-      if (options.http === undefined) return new DiscoveryServer(view, parts, dns, undefined, xds);
-      const shared = { view, isSuperseded, datacenter, metrics, clock, logger };
-      const http = await DiscoveryHttp.start({ ...options.http, ...shared });
-      parts.push(http);
-      return new DiscoveryServer(view, parts, dns, http.port, xds);
+      if (checker !== undefined) server.#own(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
+      if (dns !== undefined) server.dnsPort = server.#own(await server.#startDns(dns, isSuperseded)).port;
+      if (xds !== undefined) {
+        // Imported lazily, because it loads Envoy's protocol definitions.
+        const { XdsServer } = await import("./xds/xds-server.ts");
+        server.xdsPort = server.#own(await XdsServer.start({ ...xds, ...shared })).port;
+      }
+      if (http !== undefined) server.httpPort = server.#own(await DiscoveryHttp.start({ ...http, ...shared })).port;
+      return server;
     } catch (error) {
-      await closeAll(parts, 0);
+      await server.close(0);
       throw error;
     }
   }
 
+  /** Closes the components in reverse start order. */
   async close(timeoutMs: number): Promise<void> {
-    await closeAll(this.#parts, timeoutMs);
+    for (const part of this.#parts.toReversed()) await part.close(timeoutMs);
   }
-}
 
-/** Closes the components in reverse start order. */
-async function closeAll(parts: readonly Part[], timeoutMs: number): Promise<void> {
-  for (const part of parts.toReversed()) await part.close(timeoutMs);
-}
-
-/** Starts the DNS components, appends them to `parts`, and returns the port. */
-async function startDns(
-  view: RegistryView,
-  isSuperseded: () => boolean,
-  { client, datacenter, metrics, clock, logger }: DiscoveryOptions,
-  { address, domain, ttlSeconds, maxUdpPayloadBytes, skydns, upstream: servers }: DnsOptions,
-  parts: Part[],
-): Promise<number> {
-  const services = new ServiceZone(view, { domain, datacenter, ttlSeconds, ownAddresses: reachable(address.host) });
-  const reverse = new ReverseZone(view, { ttlSeconds, nameOf: (service) => services.nameOf(service) });
-  const zones: Zone[] = [services, reverse];
-  if (skydns !== undefined) {
-    const records = new SkyDnsZone(client, { ...skydns, hasUpstream: servers.length > 0, ttlSeconds, clock, logger });
-    parts.push(records);
-    zones.push(records);
+  /** Has {@link close} close `part`, and returns it. */
+  #own<P extends Part>(part: P): P {
+    this.#parts.push(part);
+    return part;
   }
-  const upstream = servers.length === 0 ? undefined : new Upstream(servers, clock);
-  if (upstream !== undefined) parts.push(upstream);
-  const responder = new Responder({
-    zones,
-    upstream,
-    ttlSeconds,
-    maxUdpPayloadBytes,
-    isSuperseded,
-    logger: logger.child("discovery/responder"),
-  });
-  const server = await DnsServer.start({ ...address, responder, metrics, logger });
-  parts.push(server);
-  return server.port;
-}
 
-/** Starts the xDS server, appends it to `parts`, and returns the port. */
-async function startXds(
-  view: RegistryView,
-  { metrics, clock, logger }: DiscoveryOptions,
-  options: XdsOptions,
-  parts: Part[],
-): Promise<number> {
-  // Imported lazily, because it loads Envoy's protocol definitions.
-  const { XdsServer } = await import("./xds/xds-server.ts");
-  const server = await XdsServer.start({ ...options, view, metrics, clock, logger });
-  parts.push(server);
-  return server.port;
+  #startDns(dns: DnsOptions, isSuperseded: () => boolean): Promise<DnsServer> {
+    const { view } = this;
+    const { client, datacenter, metrics, clock, logger } = this.#options;
+    const { address, domain, ttlSeconds, maxUdpPayloadBytes, skydns, upstream: servers } = dns;
+    const services = new ServiceZone(view, { domain, datacenter, ttlSeconds, ownAddresses: reachable(address.host) });
+    const reverse = new ReverseZone(view, { ttlSeconds, nameOf: (service) => services.nameOf(service) });
+    const zones: Zone[] = [services, reverse];
+    if (skydns !== undefined) {
+      const records = new SkyDnsZone(client, { ...skydns, hasUpstream: servers.length > 0, ttlSeconds, clock, logger });
+      zones.push(this.#own(records));
+    }
+    const upstream = servers.length === 0 ? undefined : this.#own(new Upstream(servers, clock));
+    const responder = new Responder({
+      zones,
+      upstream,
+      ttlSeconds,
+      maxUdpPayloadBytes,
+      isSuperseded,
+      logger: logger.child("discovery/responder"),
+    });
+    return DnsServer.start({ ...address, responder, metrics, logger });
+  }
 }
 
 /** Returns the addresses to publish for this name server: the listen address, unless it is a wildcard or a hostname. */
