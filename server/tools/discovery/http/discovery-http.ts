@@ -70,7 +70,6 @@ export class DiscoveryHttp {
   readonly #view: RegistryView;
   readonly #routes: readonly Route[];
   readonly #consul: ConsulApi;
-  readonly #recent: ResponseCache;
   readonly #metrics: MetricsPage;
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -86,14 +85,14 @@ export class DiscoveryHttp {
     this.#metrics = metrics;
     this.#clock = clock;
     this.#allowedSites = options.allowedSites ?? noOtherSites;
-    this.#recent = new ResponseCache(view);
+    const recent = new ResponseCache(view);
     this.#consul = new ConsulApi({
       view,
       datacenter,
       features: options.consul,
       localHost: options.localHost ?? singleHost,
       logger,
-      recent: this.#recent,
+      recent,
       held: new BlockingQueries({ maxCount: maxHeld, view, clock, metrics }),
       clock,
       random: createRandom(randomInt(2 ** 32)),
@@ -102,8 +101,8 @@ export class DiscoveryHttp {
     const { isSuperseded = () => false } = options;
     this.#routes = [
       ...this.#consul.routes,
-      ...prometheusRoutes(view, this.#recent),
-      ...pageRoutes({ view, isSuperseded, recent: this.#recent, metrics, url }),
+      ...prometheusRoutes(view, recent),
+      ...pageRoutes({ view, isSuperseded, recent, metrics, url }),
     ];
     const settings = {
       maxHeaderSize: maxHeaderBytes,
@@ -127,7 +126,7 @@ export class DiscoveryHttp {
     try {
       await new Promise<void>((resolve, reject) => server.once("error", reject).listen({ host, port }, resolve));
     } catch (error) {
-      http.#unsubscribe();
+      http.#consul.close();
       await http.#consul.closeClients();
       throw error;
     }
@@ -145,18 +144,12 @@ export class DiscoveryHttp {
    */
   async close(timeoutMs: number): Promise<void> {
     this.#isClosing = true;
-    this.#unsubscribe();
+    this.#consul.close();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     const timer = this.#clock.setTimer(timeoutMs, () => this.#server.closeAllConnections());
     await closed;
     timer.cancel();
     await this.#consul.closeClients();
-  }
-
-  /** Unsubscribes from the view and ends all blocking queries. */
-  #unsubscribe(): void {
-    this.#consul.close();
-    this.#recent.close();
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {

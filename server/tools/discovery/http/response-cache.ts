@@ -9,13 +9,13 @@ const entryOverheadBytes = 256;
 
 export class ResponseCache {
   readonly #view: RegistryView;
-  readonly #unsubscribe: () => void;
   readonly #bodies = new Map<string, Buffer>();
   #bytes = 0;
+  /** The index of the view from which the bodies were built. */
+  #index = 0;
 
   constructor(view: RegistryView) {
     this.#view = view;
-    this.#unsubscribe = view.onChange(() => this.#forget());
   }
 
   /**
@@ -26,6 +26,7 @@ export class ResponseCache {
    */
   find(request: string, make: () => string): Buffer {
     this.assertReady();
+    if (this.#index !== this.#view.index) this.#forget();
     const known = this.#bodies.get(request);
     if (known !== undefined) return known;
     const body = Buffer.from(make());
@@ -46,12 +47,9 @@ export class ResponseCache {
     );
   }
 
-  close(): void {
-    this.#unsubscribe();
-  }
-
   #forget(): void {
     this.#bodies.clear();
     this.#bytes = 0;
+    this.#index = this.#view.index;
   }
 }
