@@ -61,8 +61,6 @@ interface RangeCall {
 const rangePath = "/etcdserverpb.KV/Range";
 const watchPath = "/etcdserverpb.Watch/Watch";
 const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
-/** Larger watch responses are fragmented for clients that allow it. */
-const fragmentBytes = 2 * 1024 * 1024;
 
 export class GrpcProxy implements AsyncDisposable {
   readonly #muxes: readonly ConnectionMux[];
@@ -78,7 +76,7 @@ export class GrpcProxy implements AsyncDisposable {
 
   /** Resolves when the proxy is listening. */
   static async start(options: GrpcProxyOptions): Promise<GrpcProxy> {
-    const { client, clock, logger, advertiseAddress, resolver, endpoints } = options;
+    const { client, clock, logger, advertiseAddress, resolver } = options;
     const metrics = new PrometheusMetrics({ described: proxyDescriptions });
     const upstream = new Upstream(client);
     const resolverPrefix = resolver === undefined ? "" : `${Buffer.from(options.namespace)}${resolver.prefix}`;
@@ -87,15 +85,13 @@ export class GrpcProxy implements AsyncDisposable {
     const { request: prefixRange = same, response: stripRange = same } = namespace?.rewrites.get(rangePath) ?? {};
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
-    const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes, queuePool });
+    const watches = new WatchService({ upstream, namespace, clock, logger, metrics, queuePool });
     const keepAlives = new KeepAliveService(upstream, clock, leases?.checkRenewal);
     metrics.beforeScrape(() => sampleCoalescing(metrics, reads, watches));
 
     const callMetrics = createCallMetrics(metrics);
     metrics.beforeScrape(callMetrics.initializeSeries);
-    const hasNamespace = namespace !== undefined;
-    const unguarded = createRoutes({ client, metrics, endpoints, tls: options.memberTls, hasNamespace });
-    const routes = guardHttp(options.allowedSites ?? noOtherSites, unguarded);
+    const routes = guardHttp(options.allowedSites ?? noOtherSites, createRoutes(options, metrics));
     const grpc = new GrpcServer({
       limits: options.limits,
       keepalive: options.keepalive,
@@ -200,18 +196,11 @@ const same = (message: Uint8Array): Uint8Array => message;
 
 // The proxy's HTTP endpoints: its own health and metrics under /proxy/, and the cluster's at the usual paths.
 
-interface PagesOptions {
-  readonly client: Client;
-  readonly metrics: PrometheusMetrics;
-  readonly endpoints: readonly string[];
-  readonly tls: (() => Promise<HttpTlsOptions>) | undefined;
-  readonly hasNamespace: boolean;
-}
-
 const maxBodyBytes = 64 * 1024;
 const healthMs = 5_000;
 
-function createRoutes({ client, metrics, endpoints, tls, hasNamespace }: PagesOptions): HttpHandler {
+function createRoutes(options: GrpcProxyOptions, metrics: PrometheusMetrics): HttpHandler {
+  const { client, endpoints, memberTls, namespace } = options;
   /** The cluster is healthy if it responds to a linearizable read. An auth error counts as a response. */
   const health = async (): Promise<HttpResponse> => {
     let reason = "";
@@ -230,8 +219,8 @@ function createRoutes({ client, metrics, endpoints, tls, hasNamespace }: PagesOp
   const memberMetrics = async (): Promise<HttpResponse> => {
     for (const endpoint of endpoints) {
       try {
-        const text = await httpGetText(endpoint, "/metrics", await tls?.());
-        const body = hasNamespace ? withoutPrefixSeries(text) : text;
+        const text = await httpGetText(endpoint, "/metrics", await memberTls?.());
+        const body = namespace.length > 0 ? withoutPrefixSeries(text) : text;
         return { status: 200, headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8" }, body };
       } catch {
         // Try the next member.

@@ -25,8 +25,6 @@ export interface ClientWatchesOptions {
   readonly context: CallContext;
   /** Applies the namespace to a client's key range. */
   readonly toMember: (spec: WatchSpec) => WatchSpec;
-  /** Responses above this size are fragmented for clients that allow it. */
-  readonly fragmentBytes: number;
   /** The queued messages of all streams. */
   readonly queuePool: MemoryBudget;
   readonly onEnd: () => void;
@@ -44,6 +42,8 @@ const maxQueueBytes = 4 * 1024 * 1024;
 const maxReducedQueueBytes = 64 * 1024;
 /** The proxy stops reading from a client that has this many queued responses and pending requests. */
 const maxWaiting = 10_000;
+/** Larger watch responses are fragmented for clients that allow it. */
+const fragmentBytes = 2 * 1024 * 1024;
 const everyWatch = -1n;
 const unavailable = 14;
 const staleToken = /etcdserver: (invalid auth token|revision of auth store is old)$/;
@@ -158,7 +158,7 @@ export class ClientWatches {
     return new ClientWatch(this.#options.toMember({ key, rangeEnd, filters, prevKv }), request, {
       onDecided: () => this.#advance(),
       onEvents: (watch, batch) => {
-        const partBytes = request.fragment ? this.#options.fragmentBytes : Number.POSITIVE_INFINITY;
+        const partBytes = request.fragment ? fragmentBytes : Number.POSITIVE_INFINITY;
         for (const message of batch.messagesFor(watch.id!, partBytes)) this.#send(message, batch.charge);
         if (this.#queueBytes <= this.#maxQueueBytes) return;
         watch.hold();

@@ -18,7 +18,6 @@ export interface WatchServiceOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly fragmentBytes: number;
   /** The queued messages of all streams. */
   readonly queuePool: MemoryBudget;
 }
@@ -43,7 +42,7 @@ export class WatchService {
   }
 
   watch(requests: AsyncIterable<WatchRequest>, context: CallContext): AsyncIterable<EncodedMessage> {
-    const { upstream, namespace, fragmentBytes, queuePool } = this.#options;
+    const { upstream, namespace, queuePool } = this.#options;
     const { hasleader: _, ...metadata } = metadataOf(context);
     const credentialsKey = credentialsKeyOf(metadata);
     const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata);
@@ -53,7 +52,6 @@ export class WatchService {
       upstream,
       context,
       toMember: (spec) => (namespace === undefined ? spec : { ...spec, ...namespace.toMemberWatch(spec) }),
-      fragmentBytes,
       queuePool,
       onEnd: () => {
         group.clients.delete(client);
