@@ -47,21 +47,19 @@ export function readResponse(message: Uint8Array, rewrite?: (event: Uint8Array) 
 
 function revisionOfEvent(event: Uint8Array): number {
   const reader = new WireReader(event);
+  if (!skipTo(reader, keyValueTag)) return 0;
+  reader.enter();
+  return skipTo(reader, modRevisionTag) ? reader.readInt64() : 0;
+}
+
+/** Advances to the value of a field. Returns false if the message lacks it. */
+function skipTo(reader: WireReader, wantedTag: number): boolean {
   while (reader.hasMore) {
     const tag = reader.readTag();
-    if (tag !== keyValueTag) {
-      reader.skip(tag);
-      continue;
-    }
-    reader.enter();
-    while (reader.hasMore) {
-      const inner = reader.readTag();
-      if (inner === modRevisionTag) return reader.readInt64();
-      reader.skip(inner);
-    }
-    return 0;
+    if (tag === wantedTag) return true;
+    reader.skip(tag);
   }
-  return 0;
+  return false;
 }
 
 /** The memory of one batch, which counts once for as long as any client's queue holds it. */
