@@ -148,24 +148,14 @@ export class TcpGateway implements AsyncDisposable {
   }
 
   /** Returns a connected socket, or `undefined` after an error or timeout. */
-  #connect({ host, port }: Remote): Promise<Socket | undefined> {
+  async #connect({ host, port }: Remote): Promise<Socket | undefined> {
     const { clock, connectTimeoutMs } = this.#options;
-    return new Promise((resolve) => {
-      const socket = connect({ ...withLookupHints({ host, port }), allowHalfOpen: true, noDelay: true });
-      const fail = (): void => {
-        timer.cancel();
-        socket.destroy();
-        resolve(undefined);
-      };
-      const timer = clock.setTimer(connectTimeoutMs, fail);
-      socket.once("error", fail);
-      socket.once("connect", () => {
-        timer.cancel();
-        socket.off("error", fail);
-        // Ignore errors until the sockets are linked; the link handles the close event that follows.
-        socket.on("error", () => undefined);
-        resolve(socket);
-      });
-    });
+    const socket = connect({ ...withLookupHints({ host, port }), allowHalfOpen: true, noDelay: true });
+    // Ignore errors until the sockets are linked; the link handles the close event that follows.
+    socket.on("error", () => undefined);
+    const connected = await raceTimeout(clock, connectTimeoutMs, once(socket, "connect")).catch(() => undefined);
+    if (connected !== undefined) return socket;
+    socket.destroy();
+    return undefined;
   }
 }
