@@ -5,7 +5,6 @@ import {
   AlarmType,
   DowngradeRequest_DowngradeAction,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { RpcMethod } from "../call/methods.ts";
 import { maintenanceMethods } from "../call/methods.ts";
 import { abortError, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
@@ -48,11 +47,8 @@ export interface Alarm {
   readonly alarm: "NOSPACE" | "CORRUPT";
 }
 
-const actions = {
-  get: AlarmRequest_AlarmAction.GET,
-  activate: AlarmRequest_AlarmAction.ACTIVATE,
-  deactivate: AlarmRequest_AlarmAction.DEACTIVATE,
-} as const;
+/** Number of buffered messages at which a snapshot stream is paused. */
+const maxQueuedMessages = 16;
 
 const downgradeActions = {
   validate: DowngradeRequest_DowngradeAction.VALIDATE,
@@ -100,7 +96,7 @@ export class Maintenance {
 
   /** Lists the active alarms of the cluster. */
   alarms(options: CallOptions = {}): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
-    return this.#alarm("get", { memberId: 0n, alarm: undefined }, options);
+    return this.#alarm(AlarmRequest_AlarmAction.GET, { memberId: 0n, alarm: undefined }, options);
   }
 
   /** Activates an alarm. While `NOSPACE` is active, the cluster rejects writes that need space. */
@@ -108,7 +104,7 @@ export class Maintenance {
     alarm: Alarm,
     options: CallOptions = {},
   ): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
-    return this.#alarm("activate", alarm, options);
+    return this.#alarm(AlarmRequest_AlarmAction.ACTIVATE, alarm, options);
   }
 
   /** Deactivates an alarm. Remove its cause first, or it is raised again. */
@@ -116,16 +112,16 @@ export class Maintenance {
     alarm: Alarm,
     options: CallOptions = {},
   ): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
-    return this.#alarm("deactivate", alarm, options);
+    return this.#alarm(AlarmRequest_AlarmAction.DEACTIVATE, alarm, options);
   }
 
   async #alarm(
-    action: keyof typeof actions,
+    action: AlarmRequest_AlarmAction,
     { memberId, alarm }: { readonly memberId: bigint; readonly alarm: Alarm["alarm"] | undefined },
     options: CallOptions,
   ): Promise<{ readonly header: Header; readonly alarms: readonly Alarm[] }> {
-    const method = action === "get" ? maintenanceMethods.alarmGet : maintenanceMethods.alarm;
-    const request = { action: actions[action], memberID: memberId, alarm: AlarmType[alarm ?? "NONE"] };
+    const method = action === AlarmRequest_AlarmAction.GET ? maintenanceMethods.alarmGet : maintenanceMethods.alarm;
+    const request = { action, memberID: memberId, alarm: AlarmType[alarm ?? "NONE"] };
     const { header, alarms } = await this.#invoker.unary(method, request, options);
     const known = alarms.map((entry) => ({
       memberId: entry.memberID,
@@ -177,8 +173,53 @@ export class Maintenance {
     void,
     undefined
   > {
-    const chunks = streamOf(this.#invoker, maintenanceMethods.snapshot, {}, this.#connectTimeoutMs, options);
-    for await (const { blob, remainingBytes } of chunks) yield { blob, remainingBytes: Number(remainingBytes) };
+    // A retry is not possible, because some chunks may already have been consumed.
+    const method = maintenanceMethods.snapshot;
+    const { signal } = checkCallOptions(options, []);
+    const queue: Uint8Array[] = [];
+    let arrival: Deferred<void> | undefined;
+    let end: { readonly failure: CallFailure | undefined } | undefined;
+    const finish = (failure: CallFailure | undefined): void => {
+      end ??= { failure };
+      arrival?.resolve();
+    };
+    const ready = await acquire(this.#invoker, this.#connectTimeoutMs, signal);
+    const { metadata } = await this.#invoker.metadata(options);
+    const call = ready.connection.stream(method.path, metadata, {
+      onMessage: (message) => {
+        queue.push(message);
+        if (queue.length >= maxQueuedMessages) call.pause();
+        arrival?.resolve();
+      },
+      onEnd: finish,
+    });
+    const stopListening = onAbort(signal, () =>
+      finish(new CallFailure(grpcStatus.canceled, "request aborted", "sent")),
+    );
+    const processRef = keepProcessAlive();
+    try {
+      call.write(method.request.encode({}).finish());
+      call.endWriting();
+      for (;;) {
+        const message = queue.shift();
+        if (message !== undefined) {
+          if (queue.length === 0) call.resume();
+          const { blob, remainingBytes } = method.response.decode(message);
+          yield { blob, remainingBytes: Number(remainingBytes) };
+        } else if (end !== undefined) {
+          if (signal?.aborted) throw abortError(signal, "notApplied");
+          if (end.failure !== undefined) throw toClientError(end.failure, method.kind, ready.endpoint.address.url);
+          return;
+        } else {
+          arrival = createDeferred();
+          await arrival.promise;
+        }
+      }
+    } finally {
+      processRef.cancel();
+      stopListening();
+      call.cancel();
+    }
   }
 
   /** Transfers leadership to `memberId`. The request must be sent to the current leader. */
@@ -195,65 +236,6 @@ export class Maintenance {
     const request = { action: downgradeActions[action], version };
     const response = await this.#invoker.unary(maintenanceMethods.downgrade, request, options);
     return { header: toHeader(response.header), version: response.version };
-  }
-}
-
-// Exposes a server-streaming call as an async iterator with backpressure.
-
-/** Number of buffered messages at which the stream is paused. */
-const maxQueuedMessages = 16;
-
-/**
- * Makes the call and yields its responses. It is never retried, because some responses may already have been consumed.
- */
-async function* streamOf<Request, Response>(
-  invoker: UnaryInvoker,
-  method: RpcMethod<Request, Response>,
-  request: Request,
-  timeoutMs: number,
-  options: CallOptions,
-): AsyncGenerator<Response, void, undefined> {
-  const { signal } = checkCallOptions(options, []);
-  const queue: Uint8Array[] = [];
-  let arrival: Deferred<void> | undefined;
-  let end: { readonly failure: CallFailure | undefined } | undefined;
-  const finish = (failure: CallFailure | undefined): void => {
-    end ??= { failure };
-    arrival?.resolve();
-  };
-  const ready = await acquire(invoker, timeoutMs, signal);
-  const { metadata } = await invoker.metadata(options);
-  const call = ready.connection.stream(method.path, metadata, {
-    onMessage: (message) => {
-      queue.push(message);
-      if (queue.length >= maxQueuedMessages) call.pause();
-      arrival?.resolve();
-    },
-    onEnd: finish,
-  });
-  const stopListening = onAbort(signal, () => finish(new CallFailure(grpcStatus.canceled, "request aborted", "sent")));
-  const processRef = keepProcessAlive();
-  try {
-    call.write(method.request.encode(request).finish());
-    call.endWriting();
-    for (;;) {
-      const message = queue.shift();
-      if (message !== undefined) {
-        if (queue.length === 0) call.resume();
-        yield method.response.decode(message);
-      } else if (end !== undefined) {
-        if (signal?.aborted) throw abortError(signal, "notApplied");
-        if (end.failure !== undefined) throw toClientError(end.failure, method.kind, ready.endpoint.address.url);
-        return;
-      } else {
-        arrival = createDeferred();
-        await arrival.promise;
-      }
-    }
-  } finally {
-    processRef.cancel();
-    stopListening();
-    call.cancel();
   }
 }
 
