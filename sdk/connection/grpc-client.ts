@@ -172,12 +172,8 @@ const ackHeader = "quorate-ack-after";
 
 class GrpcClient implements Transport {
   readonly isDirect: boolean;
-  readonly #channel: Channel;
-  readonly #socket: Dialed["socket"];
-  readonly #maxStreams: Dialed["maxStreams"];
-  readonly #areRefusalsDefinite: Dialed["areRefusalsDefinite"];
+  readonly #dialed: Dialed;
   readonly #clock: Clock;
-  readonly #responses: Dialed["responses"];
   readonly #url: string;
   readonly #factory: ClientFactory<RecordOption>;
   readonly #messageTypes: ConnectionOptions["messageTypes"];
@@ -188,14 +184,10 @@ class GrpcClient implements Transport {
   #hasAcks = false;
 
   constructor(dialed: Dialed, url: string, options: ConnectionOptions) {
-    const { channel, socket, isDirect, maxStreams, areRefusalsDefinite, responses } = dialed;
+    const { isDirect } = dialed;
     const { clock, middleware = [], messageTypes } = options;
-    this.#channel = channel;
-    this.#socket = socket;
-    this.#maxStreams = maxStreams;
-    this.#areRefusalsDefinite = areRefusalsDefinite;
+    this.#dialed = dialed;
     this.#clock = clock;
-    this.#responses = responses;
     this.#url = url;
     // nice-grpc runs the middleware that was added last first.
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
@@ -228,30 +220,32 @@ class GrpcClient implements Transport {
   }
 
   get watchBytesRead(): number {
-    return this.#responses?.watchBytes ?? 0;
+    return this.#dialed.responses?.watchBytes ?? 0;
   }
 
   get bytesRead(): number {
+    const { socket, responses } = this.#dialed;
     // A proxy sends frames of its own, such as a WINDOW_UPDATE for each watch probe, even if its member hangs.
-    return this.isDirect || this.#responses === undefined ? this.#socket.bytesRead : this.#responses.bytes;
+    return this.isDirect || responses === undefined ? socket.bytesRead : responses.bytes;
   }
 
   get socketBytesRead(): number {
-    return this.#socket.bytesRead;
+    return this.#dialed.socket.bytesRead;
   }
 
   get maxStreams(): number {
-    return this.#pipeline?.isOpen ? this.#maxStreams() : Math.min(this.#maxStreams(), maxStreamsWithoutPipeline);
+    const limit = this.#dialed.maxStreams();
+    return this.#pipeline?.isOpen ? limit : Math.min(limit, maxStreamsWithoutPipeline);
   }
 
   close(): void {
     this.#pipeline?.close();
-    this.#channel.close();
+    this.#dialed.channel.close();
   }
 
   destroy(onClosed: () => void): void {
-    if (this.#socket.destroyed) this.#clock.nextTurn(onClosed);
-    else this.#socket.once("close", onClosed).destroy();
+    if (this.#dialed.socket.destroyed) this.#clock.nextTurn(onClosed);
+    else this.#dialed.socket.once("close", onClosed).destroy();
   }
 
   isPipelined(path: string): boolean {
@@ -347,7 +341,7 @@ class GrpcClient implements Transport {
   #createRecord(observer?: CallRecord["observer"]): CallRecord {
     return {
       url: this.#url,
-      areRefusalsDefinite: this.#areRefusalsDefinite,
+      areRefusalsDefinite: this.#dialed.areRefusalsDefinite,
       attempts: 0,
       failure: undefined,
       observer,
@@ -374,7 +368,7 @@ class GrpcClient implements Transport {
       responseDeserialize: (bytes: Uint8Array) => types.response.decode(bytes),
       options: {},
     };
-    const channel = withResponseChecks(this.#channel, isStream);
+    const channel = withResponseChecks(this.#dialed.channel, isStream);
     return { types, invoke: factory.create({ method }, channel).method as Stub["invoke"] };
   }
 }
