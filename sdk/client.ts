@@ -202,13 +202,7 @@ export class Client
     });
     const { tls: source } = options;
     if (typeof source === "function" || (source?.cert ?? source?.certFile) !== undefined) {
-      this.#renewer = new CertificateRenewer({
-        source: source!,
-        invoker: this.#invoker,
-        clock: this.clock,
-        random: this.random,
-        logger: this.logger,
-      });
+      this.#renewer = new CertificateRenewer({ source: source!, invoker: this.#invoker, logger: this.logger });
     }
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);

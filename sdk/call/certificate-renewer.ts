@@ -15,10 +15,8 @@ import {
   renewalOf,
   withRenewal,
 } from "../connection/tls-source.ts";
-import { raceAbort } from "../internal/abort.ts";
 import { replaceFile } from "../internal/atomic-file.ts";
-import type { Clock, Timer } from "../internal/clock.ts";
-import type { Random } from "../internal/random.ts";
+import { type Timer, waitAtMost } from "../internal/clock.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
 import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
@@ -29,8 +27,6 @@ import type { UnaryInvoker } from "./unary-invoker.ts";
 export interface CertificateRenewerOptions {
   readonly source: TlsSource;
   readonly invoker: UnaryInvoker;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly logger: Logger | undefined;
 }
 
@@ -66,17 +62,16 @@ export class CertificateRenewer {
 
   /** Lets a renewal in flight finish, for at most `timeoutMs`: a short-lived process would otherwise never complete one. */
   async close(timeoutMs: number): Promise<void> {
-    const timer = this.#options.clock.setTimer(timeoutMs, () => this.#closed.abort());
     this.#timer?.cancel();
     // A `tls` function may never return.
-    await raceAbort(this.#running ?? Promise.resolve(), this.#closed.signal).catch(() => undefined);
-    timer.cancel();
+    await waitAtMost(this.#options.invoker.clock, this.#running ?? Promise.resolve(), timeoutMs, undefined);
     this.#closed.abort();
     this.#timer?.cancel();
   }
 
   async #check(): Promise<void> {
-    const { clock, random, source } = this.#options;
+    const { source, invoker } = this.#options;
+    const { clock, random } = invoker;
     let intervalMs = maxCheckIntervalMs;
     try {
       const stored = certificateOf(await readSource(source));
