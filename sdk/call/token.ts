@@ -2,7 +2,7 @@
 // rejects it.
 
 import { QuorateError, TimeoutError } from "../errors.ts";
-import { type Clock, waitAtMost } from "../internal/clock.ts";
+import { waitAtMost } from "../internal/clock.ts";
 import type { InternalCallOptions } from "../internal/options.ts";
 import type { Logger } from "../logger.ts";
 import type { Credentials } from "../options.ts";
@@ -66,9 +66,13 @@ export function createTokenSource(
       return token;
     },
     isRenewable: true,
-    async current(options: InternalCallOptions): Promise<string> {
+    async current({ signal, timeout }: InternalCallOptions): Promise<string> {
       if (token !== undefined) return token;
-      return within(clock, login(), options);
+      // The signal and the timeout end only this caller's wait. The shared login continues for the others.
+      const result = await waitAtMost(clock, login(), timeoutMsOf(timeout, Number.POSITIVE_INFINITY), signal);
+      if (result !== undefined) return result.value;
+      if (signal?.aborted) throw abortError(signal, "notApplied");
+      throw new TimeoutError("timed out waiting for authentication; check that the cluster has a leader");
     },
     renew,
     reportTimeout(used: string): void {
@@ -90,11 +94,3 @@ export const fixedToken = (token: string): TokenSource => ({
   renew: async () => undefined,
   reportTimeout: () => undefined,
 });
-
-/** Applies one caller's signal and timeout to the shared login, which continues for the other callers. */
-async function within<T>(clock: Clock, promise: Promise<T>, { signal, timeout }: InternalCallOptions): Promise<T> {
-  const result = await waitAtMost(clock, promise, timeoutMsOf(timeout, Number.POSITIVE_INFINITY), signal);
-  if (result !== undefined) return result.value;
-  if (signal?.aborted) throw abortError(signal, "notApplied");
-  throw new TimeoutError("timed out waiting for authentication; check that the cluster has a leader");
-}

@@ -352,20 +352,12 @@ export class Kv {
     while (current !== undefined) {
       yield current;
       if (current.version === 1n) return;
-      current = await this.#versionBefore(key, current.modRevision, options);
-    }
-  }
-
-  async #versionBefore<T>(
-    key: Key,
-    revision: bigint,
-    options: Pick<GetOptions<T>, "codec"> & CallOptions,
-  ): Promise<KeyValue<T> | undefined> {
-    try {
-      return await this.get(key, { ...options, revision: revision - 1n });
-    } catch (error) {
-      if (error instanceof CompactedError) return undefined;
-      throw error;
+      try {
+        current = await this.get(key, { ...options, revision: current.modRevision - 1n });
+      } catch (error) {
+        if (error instanceof CompactedError) return;
+        throw error;
+      }
     }
   }
 
