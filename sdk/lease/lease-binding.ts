@@ -115,10 +115,7 @@ export class LeaseBinding {
   async #bind({ endpoint, connection }: Ready, metadata: Record<string, string>): Promise<CallFailure | undefined> {
     const { invoker, renewSoon } = this.#options;
     const lease = this.#lease;
-    let end!: (failure?: CallFailure) => void;
-    const ended = new Promise<CallFailure | undefined>((resolve) => {
-      end = resolve;
-    });
+    const { promise: ended, resolve: end } = createDeferred<CallFailure | undefined>();
     this.#streamEnd = ended;
     let state = "requested" as "requested" | "confirmed" | "acknowledged";
     const onMessage = (message: Uint8Array): void => {
@@ -152,7 +149,7 @@ export class LeaseBinding {
     // A cancellation may still be unsent when the socket closes, and the member would then revoke a detached lease.
     const stopListening = onAbort(lease.signal, () => {
       call.endWriting();
-      unbindTimer = invoker.clock.setTimer(unbindTimeoutMs, () => end());
+      unbindTimer = invoker.clock.setTimer(unbindTimeoutMs, () => end(undefined));
     });
     try {
       return await ended;

@@ -221,15 +221,7 @@ export class Leases {
   }
 
   /** Reconstructs the result of a grant whose response was lost. */
-  async #granted(
-    id: bigint,
-    options: CallOptions,
-  ): Promise<{
-    readonly header: Header;
-    readonly id: bigint;
-    /** The granted TTL in milliseconds. */
-    readonly ttlMs: number;
-  }> {
+  async #granted(id: bigint, options: CallOptions): ReturnType<Leases["grant"]> {
     const info = await this.timeToLive(id, options);
     if (info === undefined) {
       // The caller retries with a new ID. This one is not granted again, because its revoke may still be pending.
