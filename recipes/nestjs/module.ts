@@ -116,6 +116,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     const { client } = this.#service;
     for (const [name, { pattern, run, options }] of jobs) {
       const job = startSchedule(client, name, pattern, run, options);
+      if (client.logger === undefined) continue;
       job.on("failure", (error) =>
         client.logger?.error({ stack: (error as Error)?.stack }, `job ${name} failed: ${error}`),
       );
@@ -295,7 +296,8 @@ export class QuorateModule {
               "failed to configure QuorateModule: forRoot() is imported more than once; the module is global, so keep it only in the root module",
             );
           }
-          return connectService({ ...options, logger: options.logger ?? logger });
+          // `logger: false` leaves NestJS without a logger, which must not hide all warnings.
+          return connectService({ ...options, logger: options.logger ?? (nestLogger.localInstance && logger) });
         },
       },
       {

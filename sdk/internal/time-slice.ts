@@ -5,7 +5,7 @@ import { type Clock, nextIoTurn, systemClock } from "./clock.ts";
 
 const sliceMs = 10;
 /** The number of items between two readings of the clock. */
-const chunkSize = 128;
+const chunkSize = 64;
 
 /** Lasts from the first work in an iteration of the event loop to its end. All watches of the process share it. */
 let slice: { readonly startMs: number; readonly ended: Promise<void> } | undefined;

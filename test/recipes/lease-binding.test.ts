@@ -69,10 +69,15 @@ test("SIGKILL frees a lock and removes an instance, on three members with auth",
   }
 });
 
-/** Returns a client logger that records the fields of each warning as JSON. */
+/** Returns a client logger that records the message and the fields of each warning. */
 function recordingWarnings() {
   const warnings: string[] = [];
-  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  const logger = {
+    debug() {},
+    info() {},
+    error() {},
+    warn: (fields: object, text: string) => warnings.push(text + JSON.stringify(fields)),
+  };
   return { logger, warnings };
 }
 
@@ -90,7 +95,7 @@ test("a binding has only its caller's permissions, even for keys that are attach
   await guest.lease.timeToLive(lease.id);
   await root.kv.put("protected", "", { leaseId: lease.id });
   proxy.cut();
-  await waitFor("the denied binding", () => warnings.some((text) => /"lease".*permission denied/.test(text)));
+  await waitFor("the denied binding", () => warnings.some((text) => /\(lease \w+ at .*permission denied/.test(text)));
   await waitFor("the denial", () => cluster.logged("failed to revoke the lease of a disconnected client").length > 0);
   assert.notEqual(await root.kv.get("protected"), undefined);
   lease.detach();
@@ -115,7 +120,7 @@ test("all leases return after a reset, despite the rate limit, in fewer writes",
   proxy.cut();
   await reach(60);
   assert.deepEqual(
-    warnings.filter((text) => text.includes('"reason"') && /rate limit|too many/.test(text)),
+    warnings.filter((text) => /rate limit|too many/.test(text)),
     [],
   );
   assert((await applied()) - before < 30);
@@ -163,7 +168,7 @@ eachTarget((world) => {
     const session = await openSession(client, options);
     if (world.target.name === "etcd") {
       await waitFor("the warning", () => warnings.length > 0);
-      assert.deepEqual(warnings, ["failed to enable revokeOnDisconnect; only the TTL applies"]);
+      assert.match(warnings.join("\n"), /^failed to enable revokeOnDisconnect; only the TTL applies \(lease .*\)$/);
       assert.equal(session.state, "held");
       await session.close();
       return;

@@ -180,6 +180,8 @@ simulate("registrations, status keys and memberships return with their permissio
   assert.deepEqual(world.warnings.map((warning) => warning.split(": ")[1]).sort(), [
     "failed to update membership m in group g",
     "failed to update the registration of s",
+    "failed to watch membership m in group g",
+    "failed to watch the registration of s",
   ]);
 });
 
