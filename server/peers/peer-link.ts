@@ -37,19 +37,14 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly timeouts: PeerTimeouts;
   readonly logger: Logger;
   readonly metrics: Metrics;
+  readonly random: Random;
   /** Called when a peer reports that this member was removed from the cluster. */
   readonly onRemoved: (url: string) => void;
-}
-
-export interface PeerLinkOptions {
-  readonly random: Random;
-  readonly peerId: bigint;
-  readonly peerUrls: readonly string[];
-  readonly onUnreachable: () => void;
+  readonly onUnreachable: (id: bigint) => void;
   /** Called for the first refused redials of the URL whose connection was just lost. */
-  readonly onRefused: () => void;
+  readonly onRefused: (id: bigint) => void;
   /** Called when a connection is established, before anything is sent on it. */
-  readonly onConnected: () => void;
+  readonly onConnected: (id: bigint) => void;
 }
 
 const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };
@@ -75,8 +70,10 @@ interface Connected {
 type LinkState = { readonly kind: "connecting" } | Connected | { readonly kind: "closed" };
 
 export class PeerLink {
+  readonly peerUrls: readonly string[];
   readonly #context: PeerLinkContext;
-  readonly #options: PeerLinkOptions;
+  readonly #peerId: bigint;
+  readonly #random: Random;
   readonly #sentBytes: Counter;
   /** Counts failed connection attempts too, because followers send each other no messages that could fail. */
   readonly #failures: Counter;
@@ -98,10 +95,12 @@ export class PeerLink {
   #lastRequestId = 0;
   readonly #requests = new Map<number, Deferred<PeerResponse>>();
 
-  constructor(context: PeerLinkContext, options: PeerLinkOptions) {
+  constructor(context: PeerLinkContext, peerId: bigint, peerUrls: readonly string[]) {
     this.#context = context;
-    this.#options = options;
-    const labels = { To: options.peerId.toString(16) };
+    this.#peerId = peerId;
+    this.peerUrls = peerUrls;
+    this.#random = context.random.fork(`link ${peerId}`);
+    const labels = { To: peerId.toString(16) };
     this.#sentBytes = context.metrics.counter("etcd_network_peer_sent_bytes_total", labels);
     this.#failures = context.metrics.counter("etcd_network_peer_sent_failures_total", labels);
     this.#roundTrips = context.metrics.histogram("etcd_network_peer_round_trip_time_seconds", labels);
@@ -111,10 +110,6 @@ export class PeerLink {
     });
     this.#isActive.set(0);
     this.#connect();
-  }
-
-  get peerUrls(): readonly string[] {
-    return this.#options.peerUrls;
   }
 
   /** Age of the current connection; undefined while disconnected. */
@@ -136,7 +131,7 @@ export class PeerLink {
   send(messages: readonly Message[]): void {
     if (this.#state.kind !== "connected") {
       this.#failures.add(messages.length);
-      this.#options.onUnreachable();
+      this.#context.onUnreachable(this.#peerId);
       return;
     }
     const { control, bulk } = this.#state;
@@ -154,7 +149,7 @@ export class PeerLink {
       this.#sentBytes.add(sentBytes);
       if (sentBytes > 0) continue;
       this.#failures.add(messages.length - at);
-      this.#options.onUnreachable();
+      this.#context.onUnreachable(this.#peerId);
       return;
     }
   }
@@ -212,14 +207,14 @@ export class PeerLink {
 
   /** The URL in use, or the next one to try. */
   get #url(): string {
-    const { peerUrls } = this.#options;
+    const { peerUrls } = this;
     return peerUrls[this.#urlIndex % Math.max(1, peerUrls.length)] ?? "";
   }
 
   /** @throws PeerProtocolError if the connection fails or the peer fails verification. */
   async #dial(purpose: HelloPurpose, url: string): Promise<Dialled> {
     const { clusterId, ownId: from, peerVerifier, versions, ownPeerUrls, clock, tls, timeouts } = this.#context;
-    const { peerId: to } = this.#options;
+    const to = this.#peerId;
     await peerVerifier.ready;
     // WAL replay may have removed the peer meanwhile.
     if (this.#state.kind === "closed") throw new PeerProtocolError("peer link is closed");
@@ -301,7 +296,7 @@ export class PeerLink {
   #onRefused(url: string): void {
     if (this.#state.kind === "closed") return;
     this.#isRefused = true;
-    if (url === this.#lostUrl && this.#failedAttempts <= maxRejectionsReported) this.#options.onRefused();
+    if (url === this.#lostUrl && this.#failedAttempts <= maxRejectionsReported) this.#context.onRefused(this.#peerId);
   }
 
   #onDialled(url: string, control: Dialled, bulk: Dialled | undefined): void {
@@ -320,7 +315,7 @@ export class PeerLink {
       const reason = answer.kind === "refused" ? answer.reason : other;
       if (reason === "removed") this.#context.onRemoved(url);
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
-        this.#context.peerVerifier.onRejectedBy(this.#options.peerId, reason);
+        this.#context.peerVerifier.onRejectedBy(this.#peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);
       return;
     }
@@ -331,8 +326,7 @@ export class PeerLink {
       return;
     }
     const { clock, logger, timeouts } = this.#context;
-    const { peerId } = this.#options;
-    logger.log("info", "connected to peer", { peer: peerId.toString(16), url });
+    logger.log("info", "connected to peer", { peer: this.#peerId.toString(16), url });
     this.#failedAttempts = 0;
     this.#reported.clear();
     const shared = {
@@ -353,7 +347,7 @@ export class PeerLink {
     };
     this.#state = state;
     this.#isActive.set(1);
-    this.#options.onConnected();
+    this.#context.onConnected(this.#peerId);
   }
 
   #onPong(payload: Buffer, pingedMs: number): void {
@@ -394,15 +388,14 @@ export class PeerLink {
   #onFailed(url: string, reason: string, redialsNow = false): void {
     if (this.#state.kind === "closed") return;
     const { clock, logger } = this.#context;
-    const { random, peerId } = this.#options;
     const report = `${url} ${reason}`;
     if (!this.#reported.has(report) && this.#reported.size < maxReports) {
       this.#reported.add(report);
-      logger.log("warn", "peer is unreachable", { peer: peerId.toString(16), url, reason });
+      logger.log("warn", "peer is unreachable", { peer: this.#peerId.toString(16), url, reason });
     }
     this.#isActive.set(0);
     this.#failures.add(1);
-    this.#options.onUnreachable();
+    this.#context.onUnreachable(this.#peerId);
     this.#timer?.cancel();
     if (redialsNow) {
       this.#connect();
@@ -410,7 +403,7 @@ export class PeerLink {
     }
     this.#urlIndex++;
     // The jitter keeps members that lost the same peer from reconnecting in lockstep.
-    const delayMs = backoffMs(reconnectBackoff, ++this.#failedAttempts, random);
+    const delayMs = backoffMs(reconnectBackoff, ++this.#failedAttempts, this.#random);
     this.#timer = clock.setTimer(delayMs, () => this.#connect());
   }
 

@@ -4,17 +4,11 @@ import type { Message, SnapshotMessage } from "../core/raft/message.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
-import type { Random } from "../lib/random.ts";
-import type { PeerLinkContext } from "./peer-link.ts";
-import { PeerLink } from "./peer-link.ts";
+import { PeerLink, type PeerLinkContext } from "./peer-link.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
-  readonly random: Random;
   /** URLs that are dialed before a peer's registered ones. */
   readonly movedMembers?: readonly PeerAddress[] | undefined;
-  readonly onUnreachable: (id: bigint) => void;
-  readonly onRefused: (id: bigint) => void;
-  readonly onConnected: (id: bigint) => void;
 }
 
 /** Maximum number of links to peers that are not in the member list. Clusters have fewer members than this. */
@@ -46,7 +40,7 @@ export class PeerTransport implements Transport {
       const link = this.#links.get(id);
       if (link !== undefined && link.peerUrls.join() === peerUrls.join()) continue;
       link?.close();
-      this.#links.set(id, this.#createLink(id, peerUrls));
+      this.#links.set(id, new PeerLink(this.#options, id, peerUrls));
     }
   }
 
@@ -65,19 +59,7 @@ export class PeerTransport implements Transport {
       this.#unlisted.delete(oldest);
     }
     this.#unlisted.add(id);
-    this.#links.set(id, this.#createLink(id, peerUrls));
-  }
-
-  #createLink(peerId: bigint, peerUrls: readonly string[]): PeerLink {
-    const { onUnreachable, onRefused, onConnected, random } = this.#options;
-    return new PeerLink(this.#options, {
-      peerId,
-      peerUrls,
-      random: random.fork(`link ${peerId}`),
-      onUnreachable: () => onUnreachable(peerId),
-      onRefused: () => onRefused(peerId),
-      onConnected: () => onConnected(peerId),
-    });
+    this.#links.set(id, new PeerLink(this.#options, id, peerUrls));
   }
 
   send(messages: readonly Message[]): void {
