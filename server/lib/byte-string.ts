@@ -55,13 +55,7 @@ export function uint48ToByteString(value: number): ByteString {
 /** Decodes the big-endian 48-bit integer at `offset`. */
 export function uint48FromByteString(text: ByteString, offset: number): number {
   const high = text.charCodeAt(offset) * 0x100 + text.charCodeAt(offset + 1);
-  const low =
-    ((text.charCodeAt(offset + 2) << 24) |
-      (text.charCodeAt(offset + 3) << 16) |
-      (text.charCodeAt(offset + 4) << 8) |
-      text.charCodeAt(offset + 5)) >>>
-    0;
-  return high * 0x1_0000_0000 + low;
+  return high * 0x1_0000_0000 + uint32FromByteString(text, offset + 2);
 }
 
 /** Decodes the big-endian 32-bit integer at `offset`. */
