@@ -55,9 +55,9 @@ export class FramedSocket {
     socket.resume();
   }
 
-  /** Sends a frame. Returns false if it was dropped because the connection is closed or the send buffer is full. */
-  send(kind: FrameKind, writePayload: (writer: ByteWriter) => void): boolean {
-    if (this.#isClosed || this.#socket.writableLength > maxBacklogBytes) return false;
+  /** Sends a frame and returns its size, or drops it and returns 0 if the connection is closed or the send buffer is full. */
+  send(kind: FrameKind, writePayload: (writer: ByteWriter) => void): number {
+    if (this.#isClosed || this.#socket.writableLength > maxBacklogBytes) return 0;
     const writer = this.#writer;
     writer.clear();
     writer.uint32(0);
@@ -67,8 +67,9 @@ export class FramedSocket {
     writer.patchUint32(0, writer.length - headerBytes);
     writer.patchUint32(4, writer.checksum(headerBytes));
     if (kind === "request" || kind === "response") this.#corkForTick();
-    this.#socket.write(writer.take());
-    return true;
+    const frame = writer.take();
+    this.#socket.write(frame);
+    return frame.length;
   }
 
   /** Forwarded lease renewals come in batches, and would otherwise cost a system call each. */

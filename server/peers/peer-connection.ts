@@ -51,11 +51,7 @@ export class PeerConnection {
 
   /** Sends a frame and returns its size, or 0 if the connection is closed or its send buffer is full. */
   send(kind: "messages" | "request", writePayload: (writer: ByteWriter) => void): number {
-    let sizeBytes = 0;
-    this.#socket.send(kind, (writer) => {
-      writePayload(writer);
-      sizeBytes = writer.length;
-    });
+    const sizeBytes = this.#socket.send(kind, writePayload);
     this.#unpingedBytes += sizeBytes;
     if (this.#unpingedBytes >= pingBytes) this.#ping();
     return sizeBytes;
@@ -75,7 +71,7 @@ export class PeerConnection {
   }
 
   #ping(): void {
-    if (!this.#socket.send("ping", () => undefined)) return;
+    if (this.#socket.send("ping", () => undefined) === 0) return;
     this.#pings.push({ sentMs: this.#options.clock.nowMs(), bytesAhead: this.#unpingedBytes });
     this.#unpingedBytes = 0;
   }
