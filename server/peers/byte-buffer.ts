@@ -14,14 +14,9 @@ export class PeerProtocolError extends Error {
 
 /** A growable write buffer. Reusable, because `take` returns a copy. */
 export class ByteWriter {
-  #bytes: Buffer;
-  #view: DataView;
+  #bytes = Buffer.allocUnsafe(512);
+  #view = viewOf(this.#bytes);
   #length = 0;
-
-  constructor(sizeHintBytes = 512) {
-    this.#bytes = Buffer.allocUnsafe(sizeHintBytes);
-    this.#view = viewOf(this.#bytes);
-  }
 
   get length(): number {
     return this.#length;
