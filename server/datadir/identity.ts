@@ -12,6 +12,7 @@ import {
 } from "../core/state/feature-version.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
+import type { RunningCluster } from "../peers/fetch-cluster.ts";
 
 export interface Identity {
   readonly memberId: bigint;
@@ -74,13 +75,6 @@ interface IdentityFilePeer {
   readonly name?: string;
   readonly peerUrls: readonly string[];
   readonly isLearner?: boolean;
-}
-
-/** Cluster information fetched from a running member. */
-export interface RunningCluster {
-  readonly clusterId: bigint;
-  readonly members: readonly Member[];
-  readonly featureVersion: number;
 }
 
 /** A cluster that has added this member under `memberId`. */

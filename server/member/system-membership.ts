@@ -19,18 +19,11 @@ import {
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { StateError } from "../core/state/errors.ts";
-import {
-  type Identity,
-  type InitialPeer,
-  type JoinedCluster,
-  otherPeerUrls,
-  type RunningCluster,
-  StartError,
-} from "../datadir/identity.ts";
+import { type Identity, type InitialPeer, type JoinedCluster, otherPeerUrls, StartError } from "../datadir/identity.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
-import { fetchCluster, fetchClusterAt } from "../peers/fetch-cluster.ts";
+import { fetchCluster, fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
 import { areSameUrls } from "../peers/moved-peers.ts";
 import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";

@@ -9,7 +9,8 @@ import { unversioned } from "./peer-versions.ts";
 const maxRounds = 10;
 const pauseMs = 500;
 
-interface FetchedCluster {
+/** Cluster information fetched from a running member. */
+export interface RunningCluster {
   readonly clusterId: bigint;
   readonly members: readonly Member[];
   readonly featureVersion: number;
@@ -19,7 +20,7 @@ interface FetchedCluster {
 export async function fetchCluster(
   peerUrls: readonly string[],
   options: DialOptions & { readonly logger: Logger },
-): Promise<FetchedCluster | undefined> {
+): Promise<RunningCluster | undefined> {
   const { clock, logger } = options;
   for (let round = 0; round < maxRounds && peerUrls.length > 0; round++) {
     for (const url of peerUrls) {
@@ -36,7 +37,7 @@ export async function fetchCluster(
 }
 
 /** Makes one attempt. Resolves to undefined if the peer refuses, and rejects if the connection fails. */
-export async function fetchClusterAt(url: string, options: DialOptions): Promise<FetchedCluster | undefined> {
+export async function fetchClusterAt(url: string, options: DialOptions): Promise<RunningCluster | undefined> {
   const hello = {
     purpose: "members",
     clusterId: 0n,
