@@ -63,8 +63,7 @@ export class TlsContext {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #onChange = new Set<(options: SecureContextOptions) => void>();
-  #secureOptions: SecureContextOptions;
-  #rules: ClientRules;
+  #loaded: Loaded;
   #timer: Timer | undefined;
   #stamp = "";
   #isClosed = false;
@@ -79,18 +78,17 @@ export class TlsContext {
     this.#options = options;
     this.#clock = clock;
     this.#logger = logger.child("transport/tls-context");
-    this.#secureOptions = loaded.secureOptions;
-    this.#rules = loaded.rules;
+    this.#loaded = loaded;
     this.#watch();
   }
 
   /** The options for new connections. */
   get secureOptions(): SecureContextOptions {
-    return this.#secureOptions;
+    return this.#loaded.secureOptions;
   }
 
   get rules(): ClientRules {
-    return this.#rules;
+    return this.#loaded.rules;
   }
 
   /** Calls `listener` after each successful reload. */
@@ -127,12 +125,10 @@ export class TlsContext {
     const stamp = (await Promise.all(stamps)).join(" ");
     if (stamp === this.#stamp) return;
     const isFirstPoll = this.#stamp === "";
-    const { secureOptions, rules } = await load(this.#options);
-    this.#rules = rules;
-    this.#secureOptions = secureOptions;
+    this.#loaded = await load(this.#options);
     // Update the stamp last, so that a failed reload is retried at the next poll.
     this.#stamp = stamp;
-    for (const listener of this.#onChange) listener(secureOptions);
+    for (const listener of this.#onChange) listener(this.secureOptions);
     if (!isFirstPoll) this.#logger.log("info", "reloaded TLS certificates", { certFile });
   }
 }
