@@ -338,11 +338,9 @@ export class H2Session implements FrameSink {
     }
     writePing(this.sender.output, opaque, true);
     this.#flushPingAck();
-    if (this.sender.hasSent) {
-      this.sender.hasSent = false;
-      this.#keepalive.hasSent = true;
-    }
-    if (!this.#keepalive.onPing(this.#clock.nowMs(), this.streams.openCount > 0)) {
+    const { hasSent } = this.sender;
+    this.sender.hasSent = false;
+    if (!this.#keepalive.onPing(this.#clock.nowMs(), this.streams.openCount > 0, hasSent)) {
       throw new ConnectionError(errorCode.enhanceYourCalm, "too_many_pings");
     }
   }

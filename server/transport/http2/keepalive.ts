@@ -31,20 +31,20 @@ export class Keepalive {
   #lastPingMs = Number.NEGATIVE_INFINITY;
   #lastActivityMs: number;
   #pingedAtMs: number | undefined;
-  /** Set after sending HEADERS or DATA. Clients may then ping without a strike, for bandwidth (BDP) estimation. */
-  hasSent = false;
 
   constructor(options: KeepaliveOptions, nowMs: number) {
     this.#options = options;
     this.#lastActivityMs = nowMs;
   }
 
-  /** Records a client ping. Returns false if the client has exceeded the strike limit. */
-  onPing(nowMs: number, hasStreams: boolean): boolean {
+  /**
+   * Records a client ping. Returns false if the client has exceeded the strike limit.
+   * @param hasSent Whether HEADERS or DATA were sent since the last ping. Clients may then ping for bandwidth (BDP) estimation.
+   */
+  onPing(nowMs: number, hasStreams: boolean, hasSent: boolean): boolean {
     const previousMs = this.#lastPingMs;
     this.#lastPingMs = nowMs;
-    if (this.hasSent) {
-      this.hasSent = false;
+    if (hasSent) {
       this.#strikes = 0;
       return true;
     }
