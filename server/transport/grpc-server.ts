@@ -292,8 +292,8 @@ export class GrpcServer {
       stream.sendHeaders(415, [], true);
       return noopOwner;
     }
-    const exchange = new H2HttpExchange({ ...environment, handler: http }, stream, head);
-    exchange.start();
+    const exchange = new H2HttpExchange(environment, stream, head);
+    exchange.start(http);
     return exchange;
   }
 

@@ -7,12 +7,8 @@ import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond, textResponse } from "./http-handler.ts";
 
-export interface HttpExchangeOptions extends StreamEnvironment {
-  readonly handler: HttpHandler;
-}
-
 export class H2HttpExchange implements StreamOwner {
-  readonly #options: HttpExchangeOptions;
+  readonly #options: StreamEnvironment;
   readonly #stream: H2Stream;
   readonly #head: RequestHead;
   readonly #body: RequestQueue;
@@ -24,7 +20,7 @@ export class H2HttpExchange implements StreamOwner {
   #waitingSinceMs: number | undefined = undefined;
   #wake: (() => void) | undefined = undefined;
 
-  constructor(options: HttpExchangeOptions, stream: H2Stream, head: RequestHead) {
+  constructor(options: StreamEnvironment, stream: H2Stream, head: RequestHead) {
     this.#options = options;
     this.#stream = stream;
     this.#head = head;
@@ -40,10 +36,10 @@ export class H2HttpExchange implements StreamOwner {
     });
   }
 
-  start(): void {
+  start(handler: HttpHandler): void {
     this.#stream.isBusy = true;
     const done = (): void => this.#stream.onHandlerDone();
-    this.#run().then(done, (error: unknown) => {
+    this.#run(handler).then(done, (error: unknown) => {
       this.#fail(error);
       done();
     });
@@ -81,9 +77,8 @@ export class H2HttpExchange implements StreamOwner {
     }
   }
 
-  async #run(): Promise<void> {
-    const { handler, onError } = this.#options;
-    const response = await respond(handler, this.#request(), onError);
+  async #run(handler: HttpHandler): Promise<void> {
+    const response = await respond(handler, this.#request(), this.#options.onError);
     if (this.#isFinished) return;
     const { body } = response;
     if (body === undefined || typeof body === "string" || body instanceof Uint8Array) {

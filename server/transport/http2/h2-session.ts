@@ -3,7 +3,6 @@
 // GOAWAY, flow control and graceful shutdown.
 
 import type { Clock, Timer } from "../../lib/clock.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { readUint32 } from "../../lib/wire/wire-get.ts";
 import { writeGoaway, writePing, writeSettings, writeSettingsAck, writeWindowUpdate } from "../frame-writer.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
@@ -19,25 +18,18 @@ import {
 } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
 import type { TransportLimits } from "../limits.ts";
-import type { SlabPool } from "../output-buffer.ts";
-import type { SendQuota } from "../send-quota.ts";
 import { AbuseGuard } from "./abuse-guard.ts";
 import { FrameReader, type FrameSink } from "./frame-reader.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "./h2-stream.ts";
 import { Keepalive, type KeepaliveOptions } from "./keepalive.ts";
 import { PeerSettings } from "./peer-settings.ts";
 import { RequestFrames } from "./request-frames.ts";
-import { Sender } from "./sender.ts";
+import { Sender, type SenderOptions } from "./sender.ts";
 import { type StreamBudgets, StreamTable } from "./stream-table.ts";
 
-export interface H2SessionOptions {
-  readonly limits: TransportLimits;
+export interface H2SessionOptions extends SenderOptions {
   readonly keepalive: KeepaliveOptions;
   readonly clock: Clock;
-  readonly slabs: SlabPool;
-  readonly sendQuota: SendQuota;
-  /** The server-wide pool for output that sockets have not written yet. */
-  readonly socketPool: MemoryBudget;
   readonly streamBudgets: StreamBudgets;
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
 }
@@ -93,14 +85,7 @@ export class H2Session implements FrameSink {
     this.#clock = options.clock;
     this.#onFinished = onFinished;
     this.#keepalive = new Keepalive(options.keepalive, nowMs);
-    this.sender = new Sender({
-      slabs: options.slabs,
-      sendQuota: options.sendQuota,
-      maxBacklogBytes: options.limits.maxSocketBacklogBytes,
-      socketPool: options.socketPool,
-      requestFlush,
-      nowMs,
-    });
+    this.sender = new Sender(options, requestFlush, nowMs);
     const { limits, streamBudgets } = options;
     this.streams = new StreamTable(this.sender, limits.maxStreams, streamBudgets, () => this.#onIdle());
     this.#requests = new RequestFrames({

@@ -3,8 +3,17 @@
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { HpackEncoder } from "../hpack/hpack-encoder.ts";
 import { windowBytesDefault, windowBytesLimit } from "../http2-constants.ts";
+import type { TransportLimits } from "../limits.ts";
 import { OutputBuffer, type SlabPool } from "../output-buffer.ts";
 import type { SendQuota } from "../send-quota.ts";
+
+export interface SenderOptions {
+  readonly limits: TransportLimits;
+  readonly slabs: SlabPool;
+  readonly sendQuota: SendQuota;
+  /** The server-wide pool for output that sockets have not written yet. */
+  readonly socketPool: MemoryBudget;
+}
 
 /** A stream with buffered DATA. */
 export interface WaitingStream {
@@ -38,22 +47,15 @@ export class Sender {
   #next = 0;
   #isPumping = false;
 
-  constructor(options: {
-    readonly slabs: SlabPool;
-    readonly sendQuota: SendQuota;
-    readonly maxBacklogBytes: number;
-    readonly socketPool: MemoryBudget;
-    /** Schedules a flush, after which {@link Sender.onFlush} must be called. */
-    readonly requestFlush: () => void;
-    readonly nowMs: number;
-  }) {
+  /** @param requestFlush Schedules a flush, after which {@link Sender.onFlush} must be called. */
+  constructor(options: SenderOptions, requestFlush: () => void, nowMs: number) {
     this.output = new OutputBuffer(options.slabs);
     this.encoder = new HpackEncoder(this.output);
     this.sendQuota = options.sendQuota;
-    this.#maxBacklogBytes = options.maxBacklogBytes;
+    this.#maxBacklogBytes = options.limits.maxSocketBacklogBytes;
     this.#socketPool = options.socketPool;
-    this.#requestFlush = options.requestFlush;
-    this.coarseNowMs = options.nowMs;
+    this.#requestFlush = requestFlush;
+    this.coarseNowMs = nowMs;
   }
 
   /** Returns whether the connection window and the socket allow sending `bytes` of DATA now. */
