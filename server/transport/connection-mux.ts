@@ -344,7 +344,10 @@ export class ConnectionMux {
       return;
     }
     const { certificate, chain } = verification;
-    const evict = (reason: Rejection): void => this.#evict(socket, "certificate", reason);
+    const evict = (reason: Rejection): void => {
+      this.#logRejection(socket, "certificate", reason);
+      this.#drainConnection(socket);
+    };
     const rejection = chain[0] && this.#options.certificateGuard?.admit(socket, chain[0], evict);
     if (rejection !== undefined) {
       this.#rejectCertificate(socket, rejection);
@@ -362,11 +365,6 @@ export class ConnectionMux {
     this.#logRejection(socket, "certificate", rejection);
     this.#markEvictable(socket);
     rejectConnection(socket, rejection.reason, this.#clock);
-  }
-
-  #evict(socket: Socket, kind: RejectionKind, rejection: Rejection): void {
-    this.#logRejection(socket, kind, rejection);
-    this.#drainConnection(socket);
   }
 
   /** Closes a connection without starting another request on it. A gRPC client with other credentials loses no call. */

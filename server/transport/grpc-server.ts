@@ -212,7 +212,7 @@ export class GrpcServer {
     this.#connections.add(h2);
     this.#bySocket.set(socket, h2);
     this.#startSweeping();
-    if (this.#isDraining) h2.drain();
+    if (this.#isDraining) h2.session.drain();
     if (received !== undefined) h2.receiveFirst(received);
   }
 
@@ -223,7 +223,7 @@ export class GrpcServer {
    */
   async drain(timeoutMs: number, idleMs: number = timeoutMs): Promise<void> {
     this.#isDraining = true;
-    for (const connection of [...this.#connections]) connection.drain();
+    for (const connection of [...this.#connections]) connection.session.drain();
     const timer = this.#clock.setTimer(timeoutMs, () => this.#destroyAll("graceful shutdown timed out"));
     let idleTimer: Timer | undefined;
     // Close only connections that were also idle at the previous check, so that a response sent just now is not lost.

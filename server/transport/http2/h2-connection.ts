@@ -206,11 +206,6 @@ export class H2Connection implements Flushable, InputTarget {
     if (this.#backlogBytes === 0 && sender.isBacklogged && !this.#waitsForDrain) sender.onFlush(false);
   };
 
-  /** Starts a graceful shutdown. */
-  drain(): void {
-    this.session.drain();
-  }
-
   /** Destroys the socket immediately, without sending GOAWAY. */
   destroy(reason: string): void {
     this.#endReason = reason;

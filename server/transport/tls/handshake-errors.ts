@@ -55,15 +55,10 @@ export function isProbe(socket: Socket): boolean {
   return !(socket instanceof TLSSocket) && socket.bytesRead === 0 && !socket.readable;
 }
 
-/** Returns the SNI host name, or the empty string if there is none. */
-export function serverNameOf(socket: Socket): string {
-  const { servername } = socket as Socket & { readonly servername?: string | false | null };
-  return typeof servername === "string" ? servername : "";
-}
-
 /** Logs a rejected connection as etcd does, and ignores errors that occur while its socket is closing. */
 export function logRejection(logger: Logger, level: LogLevel, endpoint: string, socket: Socket, why: Rejection): void {
-  const origin = { "remote-addr": peerOf(socket), "server-name": serverNameOf(socket) };
+  const { servername } = socket as Socket & { readonly servername?: string | false | null };
+  const origin = { "remote-addr": peerOf(socket), "server-name": servername || "" };
   logger.log(level, `rejected connection on ${endpoint} endpoint`, { ...origin, error: why.error, reason: why.reason });
   socket.on("error", () => undefined);
 }
