@@ -132,19 +132,16 @@ function renameToBackup(path: string, rotation: LogRotation): string | undefined
 function removeOldBackups(path: string, rotation: LogRotation, report: Report): void {
   const { stem, ending } = splitName(path);
   const dir = dirname(path);
-  const old = readdirSync(dir)
-    .map((name) => ({ name, plainName: name.replace(/\.gz$/, "") }))
-    .filter(({ plainName }) => plainName.startsWith(`${stem}-`) && plainName.endsWith(ending))
-    .map(({ name, plainName }) => ({
-      name,
-      date: dateOfName(plainName.slice(stem.length + 1, plainName.length - ending.length)),
-    }))
-    .filter(({ date }) => date !== undefined)
-    .sort((a, b) => (a.name < b.name ? 1 : -1));
+  const dateOf = (name: string): string => {
+    const plainName = name.replace(/\.gz$/, "");
+    const isOwn = plainName.startsWith(`${stem}-`) && plainName.endsWith(ending);
+    return isOwn ? plainName.slice(stem.length + 1, plainName.length - ending.length) : "";
+  };
+  const backups = readdirSync(dir).filter((name) => timePattern.test(dateOf(name)));
   const oldestDate = timeForName(new Date(Date.now() - rotation.maxAgeDays * 86_400_000), rotation.isLocalTime);
-  for (const [index, { name, date }] of old.entries()) {
+  for (const [index, name] of backups.sort().reverse().entries()) {
     const isTooMany = rotation.maxBackups > 0 && index >= rotation.maxBackups;
-    const isTooOld = rotation.maxAgeDays > 0 && date! < oldestDate;
+    const isTooOld = rotation.maxAgeDays > 0 && dateOf(name) < oldestDate;
     try {
       if (isTooMany || isTooOld) rmSync(join(dir, name), { force: true });
     } catch (error) {
@@ -175,5 +172,4 @@ function timeForName(date: Date, isLocalTime: boolean): string {
   return shifted.toISOString().replaceAll(":", "-").replace("Z", "");
 }
 
-const dateOfName = (text: string): string | undefined =>
-  /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}$/.test(text) ? text : undefined;
+const timePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}$/;
