@@ -43,7 +43,7 @@ export class IntervalTree<V> {
   get(from: ByteString, to: ByteString | undefined): V | undefined {
     let node = this.#root;
     while (node !== undefined) {
-      const order = compare(from, to, node.from, node.to);
+      const order = compare(from, to, node);
       if (order === 0) return node.value;
       node = order < 0 ? node.left : node.right;
     }
@@ -72,17 +72,13 @@ function furthest(a: ByteString | undefined, b: ByteString | undefined): ByteStr
   return a > b ? a : b;
 }
 
-function compare(
-  fromA: ByteString,
-  toA: ByteString | undefined,
-  fromB: ByteString,
-  toB: ByteString | undefined,
-): number {
-  if (fromA !== fromB) return fromA < fromB ? -1 : 1;
-  if (toA === toB) return 0;
-  if (toA === undefined) return 1;
-  if (toB === undefined) return -1;
-  return toA < toB ? -1 : 1;
+/** Orders an interval relative to that of `node`: by start, and then by end. */
+function compare<V>(from: ByteString, to: ByteString | undefined, node: Node<V>): number {
+  if (from !== node.from) return from < node.from ? -1 : 1;
+  if (to === node.to) return 0;
+  if (to === undefined) return 1;
+  if (node.to === undefined) return -1;
+  return to < node.to ? -1 : 1;
 }
 
 function update<V>(node: Node<V>): Node<V> {
@@ -96,7 +92,7 @@ function update<V>(node: Node<V>): Node<V> {
 /** Splits a subtree into the nodes that sort before the given interval and the rest. */
 function split<V>(node: Subtree<V>, from: ByteString, to: ByteString | undefined): [Subtree<V>, Subtree<V>] {
   if (node === undefined) return [undefined, undefined];
-  if (compare(node.from, node.to, from, to) < 0) {
+  if (compare(from, to, node) > 0) {
     const [left, right] = split(node.right, from, to);
     node.right = left;
     return [update(node), right];
@@ -119,7 +115,7 @@ function merge<V>(left: Subtree<V>, right: Subtree<V>): Subtree<V> {
 
 function remove<V>(node: Subtree<V>, from: ByteString, to: ByteString | undefined): Subtree<V> {
   if (node === undefined) return undefined;
-  const order = compare(from, to, node.from, node.to);
+  const order = compare(from, to, node);
   if (order === 0) return merge(node.left, node.right);
   if (order < 0) node.left = remove(node.left, from, to);
   else node.right = remove(node.right, from, to);
