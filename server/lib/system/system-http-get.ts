@@ -73,13 +73,7 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
   const timeLimit = AbortSignal.timeout(timeoutMs);
   return new Promise((resolve, reject) => {
     const request = (isTls ? requestHttps : requestHttp)(
-      {
-        ...withLookupHints(target),
-        path,
-        agent: false,
-        ...secure,
-        ...(signal === undefined ? {} : { signal }),
-      } as RequestOptions,
+      { ...withLookupHints(target), path, agent: false, ...secure, signal } as RequestOptions,
       (response) => {
         const chunks: Buffer[] = [];
         let size = 0;
