@@ -1,5 +1,5 @@
 // Computes the hashes that etcd reports for a database: `snapshot status`, `hashkv` and the Hash RPC.
-import { byteStringFrom } from "../../lib/byte-string.ts";
+import { byteStringFrom, compareKeys } from "../../lib/byte-string.ts";
 import { crc32c, joinCrc32c } from "../../lib/crc32c.ts";
 import type { BboltReader, FileRow } from "./file-reader.ts";
 import type { BucketsWriter, BucketWriter } from "./file-writer.ts";
@@ -105,11 +105,8 @@ export class BucketHasher implements BucketsWriter {
   /** Combines the bucket hashes in name order, regardless of the order in which they were written. */
   total(): number {
     let total = 0;
-    const names = [...this.#buckets.keys()].sort();
-    for (const name of names) {
-      const { hash, bytes } = this.#buckets.get(name) as { hash: number; bytes: number };
-      total = joinCrc32c(total, hash, bytes);
-    }
+    const byName = [...this.#buckets].sort(([a], [b]) => compareKeys(a, b));
+    for (const [, { hash, bytes }] of byName) total = joinCrc32c(total, hash, bytes);
     return total;
   }
 }
