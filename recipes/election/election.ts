@@ -6,7 +6,7 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
-import { type Contender, checkedName, listContenders, waiterSpecOf } from "../ownership/contenders.ts";
+import { checkedName, listContenders, waiterSpecOf } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
@@ -168,7 +168,7 @@ export class Election {
     readonly candidates: readonly Leader[];
   }> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
-    const [leader, ...candidates] = contenders.map(toLeader);
+    const [leader, ...candidates] = contenders;
     return { revision, leader, candidates };
   }
 
@@ -181,5 +181,3 @@ export class Election {
     return new LeaderWatch(this.#client, this.name, options.signal);
   }
 }
-
-export const toLeader = ({ key, leaseId, token, value }: Contender): Leader => ({ key, leaseId, token, value });

@@ -4,7 +4,7 @@
 import type { Client, Watch } from "../../sdk/index.ts";
 import { RangeMirror } from "../../sdk/internal/range-mirror.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
-import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";
+import { isContender, lenientText, queuePrefix, toContender } from "../ownership/contenders.ts";
 
 /** The leader of an election, or a candidate. */
 export interface Leader {
@@ -35,10 +35,7 @@ export class LeaderWatch
   /** @internal */
   constructor(client: Client, name: string, signal: AbortSignal | undefined) {
     this.#client = client;
-    this.#candidates = new RangeMirror((kv) => {
-      const { key, leaseId, createRevision: token, value } = kv;
-      return isContender(name, kv) ? { key, leaseId, token, value } : undefined;
-    });
+    this.#candidates = new RangeMirror((kv) => (isContender(name, kv) ? toContender(kv) : undefined));
     const options = { snapshot: true, codec: lenientText, acknowledge: true, signal };
     this.#watch = client.watch({ prefix: queuePrefix(name) }, options);
   }

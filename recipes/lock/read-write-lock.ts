@@ -11,7 +11,9 @@ import {
   describeHolder,
   isSessionKey,
   type LockContender,
-  listKeys,
+  listQueue,
+  toContender,
+  toLockContender,
   uniquePart,
 } from "../ownership/contenders.ts";
 import type { KeyWithLease, WaiterSpec } from "../ownership/waiter-spec.ts";
@@ -63,10 +65,10 @@ export class ReadWriteLock {
     /** The waiters, in arrival order. */
     readonly waiters: readonly (LockContender & { readonly mode: "read" | "write" })[];
   }> {
-    const { revision, keys } = await listKeys(this.#client, `${this.name}/`, options);
-    const contenders = keys.flatMap(({ info, contender }) => {
-      const side = sideOf(this.name, info);
-      return side === undefined ? [] : [{ ...contender, mode: side }];
+    const { revision, items } = await listQueue(this.#client, `${this.name}/`, options);
+    const contenders = items.flatMap((kv) => {
+      const side = sideOf(this.name, kv);
+      return side === undefined ? [] : [{ ...toLockContender(toContender(kv)), mode: side }];
     });
     const first = contenders.findIndex(({ mode }) => mode === "write");
     const readers = first === -1 ? contenders : contenders.slice(0, first);

@@ -20,7 +20,9 @@ import {
   isChildKey,
   isSessionKey,
   type LockContender,
-  listKeys,
+  listQueue,
+  toContender,
+  toLockContender,
   uniquePart,
 } from "../ownership/contenders.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
@@ -101,8 +103,8 @@ export class Semaphore extends Lockable {
      */
     readonly waiters: readonly LockContender[];
   }> {
-    const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
-    const contenders = keys.filter(({ info }) => this.#isContender(info)).map(({ contender }) => contender);
+    const { revision, items } = await listQueue(this.#client, holdersPrefix(this.name), options);
+    const contenders = items.filter((kv) => this.#isContender(kv)).map((kv) => toLockContender(toContender(kv)));
     const { permits } = this;
     return { revision, permits, holders: contenders.slice(0, permits), waiters: contenders.slice(permits) };
   }

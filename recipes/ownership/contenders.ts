@@ -126,23 +126,11 @@ export async function listContenders(
   return { revision, contenders: items.filter((item) => isContender(name, item)).map(toContender) };
 }
 
-const listQueue = (client: Client, prefix: string, options: CallOptions) =>
+/** Lists all keys under a prefix at one revision, oldest first. */
+export const listQueue = (client: Client, prefix: string, options: CallOptions) =>
   readFromCluster(client, `the keys under ${prefix}`, options, (signal) =>
     client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal }),
   );
-
-/** Lists all keys under a prefix at one revision, oldest first, with their holder information. */
-export async function listKeys(
-  client: Client,
-  prefix: string,
-  options: CallOptions,
-): Promise<{
-  readonly revision: bigint;
-  readonly keys: readonly { readonly info: KeyWithLease; readonly contender: LockContender }[];
-}> {
-  const { revision, items } = await listQueue(client, prefix, options);
-  return { revision, keys: items.map((item) => ({ info: item, contender: toLockContender(toContender(item)) })) };
-}
 
 /** A holder of a lock, or a waiter. */
 export interface LockContender {
