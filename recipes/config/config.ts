@@ -341,12 +341,8 @@ export class Config<T>
   }
 
   async #waitFor(work: Promise<unknown>, options: CallOptions): Promise<void> {
-    const deadline = new WaitDeadline(this.#timing, "configuration", options);
-    try {
-      await keepAliveDuring(raceAbort(work, deadline.signal));
-    } finally {
-      deadline.dispose();
-    }
+    using deadline = new WaitDeadline(this.#timing, "configuration", options);
+    await keepAliveDuring(raceAbort(work, deadline.signal));
   }
 
   /**

@@ -132,7 +132,7 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
     throw new InvalidArgumentError(`invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
   const { total, each: timeout } = splitTimeout(options);
-  const deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), { ...options, timeout: total });
+  using deadline = new WaitDeadline(ordered[0]!.client, namesOf(ordered), { ...options, timeout: total });
   const held: HeldLock[] = [];
   try {
     for (const lock of ordered) held.push(await acquireNext(lock, held, { signal: deadline.signal, timeout }));
@@ -145,8 +145,6 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
     );
     const unconfirmed = [error, ...releases].find(isUnconfirmed);
     throw unconfirmed === undefined ? ending : unconfirmedError(ending, unconfirmed.message);
-  } finally {
-    deadline.dispose();
   }
 }
 
@@ -161,13 +159,11 @@ function splitTimeout(options: CallOptions): Record<"total" | "each", CallOption
 
 /** Acquires one more lock. Stops waiting if one of the locks already held is lost. */
 async function acquireNext(lock: Lockable, held: readonly HeldLock[], options: CallOptions): Promise<HeldLock> {
-  const scope = anySignal(options.signal, ...held.map(({ signal }) => signal));
+  using scope = anySignal(options.signal, ...held.map(({ signal }) => signal));
   try {
     return await lock.acquire({ ...options, signal: scope.signal });
   } catch (error) {
     for (const one of held) one.throwIfLost();
     throw error;
-  } finally {
-    scope.stop();
   }
 }

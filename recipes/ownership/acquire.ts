@@ -125,7 +125,7 @@ export function tryAcquire(claim: Claim, options: CallOptions): Promise<Acquired
 
 async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired | undefined> {
   const startMs = claim.sessions.client.clock.nowMs();
-  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
+  using deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
   const attempt = async (session: Session): Promise<Acquired | undefined> => {
     const place = claim.place(session.id);
     const localLock = await tryAcquireLocalLock(session, place.key, claim.localLimit);
@@ -137,11 +137,7 @@ async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired 
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
   };
-  try {
-    return await withSession(claim, deadline, attempt);
-  } finally {
-    deadline.dispose();
-  }
+  return await withSession(claim, deadline, attempt);
 }
 
 /**

@@ -218,7 +218,7 @@ export class QueueEntry {
    */
   async #waitInMember({ keyBytes, createRevision }: KeyWithLease, deadline: WaitDeadline) {
     const read = this.#positionRead().if(compare(keyBytes).createRevision("!=", createRevision));
-    const scope = anySignal(this.session.signal, deadline.over);
+    using scope = anySignal(this.session.signal, deadline.over);
     try {
       return await read.commitWaiting({ signal: scope, timeout: waitingReadTimeoutMs });
     } catch (error) {
@@ -226,8 +226,6 @@ export class QueueEntry {
       if (!(error instanceof QuorateError)) throw error;
       // The watch and the read that follow retry a transient error and report a lasting one.
       return undefined;
-    } finally {
-      scope.stop();
     }
   }
 
@@ -298,13 +296,9 @@ export class QueueEntry {
    */
   async #untilDeleted(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
     const { client, signal } = this.session;
-    const scope = anySignal(signal, deadline.over);
-    try {
-      const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
-      await awaitWatch(departure, deadline, scope.signal);
-    } finally {
-      scope.stop();
-    }
+    using scope = anySignal(signal, deadline.over);
+    const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
+    await awaitWatch(departure, deadline, scope.signal);
   }
 
   // --- leaving ---
