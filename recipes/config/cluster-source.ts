@@ -21,7 +21,7 @@ import {
   treeOf,
 } from "./config-sources.ts";
 import type { Path } from "./config-tree.ts";
-import { parseDocument } from "./config-value.ts";
+import { decodeText, parseDocument } from "./config-value.ts";
 
 /**
  * A source that watches plain keys.
@@ -212,13 +212,5 @@ function parsePrefix(values: ReadonlyMap<string, Uint8Array>, prefix: string): O
   return { ...built, problems: [...problems, ...built.problems] };
 }
 
-const decoder = new TextDecoder("utf-8", { fatal: true });
-
-function textOf(value: Uint8Array): string | undefined {
-  try {
-    return decoder.decode(value);
-  } catch {
-    // Not UTF-8; the caller reports it.
-    return undefined;
-  }
-}
+/** Strips a byte order mark. Returns `undefined` if the value is not UTF-8. */
+const textOf = (value: Uint8Array): string | undefined => decodeText(value)?.replace(/^\uFEFF/, "");
