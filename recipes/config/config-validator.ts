@@ -23,16 +23,16 @@ import type { SavedSource } from "./last-good.ts";
 export interface Slot {
   readonly source: SourceImplementation;
   /** The latest state received; `undefined` before the first. */
-  state: ConfigSourceState | undefined;
+  state?: ConfigSourceState;
   /** The error that ended its watch; cleared when it delivers a state again. */
-  lastError: unknown;
+  lastError?: unknown;
   /**
    * The last revision applied from this source, in this or an earlier run. The same cluster must not report an older
    * one.
    */
-  applied: Omit<SavedSource, "tree" | "texts"> | undefined;
+  applied?: Omit<SavedSource, "tree" | "texts"> | undefined;
   /** The state that `current` was built from. */
-  inEffect: ConfigSourceState | undefined;
+  inEffect?: ConfigSourceState | undefined;
   /** The state that was in effect when the source's keys were last deleted. */
   kept?: ConfigSourceState;
   /** The state in the `lastGood` file at startup. */

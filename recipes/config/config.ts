@@ -129,13 +129,7 @@ export class Config<T>
       .map((source) => (source.kind === "live" ? source.timing?.logger : undefined))
       .find(Boolean);
     this.#logger = (options.logger ? adaptLogger(options.logger) : ofClient)?.child?.({ part: "config" });
-    this.#slots = sources.map((source) => ({
-      source,
-      state: undefined,
-      lastError: undefined,
-      applied: undefined,
-      inEffect: undefined,
-    }));
+    this.#slots = sources.map((source) => ({ source }));
     this.#secrets = new PathPatterns(options.secrets ?? []);
     this.#validator = new ConfigValidator(options.schema, this.#secrets);
     this.#restartRequired = new PathPatterns(options.restartRequired ?? []);
@@ -306,8 +300,9 @@ export class Config<T>
     for (const slot of this.#slots) {
       if (slot.source.kind === "static") slot.state = await readStatic(slot.source);
       else if (saved !== undefined) {
-        slot.applied = findSaved(saved, slot.source);
-        slot.saved = await restoreState(saved, slot.source);
+        const entry = findSaved(saved, slot.source);
+        slot.applied = entry;
+        slot.saved = entry && (await restoreState(entry, slot.source));
       }
     }
     const arrivals = this.#watch();
@@ -359,7 +354,7 @@ export class Config<T>
     }
     if (reason.code === "CONFIG_INVALID" && (await this.#beginWithCandidate(reason))) return undefined;
     // A file that has none of the sources was written for another configuration, such as that of another namespace.
-    const isOwn = saved && this.#slots.some(({ source }) => source.kind === "live" && findSaved(saved, source));
+    const isOwn = saved && this.#slots.some((slot) => slot.saved !== undefined);
     const failure = await (isOwn ? this.#beginWithLastGood(saved, reason) : this.#beginIncomplete(reason));
     if (failure === undefined) this.#tellSources(reason);
     return failure;

@@ -65,14 +65,9 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
 export const findSaved = (saved: SavedConfig, source: LiveConfigSource): SavedSource | undefined =>
   saved.sources.find(({ name, namespace }) => name === source.name && namespace === source.namespace);
 
-/** Returns the saved state of `source`, if the file has one. */
-export async function restoreState(
-  saved: SavedConfig,
-  source: LiveConfigSource,
-): Promise<ConfigSourceState | undefined> {
-  const found = findSaved(saved, source);
-  if (found === undefined) return undefined;
-  const { tree, texts, revision, isKept } = found;
+/** Converts the entry of `source` back to a state. */
+export async function restoreState(entry: SavedSource, source: LiveConfigSource): Promise<ConfigSourceState> {
+  const { tree, texts, revision, isKept } = entry;
   const state = (await source.restore?.(tree, revision)) ?? { tree, texts, problems: [], revision };
   return { ...state, isKept };
 }
