@@ -1,20 +1,17 @@
 // Tracks the keys in a watched range and their mod revisions, so that a gap caused by compaction can be reported as a
 // diff.
-import { type Event, Event_EventType, type KeyValue } from "../../proto/gen/mvccpb/kv.ts";
+import { type Event, Event_EventType, KeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { keyIdentity } from "../keys/keys.ts";
-
-const noBytes = new Uint8Array(0);
 
 /** Uses one map entry per key in the range. Values are not stored. */
 export class WatchState {
   readonly #keys = new Map<string, bigint>();
   /** Keys changed by events while the initial keys were being listed. The events take precedence. */
   #touched: Set<string> | undefined = new Set();
-  #isBaseKnown = false;
 
   /** True once the keys at the start revision are known. Until then a resync reports the full state. */
   get isBaseKnown(): boolean {
-    return this.#isBaseKnown;
+    return this.#touched === undefined;
   }
 
   get size(): number {
@@ -25,7 +22,6 @@ export class WatchState {
   forget(): void {
     this.#keys.clear();
     this.#touched = new Set();
-    this.#isBaseKnown = false;
   }
 
   /** Sets the keys at the start revision. They may arrive after the first events. */
@@ -35,7 +31,6 @@ export class WatchState {
       if (!this.#touched?.has(id)) this.#keys.set(id, kv.modRevision);
     }
     this.#touched = undefined;
-    this.#isBaseKnown = true;
   }
 
   apply(event: Event): void {
@@ -61,13 +56,12 @@ export class WatchState {
     for (const kv of kvs) {
       const id = keyIdentity(kv.key);
       // A snapshot restore can lower the revision of a key.
-      if (!this.#isBaseKnown || this.#keys.get(id) !== kv.modRevision) puts.push(kv);
+      if (!this.isBaseKnown || this.#keys.get(id) !== kv.modRevision) puts.push(kv);
       gone.delete(id);
       this.#keys.set(id, kv.modRevision);
     }
     for (const id of gone.keys()) this.#keys.delete(id);
     this.#touched = undefined;
-    this.#isBaseKnown = true;
     puts.sort(byModRevision);
     return [...puts.map(putEvent), ...[...gone.keys()].map((id) => deleteEvent(id, revision))];
   }
@@ -79,13 +73,6 @@ export const byModRevision = (a: KeyValue, b: KeyValue): number =>
 export const putEvent = (kv: KeyValue): Event => ({ type: Event_EventType.PUT, kv, prevKv: undefined });
 
 function deleteEvent(id: string, revision: bigint): Event {
-  const kv: KeyValue = {
-    key: Buffer.from(id, "latin1"),
-    createRevision: 0n,
-    modRevision: revision,
-    version: 0n,
-    value: noBytes,
-    lease: 0n,
-  };
+  const kv = KeyValue.fromPartial({ key: Buffer.from(id, "latin1"), modRevision: revision });
   return { type: Event_EventType.DELETE, kv, prevKv: undefined };
 }
