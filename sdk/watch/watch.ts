@@ -83,7 +83,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #next = 0n;
   /** Earlier events update the state but are not delivered, because `startRevision` is later. */
   #deliverFrom = 0n;
-  /** Incremented for each listing of the range, so that `#readBase` can tell that a later one has superseded it. */
+  /** Incremented for each listing of the range, so that `#startAt` can tell that a later one has superseded it. */
   #listing = 0;
   #phase: Phase = { kind: "watching" };
   readonly #staleness: Staleness;
@@ -237,7 +237,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#next = startRevision;
       this.#deliverFrom = startRevision;
       if (this.#state === undefined) this.#attach();
-      else this.#startAt(startRevision, this.#state);
+      else void this.#startAt(startRevision, this.#state);
     } else if (this.#state === undefined) {
       // No earlier change is of interest.
       this.#onCurrent(instantOf(this.#host.invoker.clock));
@@ -258,16 +258,12 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   /** Watches from `startRevision`. The keys just before that revision are listed concurrently. */
-  #startAt(startRevision: bigint, state: WatchState): void {
+  async #startAt(startRevision: bigint, state: WatchState): Promise<void> {
     if (startRevision === 1n) {
       state.setBase([]);
       this.#attach();
       return;
     }
-    void this.#readBase(startRevision, state);
-  }
-
-  async #readBase(startRevision: bigint, state: WatchState): Promise<void> {
     const listing = ++this.#listing;
     // Attach now unless the start may be a future revision, which only the listing can determine.
     if (startRevision <= this.#host.invoker.guard.revision + 1n) this.#attach();
@@ -340,12 +336,9 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   #onProgress(header: Header): void {
     const { revision } = header;
-    if (this.#next === 0n || revision < this.#next) {
-      // A notification that does not advance the position is still delivered, because it may have been requested.
-      if (this.#next === 0n || revision !== this.#next - 1n) return;
-    } else {
-      this.#next = revision + 1n;
-    }
+    // A notification that does not advance the position is still delivered, because it may have been requested.
+    if (this.#next === 0n || revision < this.#next - 1n) return;
+    this.#next = revision + 1n;
     if (this.#options.progress && revision >= this.#deliverFrom) {
       this.#push({ kind: "progress", revision, events: [], isFullState: false, header });
     }
