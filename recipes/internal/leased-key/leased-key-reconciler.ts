@@ -44,15 +44,15 @@ export interface ReconcilerOptions<C> {
   readonly tombstone: ((epoch: number, version: number) => string) | undefined;
   readonly authorOf: (value: Uint8Array, epoch: number, version: number) => Authorship;
   /** Called after each successful write. */
-  readonly onWritten: (session: Session, revision: bigint) => void;
+  readonly onWritten?: (session: Session, revision: bigint) => void;
   /** Called when the key was deleted externally. It is then recreated. */
-  readonly onVanished: (session: Session) => void;
+  readonly onVanished?: (session: Session) => void;
   /** Called when another client writes the key with our ID. */
-  readonly onExternalWrite: (value: Uint8Array) => void;
+  readonly onExternalWrite?: (value: Uint8Array) => void;
   /** Called when another process has taken over the key. Final. */
-  readonly onReplaced: () => void;
+  readonly onReplaced?: () => void;
   /** Called on an error that will be retried. */
-  readonly onError: (error: unknown) => void;
+  readonly onError?: (error: unknown) => void;
   /** Whether a caller waits for the first write. An error that needs an operator is then final until that write. */
   readonly isFirstWriteAwaited: boolean;
   /** What the key stands for in warnings, such as `the registration of billing`. */
@@ -263,13 +263,13 @@ export class LeasedKeyReconciler<C> {
       this.#options.onFailed(error);
     }
     if (this.#failure !== undefined) return false;
-    this.#options.onError(error);
+    this.#options.onError?.(error);
     return true;
   }
 
   /** Reports a failure that is retried within a step. */
   readonly #onRetry = (error: unknown): void => {
-    this.#options.onError(error);
+    this.#options.onError?.(error);
     if (isRetryable(error)) this.#writer.onFailure(error);
   };
 
@@ -318,7 +318,7 @@ export class LeasedKeyReconciler<C> {
       const instead = isRejection(error) ? this.#desired.withdraw(content) : "none";
       if (instead === "none") throw error;
       this.#rejected = { version, error };
-      this.#options.onError(error);
+      this.#options.onError?.(error);
       this.#options.warn(
         `failed to update ${this.#options.subject}: ${reasonOf(error)}; the change is discarded`,
         error,
@@ -471,14 +471,14 @@ export class LeasedKeyReconciler<C> {
     this.#desired.accept(content);
     this.#key = { kind: "written", session, version, modRevision };
     this.#retain(session);
-    this.#options.onWritten(session, modRevision);
+    this.#options.onWritten?.(session, modRevision);
     this.#watcher.wake();
     // Watch events are not ordered with responses, so the deletion of this write may have arrived first.
     this.#onDeleted(this.#deletedRevision);
   }
 
   #onReplaced(): void {
-    this.#options.onReplaced();
+    this.#options.onReplaced?.();
     this.#fail(new QuorateError("REPLACED", `${this.#options.key} was replaced by another process`));
   }
 
@@ -517,7 +517,7 @@ export class LeasedKeyReconciler<C> {
   #onPut(kv: KeyValue<Uint8Array>): void {
     if (kv.modRevision <= (this.#written?.modRevision ?? 0n)) return;
     const isForeign = this.#isForeign(kv);
-    if (!isForeign) this.#options.onExternalWrite(kv.value);
+    if (!isForeign) this.#options.onExternalWrite?.(kv.value);
     if (!isForeign || !this.#isWanted) return;
     this.#onReplaced();
     this.#writer.wake();
@@ -529,7 +529,7 @@ export class LeasedKeyReconciler<C> {
     if (written === undefined || revision <= written.modRevision || !this.#isWanted) return;
     this.#markKey("deleted");
     this.#renew();
-    this.#options.onVanished(written.session);
+    this.#options.onVanished?.(written.session);
     // The lease may have expired unnoticed, which affects all users of the session.
     void written.session.verifyLease();
   }

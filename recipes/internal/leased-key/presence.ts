@@ -52,7 +52,6 @@ export class Presence<C> {
       onVanished: () => {
         this.#isMissing = true;
       },
-      onExternalWrite: (value) => options.onExternalWrite?.(value),
       onReplaced: () => this.finish("replaced", undefined),
       onError: (error) => this.#onError(error),
       onFailed: (error) => this.finish("failed", error),

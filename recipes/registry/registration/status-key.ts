@@ -48,7 +48,6 @@ export class StatusKey {
 
   #createReconciler(): LeasedKeyReconciler<undefined> {
     const { sessions, key, onRequest, warn } = this.#options;
-    const ignore = (): void => undefined;
     return new LeasedKeyReconciler({
       sessions,
       key,
@@ -63,10 +62,6 @@ export class StatusKey {
         const record = readStatus(value);
         if (record?.ask !== undefined) onRequest(record);
       },
-      onWritten: ignore,
-      onVanished: ignore,
-      onReplaced: ignore,
-      onError: ignore,
       onFailed: (error) => sessions.client.isClosing || warn(`failed to update ${key}: ${reasonOf(error)}`, error),
       subject: key,
       warn,
