@@ -97,7 +97,7 @@ export class RunMonitor implements Disposable {
     this.#timer = this.#run.clock.setTimer(delayMs, () => {
       this.#warnAfter(Math.min(2 * delayMs, maxWarningIntervalMs), event);
       const { subject, remedy = "Set runTimeout to abort runs that hang" } = this.#run;
-      const seconds = Math.round(this.#elapsedMs() / 1000);
+      const seconds = Math.round((this.#run.clock.nowMs() - this.#startMs) / 1000);
       const text =
         event === "slow"
           ? `${subject} is still running after ${seconds} s. ${remedy}`
@@ -107,10 +107,6 @@ export class RunMonitor implements Disposable {
       this.#run.warn(text, new QuorateError("RUN_OVERDUE", text, { outcome: "unknown" }));
       if (event === "stuck") this.#stuck.resolve();
     });
-  }
-
-  #elapsedMs(): number {
-    return this.#run.clock.nowMs() - this.#startMs;
   }
 
   #publish(event: JobDiagnostics["event"]): void {

@@ -1,13 +1,6 @@
 // Acquires several locks in a global order, which prevents deadlocks between callers.
 
-import {
-  type CallOptions,
-  type Client,
-  InvalidArgumentError,
-  type Op,
-  type Txn,
-  type TxnResult,
-} from "../../sdk/index.ts";
+import { type CallOptions, InvalidArgumentError, type Op, type Txn, type TxnResult } from "../../sdk/index.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { isUnconfirmed, type OwnershipLostError, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
@@ -46,18 +39,6 @@ export class HeldLocks implements AsyncDisposable {
     return states.includes("lost") ? "lost" : (states.find((state) => state !== "held") ?? "held");
   }
 
-  /** @internal The error of the first lock that ended; `undefined` while all are held. */
-  get lost(): OwnershipLostError | undefined {
-    this.#check();
-    return this.#lost;
-  }
-
-  /** @internal Throws the {@link OwnershipLostError} if any of the locks has ended. */
-  throwIfLost(): void {
-    const { lost } = this;
-    if (lost !== undefined) throw lost;
-  }
-
   /**
    * Commits a transaction only if all locks are still held. See {@link HeldLock.commit}.
    *
@@ -70,8 +51,9 @@ export class HeldLocks implements AsyncDisposable {
     txn: Txn<Then, Else>,
     options: CallOptions = {},
   ): Promise<TxnResult<Then, Else>> {
-    this.throwIfLost();
-    return commitGuarded(this.#client, this.locks, txn, options);
+    this.#check();
+    if (this.#lost !== undefined) throw this.#lost;
+    return commitGuarded(this.locks[0]!.session.client, this.locks, txn, options);
   }
 
   /**
@@ -88,10 +70,6 @@ export class HeldLocks implements AsyncDisposable {
   /** Calls `release()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
-  }
-
-  get #client(): Client {
-    return this.locks[0]!.session.client;
   }
 
   #check(): void {
