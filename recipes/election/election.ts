@@ -116,14 +116,12 @@ export class Leadership extends Ownership {
 export class Election {
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
-  readonly #client: Client;
   readonly #sessions: Sessions;
 
   /** Sends no requests. `name` must not be empty. */
   constructor(client: Client, name: string, options: RecipeOptions = {}) {
     checkOptions(options, ["session"], "Election");
     this.name = checkedName(name);
-    this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
   }
 
@@ -167,7 +165,7 @@ export class Election {
     /** The other candidates, in the order in which they would be elected. */
     readonly candidates: readonly Leader[];
   }> {
-    const { revision, contenders } = await listContenders(this.#client, this.name, options);
+    const { revision, contenders } = await listContenders(this.#sessions.client, this.name, options);
     const [leader, ...candidates] = contenders;
     return { revision, leader, candidates };
   }
@@ -178,6 +176,6 @@ export class Election {
    * is preserved.
    */
   observe(options: { readonly signal?: AbortSignal | undefined } = {}): LeaderWatch {
-    return new LeaderWatch(this.#client, this.name, options.signal);
+    return new LeaderWatch(this.#sessions.client, this.name, options.signal);
   }
 }

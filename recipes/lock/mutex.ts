@@ -40,7 +40,6 @@ export interface LockOptions extends RecipeOptions {
  * });
  */
 export class Mutex extends Lockable {
-  readonly #client: Client;
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
 
@@ -48,7 +47,6 @@ export class Mutex extends Lockable {
   constructor(client: Client, name: string, options: LockOptions = {}) {
     super(name);
     checkOptions(options, ["session", "label"], "Mutex");
-    this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
   }
@@ -62,7 +60,7 @@ export class Mutex extends Lockable {
     /** The waiters, in acquisition order. */
     readonly waiters: readonly LockContender[];
   }> {
-    const { revision, contenders } = await listContenders(this.#client, this.name, options);
+    const { revision, contenders } = await listContenders(this.#sessions.client, this.name, options);
     const [holder, ...waiters] = contenders.map(toLockContender);
     return { revision, holder, waiters };
   }

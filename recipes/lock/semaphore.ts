@@ -66,7 +66,6 @@ export class Semaphore extends Lockable {
   /** Maximum number of concurrent holders. */
   readonly permits: number;
   readonly #limit: PermitLimit;
-  readonly #client: Client;
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
 
@@ -84,7 +83,6 @@ export class Semaphore extends Lockable {
     }
     this.permits = permits;
     this.#limit = { permits, previousPermits: options.previousPermits };
-    this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
   }
@@ -103,7 +101,7 @@ export class Semaphore extends Lockable {
      */
     readonly waiters: readonly LockContender[];
   }> {
-    const { revision, items } = await listQueue(this.#client, holdersPrefix(this.name), options);
+    const { revision, items } = await listQueue(this.#sessions.client, holdersPrefix(this.name), options);
     const contenders = items.filter((kv) => this.#isContender(kv)).map((kv) => toLockContender(toContender(kv)));
     const { permits } = this;
     return { revision, permits, holders: contenders.slice(0, permits), waiters: contenders.slice(permits) };
@@ -142,7 +140,7 @@ export class Semaphore extends Lockable {
   async #checkBeforeJoining(session: Session, deadline: WaitDeadline): Promise<void> {
     const holders = { prefix: holdersPrefix(this.name) };
     const key = sharedLimitKey(this.name);
-    const read = this.#client
+    const read = this.#sessions.client
       .txn()
       .then(op.list(holders, { codec: bytesCodec, limit: maxLookBack }), op.get(key, { codec: bytesCodec }));
     const { responses } = await retryInSession(session, deadline, (signal) => read.commit({ signal }));
@@ -150,7 +148,7 @@ export class Semaphore extends Lockable {
     const shared = decodeSharedLimit(responses[1]?.value);
     this.#checkLimits(items, shared);
     if (shared === undefined || items.length > 0) return;
-    const cleanup = this.#client.txn().if(compare(holders).missing()).then(op.delete(key));
+    const cleanup = this.#sessions.client.txn().if(compare(holders).missing()).then(op.delete(key));
     await retryInSession(session, deadline, (signal) => cleanup.commit({ signal }));
   }
 
