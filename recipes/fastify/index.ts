@@ -42,7 +42,7 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
   });
   service.attachApplication(async () => {
     // Closing an app whose plugins are still loading would never finish, so a signal lets the startup end first.
-    await service.waitUntilCutoff(startupEnded);
+    await service.shutdownSequence.waitUntilCutoff(startupEnded);
     await app.close();
   });
   app.addHook("onReady", async () => {

@@ -90,7 +90,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     // registry was added in the course of NestJS 11.
     modules.getRpcTargetRegistry?.<Transport>().subscribe((transport) => {
       this.#transport ??= transport;
-      finishHandlersAtShutdown(transport, service, (message) => service.client.logger?.warn({}, message));
+      finishHandlersAtShutdown(transport, service);
     });
   }
 
@@ -128,7 +128,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     await this.#service.drain();
     // `enableShutdownHooks` runs the hooks of a microservice without closing its transport first
     // (findings/nestjs-microservice-hook-order-by-trigger.sh).
-    if (!this.#host.httpAdapter) await this.#service.waitForServers();
+    if (!this.#host.httpAdapter) await this.#service.shutdownSequence.waitForServers();
   }
 
   #attachToHttpServer(): void {
@@ -179,7 +179,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
   async #closeApplication(signal: NodeJS.Signals): Promise<void> {
     const startup = startupOf(this.#modules);
     // The factories of providers may already have opened what the shutdown hooks close.
-    await this.#service.waitUntilCutoff(startup.hooksEnded);
+    await this.#service.shutdownSequence.waitUntilCutoff(startup.hooksEnded);
     // `enableShutdownHooks` or the application's own handler is closing it, and ends the process after the last hook.
     // Before NestJS 12, a second `close` would run the hooks again.
     if (this.#isClosing) return new Promise(() => undefined);

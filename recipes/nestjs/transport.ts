@@ -39,14 +39,11 @@ const canFinishHandlers = (transport: Transport): boolean =>
  * Makes a transport of NestJS stop taking requests before the service's signal aborts, and finish its handlers, which it
  * cuts off by default. Any other transport is left to NestJS, which closes it after the jobs and callbacks have finished.
  */
-export function finishHandlersAtShutdown(
-  transport: Transport,
-  service: QuorateService,
-  warn: (message: string) => void,
-): void {
+export function finishHandlersAtShutdown(transport: Transport, service: QuorateService): void {
   if (typeof transport.transportId !== "number" || transport.options?.gracefulShutdown === false) return;
   if (!canFinishHandlers(transport)) {
-    warn(
+    service.client.logger?.warn(
+      {},
       `a shutdown may cut off running handlers, because ${transport.constructor.name} cannot wait for them in this version of NestJS; ` +
         "upgrade @nestjs/microservices, or set drainDelay to more than your slowest handler takes",
     );
@@ -54,7 +51,7 @@ export function finishHandlersAtShutdown(
   }
   const [listen, close] = [transport.listen.bind(transport), transport.close.bind(transport)];
   let isClosing = false;
-  service.closeBeforeSignal(async (limitMs) => {
+  service.shutdownSequence.closeServers.push(async (limitMs) => {
     isClosing = true;
     transport.options = { ...transport.options, gracefulShutdown: true, gracePeriod: Math.min(limitMs, maxTimerMs) };
     await close();
@@ -64,6 +61,6 @@ export function finishHandlersAtShutdown(
   transport.close = async () => {
     await service.drain();
     // The drain has missed a transport that was connected after it.
-    await (isClosing ? service.waitForServers() : close());
+    await (isClosing ? service.shutdownSequence.waitForServers() : close());
   };
 }

@@ -353,7 +353,7 @@ export class QuorateService<T = unknown>
     this.registerInBackground(server);
     const secondaries = secondaryServersOf(app);
     for (const secondary of secondaries) this.#shutdown.connections.push(new Connections(secondary));
-    this.closeBeforeSignal(() => closeAhead([server, ...secondaries]));
+    this.#shutdown.closeServers.push(() => closeAhead([server, ...secondaries]));
   }
 
   /** @internal Whether an address is configured that can be registered without a server. */
@@ -372,19 +372,9 @@ export class QuorateService<T = unknown>
     return this.#shutdown.drain();
   }
 
-  /** @internal Adds a server of a framework to the shutdown; see {@link Shutdown.closeServers}. */
-  closeBeforeSignal(close: (limitMs: number) => Promise<unknown>): void {
-    this.#shutdown.closeServers.push(close);
-  }
-
-  /** @internal See {@link Shutdown.waitUntilCutoff}. */
-  waitUntilCutoff(work: Promise<unknown>): Promise<void> {
-    return this.#shutdown.waitUntilCutoff(work);
-  }
-
-  /** @internal See {@link Shutdown.waitForServers}. */
-  waitForServers(): Promise<void> {
-    return this.#shutdown.waitForServers();
+  /** @internal For the adapter of a framework, which adds its servers to the shutdown and waits for them. */
+  get shutdownSequence(): Shutdown {
+    return this.#shutdown;
   }
 
   #setState(state: ServiceState): void {
