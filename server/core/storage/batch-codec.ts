@@ -7,7 +7,7 @@ import { assert } from "../../lib/assert.ts";
 import { type ByteString, byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
 import { putBytes } from "../../lib/wire/wire-put.ts";
 import type { TableChange } from "./backend.ts";
-import { type TableName, tableNames } from "./tables.ts";
+import { tableNames } from "./tables.ts";
 
 /** The size of a change's header, which precedes its key and value. */
 export const changeHeadBytes = 8;
@@ -136,30 +136,19 @@ export function isWellFormedDump(bytes: Uint8Array): boolean {
   return at === bytes.length;
 }
 
-/** Calls `visit` for every change. Key and value are views of `bytes`. */
-export function decodeBatch(
-  bytes: Buffer,
-  visit: (tableNumber: number, key: Buffer, value: Buffer | undefined) => void,
-): void {
+/** Decodes a batch, copying keys and values. */
+export function decodeChanges(bytes: Uint8Array): TableChange[] {
+  const changes: TableChange[] = [];
   let at = 0;
   while (at < bytes.length) {
-    const tableNumber = bytes[at] as number;
-    assert(tableNumber < tableNames.length, `unknown table ${tableNumber} in a batch`);
-    const isPut = isPutAt(bytes, at);
+    const table = tableNames[bytes[at] as number];
+    assert(table !== undefined, `unknown table ${bytes[at]} in a batch`);
     const keyAt = at + changeHeadBytes;
     const keyEnd = keyAt + keyLengthAt(bytes, at);
     const valueEnd = keyEnd + valueLengthAt(bytes, at);
-    visit(tableNumber, bytes.subarray(keyAt, keyEnd), isPut ? bytes.subarray(keyEnd, valueEnd) : undefined);
+    const value = isPutAt(bytes, at) ? Buffer.from(bytes.subarray(keyEnd, valueEnd)) : undefined;
+    changes.push({ table, key: byteStringFrom(bytes.subarray(keyAt, keyEnd)), value });
     at = valueEnd;
   }
-}
-
-/** Decodes a batch, copying keys and values. */
-export function decodeChanges(batch: Uint8Array): TableChange[] {
-  const changes: TableChange[] = [];
-  decodeBatch(Buffer.from(batch.buffer, batch.byteOffset, batch.length), (tableNumber, key, value) => {
-    const table = tableNames[tableNumber] as TableName;
-    changes.push({ table, key: byteStringFrom(key), value: value && Buffer.from(value) });
-  });
   return changes;
 }
