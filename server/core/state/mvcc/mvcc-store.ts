@@ -43,6 +43,9 @@ import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 const maxSkippedRows = 512;
 /** A step of {@link MvccStore.sweep} copies the events that it covers, with their values, and stops at this size. */
 const maxSweptBytes = 1024 * 1024;
+/** Limits on the history that is read to find changed keys. */
+const maxChangedRevisions = 2_000;
+const maxChangedBytes = 4 * 1024 * 1024;
 
 export class MvccStore implements ScanSource {
   readonly backend: Backend;
@@ -239,11 +242,20 @@ export class MvccStore implements ScanSource {
     return this.#deletion;
   }
 
-  /** See {@link ScanSource.changedAfter}. */
+  /** See {@link ScanSource.changedAfter}. It lets a count at an older revision be corrected without reading every row. */
   changedAfter(revision: number, existedAt: number): ReadonlyMap<ByteString, boolean> | undefined {
     // The events are incomplete during a partially applied command, and below the swept revision.
     if (!this.isAtCommandBoundary || revision < this.#sweptRevision) return undefined;
-    return changedKeys(this, revision, existedAt);
+    const batches = this.readEvents(revision + 1, maxChangedRevisions, maxChangedBytes);
+    if (batches.at(-1)?.revision !== this.#currentRevision) return undefined;
+    const changed = new Map<ByteString, boolean>();
+    for (const { events } of batches) {
+      if (events === undefined) return undefined;
+      for (const { key } of events) {
+        if (!changed.has(key)) changed.set(key, this.versionAt(key, existedAt) !== undefined);
+      }
+    }
+    return changed;
   }
 
   /**
@@ -532,37 +544,4 @@ export class MvccStore implements ScanSource {
 function eventOf({ key, value }: Row): Event {
   const { kind, keyValue, previous } = decodeEventRow(key, value);
   return { kind, key: keyOfKeyValue(keyValue), keyValue, previous };
-}
-
-// Finds recently changed keys, so that a count at an older revision can be corrected without reading every row.
-
-/** Limits on the history that is read to find changed keys. */
-const maxChangedRevisions = 2_000;
-const maxChangedBytes = 4 * 1024 * 1024;
-
-interface ChangeSource {
-  readonly currentRevision: number;
-  readEvents(fromRevision: number, maxRevisions: number, maxBytes: number): readonly EventBatch[];
-  versionAt(key: ByteString, revision: number): KeyVersion | undefined;
-}
-
-/**
- * Maps each key that changed after `revision` to whether it existed at revision `existedAt`. Returns undefined if there
- * are too many changes.
- */
-function changedKeys(
-  store: ChangeSource,
-  revision: number,
-  existedAt: number,
-): ReadonlyMap<ByteString, boolean> | undefined {
-  const batches = store.readEvents(revision + 1, maxChangedRevisions, maxChangedBytes);
-  if (batches.at(-1)?.revision !== store.currentRevision) return undefined;
-  const changed = new Map<ByteString, boolean>();
-  for (const { events } of batches) {
-    if (events === undefined) return undefined;
-    for (const { key } of events) {
-      if (!changed.has(key)) changed.set(key, store.versionAt(key, existedAt) !== undefined);
-    }
-  }
-  return changed;
 }
