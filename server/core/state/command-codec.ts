@@ -30,9 +30,9 @@ import { asBuffer, type ByteString, byteStringFrom, bytesOf, writeByteString } f
 import { readUint48 } from "../../lib/wire/wire-get.ts";
 import { putUint48 } from "../../lib/wire/wire-put.ts";
 import { WireReader } from "../../lib/wire/wire-reader.ts";
-import { type AuthCommand, authCommandKinds, type Principal } from "./auth/auth-command.ts";
+import type { Principal } from "./auth/auth-command.ts";
 import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
-import type { AlarmType, Command } from "./command.ts";
+import type { AlarmType, Command, MembershipCommand } from "./command.ts";
 import type { ProposalStamp } from "./mvcc/revision-log.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeTxn } from "./request-codec.ts";
 
@@ -93,8 +93,8 @@ const kindNumbers = {
   "revision-bump": 45,
 } as const satisfies { readonly [K in Command["kind"]]: number };
 
-const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
-  authCommandKinds.map((kind) => [kindNumbers[kind], kind]),
+const kindsByNumber = new Map(
+  Object.entries<number>(kindNumbers).map(([kind, number]) => [number, kind as Command["kind"]]),
 );
 
 /** Enum values of etcdserverpb.AlarmType. */
@@ -277,94 +277,79 @@ export function decodeEnvelope(data: Uint8Array): CommandEnvelope {
 }
 
 function decodeBody(kindNumber: number, bytes: Buffer, bodyAt: number): Command {
+  const kind = kindsByNumber.get(kindNumber);
   const reader = new WireReader(bytes, bodyAt);
-  switch (kindNumber) {
-    case kindNumbers.put:
+  switch (kind) {
+    case "put":
       return decodePut(reader);
-    case kindNumbers["delete-range"]:
+    case "delete-range":
       return decodeDeleteRange(reader);
-    case kindNumbers.txn:
+    case "txn":
       return decodeTxn(reader);
-    case kindNumbers.compact:
+    case "compact":
       return decodeCompaction(reader);
     default:
-      return decodeInternalBody(kindNumber, bytes.subarray(bodyAt));
+      assert(kind !== undefined, `unknown log entry kind ${kindNumber}; the entry was written by a newer version`);
+      return decodeInternalBody(kind, bytes.subarray(bodyAt));
   }
 }
 
-function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
-  switch (kindNumber) {
-    case kindNumbers["lease-grant"]: {
+function decodeInternalBody(kind: Exclude<Command["kind"], WireCommandKind>, body: Uint8Array): Command {
+  switch (kind) {
+    case "lease-grant": {
       const { id, ttlSeconds, capacity } = LeaseGrantCommand.decode(body);
-      return { kind: "lease-grant", id, ttlSeconds: Number(ttlSeconds), ...(capacity > 0 && { capacity }) };
+      return { kind, id, ttlSeconds: Number(ttlSeconds), ...(capacity > 0 && { capacity }) };
     }
-    case kindNumbers["lease-revoke"]: {
+    case "lease-revoke": {
       const { id, expiryTerm } = LeaseRevokeCommand.decode(body);
-      return { kind: "lease-revoke", id, expiry: expiryTerm === 0n ? undefined : { term: Number(expiryTerm) } };
+      return { kind, id, expiry: expiryTerm === 0n ? undefined : { term: Number(expiryTerm) } };
     }
-    case kindNumbers["lease-checkpoint"]: {
+    case "lease-checkpoint": {
       const { checkpoints } = LeaseCheckpointCommand.decode(body);
       return {
-        kind: "lease-checkpoint",
+        kind,
         checkpoints: checkpoints.map(({ id, remainingTtlSeconds }) => ({
           id,
           remainingTtlSeconds: Number(remainingTtlSeconds),
         })),
       };
     }
-    case kindNumbers["member-publish"]: {
-      return { kind: "member-publish", member: MemberPublishCommand.decode(body) };
+    case "member-publish": {
+      return { kind, member: MemberPublishCommand.decode(body) };
     }
-    case kindNumbers["history-begin"]:
-      return { kind: "history-begin", ...HistoryBeginCommand.decode(body) };
-    case kindNumbers["revision-bump"]: {
+    case "history-begin":
+      return { kind, ...HistoryBeginCommand.decode(body) };
+    case "revision-bump": {
       const { revision, sessionTtlSeconds, lockLeaseIds } = RevisionBumpCommand.decode(body);
-      return {
-        kind: "revision-bump",
-        revision: Number(revision),
-        sessionTtlSeconds: Number(sessionTtlSeconds),
-        lockLeaseIds,
-      };
+      return { kind, revision: Number(revision), sessionTtlSeconds: Number(sessionTtlSeconds), lockLeaseIds };
     }
-    case kindNumbers["member-add"]:
-    case kindNumbers["member-update"]:
-    case kindNumbers["member-remove"]:
-    case kindNumbers["member-promote"]:
-      return decodeMemberChange(kindNumber, body);
-    case kindNumbers.alarm: {
+    case "member-add":
+    case "member-update":
+    case "member-remove":
+    case "member-promote":
+      return decodeMemberChange(kind, body);
+    case "alarm": {
       const { isRaised, memberId, type } = AlarmCommand.decode(body);
-      return {
-        kind: "alarm",
-        isRaised,
-        alarm: { memberId, type: type === alarmNumbers.corrupt ? "corrupt" : "no-space" },
-      };
+      return { kind, isRaised, alarm: { memberId, type: type === alarmNumbers.corrupt ? "corrupt" : "no-space" } };
     }
-    case kindNumbers.downgrade:
-      return { kind: "downgrade", target: asBuffer(body).toString() };
-    case kindNumbers["feature-version"]:
-      return { kind: "feature-version", ...FeatureVersionCommand.decode(body) };
-    case kindNumbers["quota-set"]: {
+    case "downgrade":
+      return { kind, target: asBuffer(body).toString() };
+    case "feature-version":
+      return { kind, ...FeatureVersionCommand.decode(body) };
+    case "quota-set": {
       const { prefix, maxKeys, maxBytes } = QuotaSetCommand.decode(body);
-      return {
-        kind: "quota-set",
-        prefix: byteStringFrom(prefix),
-        maxKeys: Number(maxKeys),
-        maxBytes: Number(maxBytes),
-      };
+      return { kind, prefix: byteStringFrom(prefix), maxKeys: Number(maxKeys), maxBytes: Number(maxBytes) };
     }
-    case kindNumbers["quota-count"]: {
+    case "quota-count": {
       const { prefix, maxKeys } = QuotaCountCommand.decode(body);
-      return { kind: "quota-count", prefix: byteStringFrom(prefix), maxKeys };
+      return { kind, prefix: byteStringFrom(prefix), maxKeys };
     }
-    case kindNumbers.setting: {
+    case "setting": {
       const { name, value, isConditional, expectedValue } = SettingChangeCommand.decode(body);
-      return { kind: "setting", name, value, ...(isConditional && { expected: { value: expectedValue } }) };
+      return { kind, name, value, ...(isConditional && { expected: { value: expectedValue } }) };
     }
-    default: {
-      const kind = authKinds.get(kindNumber);
-      if (kind !== undefined) return decodeAuthCommand(kind, body);
-      assert(false, `unknown log entry kind ${kindNumber}; the entry was written by a newer version`);
-    }
+    default:
+      return decodeAuthCommand(kind, body);
   }
 }
 
@@ -379,13 +364,11 @@ function encodeMemberChange(
   }).finish();
 }
 
-function decodeMemberChange(kindNumber: number, body: Uint8Array): Command {
+function decodeMemberChange(kind: MembershipCommand["kind"], body: Uint8Array): Command {
   const { member, learnersMax } = MemberChangeCommand.decode(body);
   assert(member !== undefined, "membership change entry has no member");
   const { id, peerUrls, isLearner } = member;
-  if (kindNumber === kindNumbers["member-add"]) {
-    return { kind: "member-add", member: { id, peerUrls, isLearner }, learnersMax };
-  }
-  if (kindNumber === kindNumbers["member-update"]) return { kind: "member-update", id, peerUrls };
-  return { kind: kindNumber === kindNumbers["member-remove"] ? "member-remove" : "member-promote", id };
+  if (kind === "member-add") return { kind, member: { id, peerUrls, isLearner }, learnersMax };
+  if (kind === "member-update") return { kind, id, peerUrls };
+  return { kind, id };
 }

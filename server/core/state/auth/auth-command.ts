@@ -25,21 +25,6 @@ export type AuthCommand =
   | { readonly kind: "role-revoke-permission"; readonly name: ByteString; readonly range: KeyRange }
   | LoginCommand;
 
-export const authCommandKinds = [
-  "auth-enable",
-  "auth-disable",
-  "user-add",
-  "user-delete",
-  "user-change-password",
-  "user-grant-role",
-  "user-revoke-role",
-  "role-add",
-  "role-delete",
-  "role-grant-permission",
-  "role-revoke-permission",
-  "login",
-] as const satisfies readonly AuthCommand["kind"][];
-
 /** Replicates a newly issued auth token to all members. */
 export interface LoginCommand {
   readonly kind: "login";
