@@ -1,6 +1,6 @@
 // Rejects commands while an alarm is active. Every member runs these checks in the same order, before any other.
 import type { AlarmTable } from "./cluster/alarm-table.ts";
-import type { Command, Operation, TxnOperation } from "./command.ts";
+import type { Command, Operation } from "./command.ts";
 import { StateError } from "./errors.ts";
 
 /** @throws StateError `corrupt`, `no-space` */
@@ -19,15 +19,7 @@ const changing: ReadonlySet<Command["kind"]> = new Set([
 ]);
 
 /** Whether a command may grow the store. True for a txn if either branch contains a put. */
-export function addsToStore(command: Command): boolean {
-  if (command.kind === "txn") return txnAdds(command);
+export function addsToStore(command: Command | Operation): boolean {
+  if (command.kind === "txn") return command.success.some(addsToStore) || command.failure.some(addsToStore);
   return command.kind === "put" || command.kind === "lease-grant";
-}
-
-function txnAdds(txn: TxnOperation): boolean {
-  return txn.success.some(operationAdds) || txn.failure.some(operationAdds);
-}
-
-function operationAdds(operation: Operation): boolean {
-  return operation.kind === "txn" ? txnAdds(operation) : operation.kind === "put";
 }

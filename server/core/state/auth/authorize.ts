@@ -136,19 +136,15 @@ function isInternal(command: Command): boolean {
  * Whether authorizing the command depends on the keys attached to a lease. Such a command must wait for an incremental
  * delete to finish, because members delete at different speeds and would decide differently.
  */
-export function dependsOnLeaseKeys(command: Command): boolean {
+export function dependsOnLeaseKeys(command: Command | Operation): boolean {
   switch (command.kind) {
     case "put":
       return command.lease !== 0n;
     case "lease-revoke":
       return command.expiry === undefined;
     case "txn":
-      return command.success.some(operationDepends) || command.failure.some(operationDepends);
+      return command.success.some(dependsOnLeaseKeys) || command.failure.some(dependsOnLeaseKeys);
     default:
       return false;
   }
-}
-
-function operationDepends(operation: Operation): boolean {
-  return (operation.kind === "put" || operation.kind === "txn") && dependsOnLeaseKeys(operation);
 }
