@@ -67,8 +67,7 @@ export interface KeySpan {
 
 export class KeySpace {
   readonly #backend: Backend;
-  /** False if there are no long keys, in which case prefix lookups are skipped. */
-  #hasPrefixes = false;
+  /** While this is `noPrefix`, there are no long keys and prefix lookups are skipped. */
   #lastPrefix = noPrefix;
 
   constructor(backend: Backend) {
@@ -83,13 +82,12 @@ export class KeySpace {
     for (const { key } of this.#backend.scan("prefixParents", "", undefined)) {
       this.#lastPrefix = Math.max(this.#lastPrefix, uint48FromByteString(key, 0));
     }
-    this.#hasPrefixes = this.#lastPrefix !== noPrefix;
   }
 
   /** Returns the location of `key`, or undefined if its prefix is unknown, which means that it has no rows. */
   find(key: ByteString): KeyLocation | undefined {
     if (key.length <= segmentBytes) return shortLocation(key);
-    if (!this.#hasPrefixes) return undefined;
+    if (this.#lastPrefix === noPrefix) return undefined;
     let prefix = noPrefix;
     let at = 0;
     for (; key.length - at > segmentBytes; at += segmentBytes) {
@@ -116,7 +114,6 @@ export class KeySpace {
 
   #createPrefix(tableKey: ByteString): number {
     this.#lastPrefix++;
-    this.#hasPrefixes = true;
     const number = uint48ToByteString(this.#lastPrefix);
     this.#backend.insert("prefixes", tableKey, encodePrefixRow(tableKey, number));
     this.#backend.insert("prefixParents", number, encodePrefixRow(number, tableKey));
@@ -161,7 +158,7 @@ export class KeySpace {
 
   /** Yields the spans that cover [from, to), in key order. An undefined `to` is unbounded. */
   *spans(from: ByteString, to: ByteString | undefined): IterableIterator<KeySpan> {
-    if (this.#hasPrefixes) yield* spansUnder(this.#backend, noPrefix, "", from, to);
+    if (this.#lastPrefix !== noPrefix) yield* spansUnder(this.#backend, noPrefix, "", from, to);
     else yield shortSpan(clamp(from), to === undefined ? undefined : clamp(to));
   }
 }
