@@ -17,7 +17,7 @@ import {
   readPosition,
 } from "./meta.ts";
 import { unescapeKey } from "./mvcc/key-escape.ts";
-import { checkPrefixRow } from "./mvcc/key-space.ts";
+import { decodePrefixRow } from "./mvcc/key-space.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
@@ -99,8 +99,8 @@ function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
       checkVersion(decodeVersionRow(longKey(key, unescapeKey(key, 6)), value, supersededAt(key))),
     ),
     events: eventCheck(store),
-    prefixes: each(({ key, value }) => checkPrefixRow("prefixes", key, value)),
-    prefixParents: each(({ key, value }) => checkPrefixRow("prefixParents", key, value)),
+    prefixes: each(({ key, value }) => void decodePrefixRow("prefixes", key, value)),
+    prefixParents: each(({ key, value }) => void decodePrefixRow("prefixParents", key, value)),
     leases: each(({ key, value }) => void decodeLeaseRow(key, value)),
     leaseKeys: keyRow("leaseKeys"),
     members: checkedRow("members"),

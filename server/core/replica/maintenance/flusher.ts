@@ -59,16 +59,12 @@ export class Flusher {
   onWrites(): void {
     if (this.#isClosed || this.#running !== undefined || this.#isDiskFull) return;
     // Start at a quarter of the limit: a flush keeps its rows in memory, and as much again in LMDB's dirty pages.
-    if (this.#options.backend.bufferedBytes >= Math.min(flushBytes, this.#maxMemoryBytes / 4)) this.#start();
-    else this.#timer ??= this.#options.clock.setTimer(flushDelayMs, () => this.#start());
+    if (this.#options.backend.bufferedBytes >= Math.min(flushBytes, this.#maxMemoryBytes / 4)) this.flushSoon();
+    else this.#timer ??= this.#options.clock.setTimer(flushDelayMs, () => this.flushSoon());
   }
 
   /** Starts a flush without waiting for it, unless one is running. */
   flushSoon(): void {
-    this.#start();
-  }
-
-  #start(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (this.#running !== undefined || this.#isClosed) return;
@@ -122,7 +118,7 @@ export class Flusher {
     }
     this.#isDiskFull = true;
     this.#timer?.cancel();
-    this.#timer = this.#options.clock.setTimer(retryMs, () => this.#start());
+    this.#timer = this.#options.clock.setTimer(retryMs, () => this.flushSoon());
   }
 
   /** Stops automatic flushing. The caller is responsible for the final flush. */

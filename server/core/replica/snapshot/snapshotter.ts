@@ -12,7 +12,7 @@ import { sleep } from "../../../lib/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
 import { type Backend, StorageError, type TableDump, type WaitForCommandBoundary } from "../../storage/backend.ts";
-import type { TableName } from "../../storage/tables.ts";
+import { type TableName, tableNames } from "../../storage/tables.ts";
 import type { IncomingSnapshot, SnapshotFile, SnapshotStore, SnapshotWriter } from "../../wal/snapshot-store.ts";
 import type { PeerResponse, Transport } from "../transport.ts";
 
@@ -83,24 +83,21 @@ export class Snapshotter {
   }
 
   /**
-   * Opens a consistent view of the given tables at the current state, for exporting.
+   * Opens a consistent view of the given tables at the current state, for exporting or sending.
    *
    * @param onSeal Called while the state machine is at the state of the view.
    * @throws StorageError, or ReplicaError `stopped`
    */
-  openDump(tables: readonly TableName[], onSeal?: () => void): Promise<TableDump> {
-    return this.#dump(() => {
-      this.#options.onSeal();
-      onSeal?.();
-    }, tables);
-  }
-
-  /** A dump starts with a flush, whose failure is as fatal as that of any other flush. */
-  async #dump(onSeal: () => void, tables?: readonly TableName[]): Promise<TableDump> {
+  async openDump(tables: readonly TableName[], onSeal?: (meta: SnapshotMeta) => void): Promise<TableDump> {
     const { backend, waitForCommandBoundary, onFailed } = this.#options;
+    const seal = (): void => {
+      const meta = this.#options.onSeal();
+      onSeal?.(meta);
+    };
     try {
-      return await backend.dump(onSeal, waitForCommandBoundary, tables);
+      return await backend.dump(seal, waitForCommandBoundary, tables);
     } catch (error) {
+      // A dump starts with a flush, whose failure is as fatal as that of any other flush.
       if (!(error instanceof StorageError && error.code === "no-space")) onFailed(error);
       throw error;
     }
@@ -144,8 +141,8 @@ export class Snapshotter {
     if (answer.kind === "failed") throw new Error(`the follower cannot accept a snapshot now: ${answer.code}`);
     const startedMs = clock.nowMs();
     let meta = message.snapshot;
-    const dump = await this.#dump(() => {
-      meta = this.#options.onSeal();
+    const dump = await this.openDump(tableNames, (sealed) => {
+      meta = sealed;
     });
     const release = async (): Promise<void> => {
       await dump.close();

@@ -192,18 +192,14 @@ function encodePrefixRow(tableKey: ByteString, meaning: ByteString): Uint8Array 
   return row;
 }
 
-function decodePrefixRow(table: TableName, tableKey: ByteString, bytes: Uint8Array): ByteString {
+/** @throws CorruptRecordError if the row's checksum does not match. */
+export function decodePrefixRow(table: TableName, tableKey: ByteString, bytes: Uint8Array): ByteString {
   const row = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const meaning = byteStringFrom(row, 0, Math.max(0, row.length - 4));
   if (row.length < 10 || row.readUInt32BE(meaning.length) !== crc32OfByteString(meaning, crc32OfByteString(tableKey))) {
     throw new CorruptRecordError(table, tableKey);
   }
   return meaning;
-}
-
-/** @throws CorruptRecordError if the row's checksum does not match. */
-export function checkPrefixRow(table: "prefixes" | "prefixParents", tableKey: ByteString, bytes: Uint8Array): void {
-  decodePrefixRow(table, tableKey, bytes);
 }
 
 function readPrefixNumber(tableKey: ByteString, row: Uint8Array): number {
