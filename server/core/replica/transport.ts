@@ -3,6 +3,7 @@
 
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { OutgoingSnapshot, SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
+import type { KeyHash } from "./maintenance/key-hashes.ts";
 
 /** A member's ID and peer URLs. */
 export interface PeerAddress {
@@ -34,13 +35,7 @@ export type PeerResponse =
   /** `grantedTtlSeconds` is 0 if the lease does not exist. */
   | { readonly kind: "lease-time"; readonly grantedTtlSeconds: number; readonly remainingSeconds: number }
   | { readonly kind: "done" }
-  | {
-      readonly kind: "key-hash";
-      readonly hash: number;
-      readonly revision: number;
-      /** The compact revision when the hash was computed, or -1. */
-      readonly compactRevision: number;
-    }
+  | ({ readonly kind: "key-hash" } & KeyHash)
   | { readonly kind: "key-hash-pending" }
   /** The request failed. `code` is usually a ReplicaError or StateError code. */
   | { readonly kind: "failed"; readonly code: string };

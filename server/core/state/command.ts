@@ -2,6 +2,7 @@
 // request-codec.ts and command-codec.ts and applied by state-machine.ts.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { AuthCommand } from "./auth/auth-command.ts";
+import type { Member } from "./cluster/member-codec.ts";
 import type { KeyRange } from "./key-range.ts";
 
 export interface PutOperation {
@@ -85,13 +86,7 @@ export interface LeaseCheckpoint {
   readonly remainingTtlSeconds: number;
 }
 
-export interface MemberAttributes {
-  readonly id: bigint;
-  readonly name: string;
-  readonly clientUrls: readonly string[];
-  /** The ID of the member's data directory. */
-  readonly directoryId: bigint;
-}
+export type MemberAttributes = Pick<Member, "id" | "name" | "clientUrls" | "directoryId">;
 
 /**
  * - `no-space`: the storage quota is exceeded; requests that grow the store are rejected.
@@ -105,11 +100,7 @@ export interface Alarm {
 }
 
 /** A member that is being added. It has no name until it starts. */
-export interface NewMember {
-  readonly id: bigint;
-  readonly peerUrls: readonly string[];
-  readonly isLearner: boolean;
-}
+export type NewMember = Pick<Member, "id" | "peerUrls" | "isLearner">;
 
 /** A change of cluster membership. */
 export type MembershipCommand =

@@ -2,19 +2,13 @@
 // stored on disk and sent to peers.
 import type { ByteString } from "../../../lib/byte-string.ts";
 import type { KeyRange } from "../key-range.ts";
-import type { Permission } from "./user-role-codec.ts";
-
-/** A user's credentials. See `User` in user-role-codec.ts. */
-export interface Credentials {
-  readonly passwordHash: string;
-  readonly hasNoPassword: boolean;
-}
+import type { Permission, User } from "./user-role-codec.ts";
 
 /** The proposer must ensure that names are not empty and fit in a table key. */
 export type AuthCommand =
   | { readonly kind: "auth-enable" }
   | { readonly kind: "auth-disable" }
-  | ({ readonly kind: "user-add"; readonly name: ByteString } & Credentials)
+  | ({ readonly kind: "user-add" } & Omit<User, "roles">)
   | { readonly kind: "user-delete"; readonly name: ByteString }
   | { readonly kind: "user-change-password"; readonly name: ByteString; readonly passwordHash: string }
   | { readonly kind: "user-grant-role"; readonly name: ByteString; readonly role: ByteString }

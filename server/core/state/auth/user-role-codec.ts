@@ -1,6 +1,11 @@
 // Encodes users and roles as authpb messages, the format used in both the tables and etcd snapshots.
 
-import { Permission_Type, Role as RoleMessage, User as UserMessage } from "../../../../proto/gen/authpb/auth.ts";
+import {
+  Permission_Type,
+  type Permission as PermissionMessage,
+  Role as RoleMessage,
+  User as UserMessage,
+} from "../../../../proto/gen/authpb/auth.ts";
 import { type ByteString, byteStringFrom, bytesOf, compareKeys } from "../../../lib/byte-string.ts";
 import { type KeyRange, keyRangeOf, rangeEndOf, startOf } from "../key-range.ts";
 
@@ -69,13 +74,8 @@ export function decodeRole(message: Uint8Array): Role {
 }
 
 /** Converts a permission to the fields of an authpb.Permission. */
-export function toPermissionMessage({ type, range }: Permission): {
-  permType: Permission_Type;
-  key: Uint8Array;
-  rangeEnd: Uint8Array;
-} {
-  const key = range.kind === "key" ? range.key : range.from;
-  return { permType: typeNumbers[type], key: bytesOf(key), rangeEnd: bytesOf(rangeEndOf(range)) };
+export function toPermissionMessage({ type, range }: Permission): PermissionMessage {
+  return { permType: typeNumbers[type], key: bytesOf(startOf(range)), rangeEnd: bytesOf(rangeEndOf(range)) };
 }
 
 /** Maps an unknown enum value to `read`, so that it never grants write access. */

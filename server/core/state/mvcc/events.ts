@@ -1,16 +1,10 @@
 // The event types that the MVCC store delivers to watchers.
 import type { ByteString } from "../../../lib/byte-string.ts";
-import type { EventKind } from "./record.ts";
-import type { Revision } from "./revision.ts";
+import type { StoredEvent } from "./record.ts";
 
 /** A put or delete of one key. */
-export interface Event {
-  readonly kind: EventKind;
+export interface Event extends StoredEvent {
   readonly key: ByteString;
-  /** An encoded mvccpb.KeyValue: the new version for a put, or the key and revision for a delete. */
-  readonly keyValue: Uint8Array;
-  /** The revision of the superseded version; undefined if the event created the key. */
-  readonly previous: Revision | undefined;
 }
 
 /** All events of one revision, in order. A watcher receives either all of its matching events or none. */

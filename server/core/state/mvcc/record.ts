@@ -82,7 +82,7 @@ export interface StoredEvent {
   readonly kind: EventKind;
   /** The revision of the superseded version; undefined if the event created the key. */
   readonly previous: Revision | undefined;
-  /** An encoded mvccpb.KeyValue, as a view of the row. */
+  /** A view of the row's encoded mvccpb.KeyValue: the new version for a put, or the key and revision for a delete. */
   readonly keyValue: Uint8Array;
 }
 
