@@ -46,6 +46,7 @@ interface MemberHash {
 /** The result of a hash comparison. */
 export interface Comparison {
   readonly revision: number;
+  readonly hashes: readonly MemberHash[];
   /** Members that differ from the majority, or `[0n]` if there is no majority. Empty if all hashes match. */
   readonly differing: readonly bigint[];
   /** Members that could not be compared, with the reason. */
@@ -106,7 +107,7 @@ export class CorruptionChecks {
    * @throws ReplicaError `stopped`; CorruptRecordError
    */
   async examine(): Promise<Comparison> {
-    return (await this.#compareWith(await this.#ownHash(), "key-hash", hashTimeoutMs)).comparison;
+    return await this.#compareWith(await this.#ownHash(), "key-hash", hashTimeoutMs);
   }
 
   /** Like {@link CorruptionChecks.examine}, but raises the alarm on a mismatch. */
@@ -143,8 +144,8 @@ export class CorruptionChecks {
 
   async #compareAndReport(own: KeyHash, kind: HashRequest["kind"], withinMs: number): Promise<Comparison> {
     const { logger, raiseAlarm } = this.#options;
-    const { comparison, hashes } = await this.#compareWith(own, kind, withinMs);
-    const { differing, unchecked } = comparison;
+    const comparison = await this.#compareWith(own, kind, withinMs);
+    const { hashes, differing, unchecked } = comparison;
     const facts = {
       revision: own.revision,
       "compact-revision": own.compactRevision,
@@ -171,11 +172,7 @@ export class CorruptionChecks {
     return comparison;
   }
 
-  async #compareWith(
-    own: KeyHash,
-    kind: HashRequest["kind"],
-    withinMs: number,
-  ): Promise<{ readonly comparison: Comparison; readonly hashes: readonly MemberHash[] }> {
+  async #compareWith(own: KeyHash, kind: HashRequest["kind"], withinMs: number): Promise<Comparison> {
     const { memberId, others } = this.#options;
     const ids = others();
     const hashes: MemberHash[] = [{ id: memberId, hash: own.hash }];
@@ -191,7 +188,7 @@ export class CorruptionChecks {
       }),
     );
     const differing = differingOf(hashes, ids.length + 1);
-    return { comparison: { revision: own.revision, differing, unchecked }, hashes };
+    return { revision: own.revision, hashes, differing, unchecked };
   }
 
   async #fetchHash(id: bigint, request: HashRequest, withinMs: number): Promise<PeerResponse> {
