@@ -32,7 +32,7 @@ export interface ApplyLoopOptions {
    */
   readonly onEvents: (batch: AppliedBatch) => void;
   /** Called with the outcome of each applied command. */
-  readonly onOutcome: (outcome: ApplyOutcome, entry: Entry) => void;
+  readonly onOutcome: (outcome: ApplyOutcome) => void;
   /** Applies a configuration change to both Raft and the state machine. */
   readonly applyConfChange: (entry: Entry) => { readonly id: ProposalId; readonly outcome: ApplyOutcome };
   /** Called for every applied entry, whichever member proposed it. */
@@ -72,6 +72,9 @@ interface Unfinished {
   readonly beganMs: number;
 }
 
+/** An incremental delete, and its slot in the pending events. */
+type Deleting = Unfinished & { readonly pendingEvents: PendingEvents };
+
 /** The undelivered events of one revision. `batch` is undefined while its incremental delete is running. */
 interface PendingEvents {
   batch: AppliedBatch | undefined;
@@ -97,8 +100,8 @@ export class ApplyLoop {
   #head = 0;
   /** The incremental command in progress. It blocks later entries. */
   #stepping: Unfinished | undefined;
-  /** The incremental delete in progress, which does not block later entries, and its slot in the pending events. */
-  #deleting: (Unfinished & { readonly pendingEvents: PendingEvents }) | undefined;
+  /** The incremental delete in progress, which does not block later entries. */
+  #deleting: Deleting | undefined;
   /** When the last step of an incremental delete ended. */
   #deletionPausedMs = 0;
   /** Undelivered events in revision order: those of an incremental delete and of the entries after it. */
@@ -238,7 +241,7 @@ export class ApplyLoop {
 
   /** Starts applying an entry. Returns false if it has to wait for an incremental delete. */
   #begin(entry: Entry): boolean {
-    const { machine, proposals } = this.#options;
+    const { clock, machine, proposals } = this.#options;
     if (entry.kind === "no-op") {
       machine.apply(entry.index, entry.term, undefined);
       this.#options.onEntry(entry, undefined);
@@ -267,8 +270,8 @@ export class ApplyLoop {
     if (begun === "blocked") return false;
     const isApplying = begun === "stepping" || begun === "deleting";
     if (isApplying) proposals.begin(id);
-    if (begun === "stepping") this.#stepping = { entry, id, ...this.#beginning(command.kind) };
-    else if (begun === "deleting") this.#beginDeleting({ entry, id, ...this.#beginning(command.kind) });
+    if (begun === "stepping") this.#stepping = { entry, id, kind: command.kind, beganMs: clock.nowMs() };
+    else if (begun === "deleting") this.#beginDeleting({ entry, id, kind: command.kind, beganMs: clock.nowMs() });
     else this.#finish(entry, id, begun, command.kind, this.#markMs);
     return true;
   }
@@ -278,11 +281,6 @@ export class ApplyLoop {
     this.#pendingEvents.push(pendingEvents);
     this.#deleting = { ...unfinished, pendingEvents };
     this.#options.onEntry(unfinished.entry, unfinished.id);
-  }
-
-  /** Records the kind and start time of an incremental command, for the slow apply warning. */
-  #beginning(kind: Command["kind"]): Pick<Unfinished, "kind" | "beganMs"> {
-    return { kind, beganMs: this.#options.clock.nowMs() };
   }
 
   #recordDuration(tookMs: number, what: string, entry?: Entry): void {
@@ -304,7 +302,7 @@ export class ApplyLoop {
       if (this.#isDelivered) this.#options.onEvents(outcome.events);
       else this.#pendingEvents.push({ batch: outcome.events });
     }
-    this.#options.onOutcome(outcome, entry);
+    this.#options.onOutcome(outcome);
     this.#options.onEntry(entry, id);
     this.#options.proposals.resolve(id, outcome, this.#markMs);
   }
@@ -314,13 +312,7 @@ export class ApplyLoop {
     return this.#pendingEvents.length === 0;
   }
 
-  #deleteNext({
-    entry,
-    id,
-    pendingEvents,
-    kind,
-    beganMs,
-  }: Unfinished & { readonly pendingEvents: PendingEvents }): void {
+  #deleteNext({ entry, id, pendingEvents, kind, beganMs }: Deleting): void {
     const { clock, machine, proposals } = this.#options;
     let nowMs = clock.nowMs();
     const endMs = nowMs + Math.min(deletionMs, Math.max(minDeletionMs, (nowMs - this.#deletionPausedMs) / 2));
@@ -339,7 +331,7 @@ export class ApplyLoop {
       pendingEvents.batch = outcome.events;
       this.#deleting = undefined;
       this.#deliverNext(endMs);
-      this.#options.onOutcome(outcome, entry);
+      this.#options.onOutcome(outcome);
       proposals.resolve(id, outcome);
       return;
     }
