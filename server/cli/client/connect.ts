@@ -1,6 +1,7 @@
 // Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 
 import { readFileSync, statSync } from "node:fs";
+import { parseAddress } from "../../../sdk/connection/address.ts";
 import { checkNamespace, readContext } from "../../../sdk/context.ts";
 import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import type { Credentials } from "../../../sdk/internal.ts";
@@ -24,6 +25,8 @@ export async function findEndpoints(flags: FlagValues): Promise<readonly string[
     return discoverEndpoints(domain, flags.string("discovery-srv-name"), flags.boolean("insecure-discovery"));
   }
   const endpoints = flags.list("endpoints");
+  // Rejects a URL with a password now, because commands print their endpoints.
+  for (const endpoint of endpoints) if (endpoint.includes("@")) parseAddress(endpoint);
   if (endpoints.length === 0)
     throw badArguments("no endpoints given: set --endpoints, for example --endpoints=127.0.0.1:2379");
   return endpoints;

@@ -1,4 +1,6 @@
 // Parses `host:port` flag values.
+
+import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { readHostPort } from "../serve/flag-value.ts";
 import { badArguments } from "./command-error.ts";
 
@@ -12,5 +14,7 @@ export function parseHostPort(
 ): { readonly host: string; readonly port: number } {
   const address = readHostPort(text, defaultPort);
   if (address !== undefined) return address;
-  throw badArguments(`invalid ${flag}: expected host:port, such as 127.0.0.1:23790, got ${text}`);
+  throw badArguments(
+    `invalid ${flag}: expected host:port, such as 127.0.0.1:23790, got ${text.includes("@") ? redactUrl(text) : text}`,
+  );
 }

@@ -329,7 +329,7 @@ function faultOfUrl(url: string, isListener: boolean): string | undefined {
     return "an IP address or localhost as the host";
   } catch (error) {
     // Keep only the expectation. The problem report shows the value separately.
-    return (error as Error).message.replace(/^expected |, found .*$/g, "");
+    return (error as Error).message.replace(/^invalid URL: (expected )?|, got .*$/g, "");
   }
 }
 

@@ -1,4 +1,6 @@
 // A flag value with its source, and the errors found while validating settings.
+
+import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import type { Flag } from "./flag.ts";
 
 /** Sources of settings, from highest to lowest precedence. */
@@ -44,5 +46,6 @@ export function formatProblems(problems: readonly Problem[]): string {
     ({ label, found, expected, suggestion }) =>
       `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${suggestion}\n`,
   );
-  return `quorate: invalid configuration (${count})\n${blocks.join("")}\nRun 'quorate serve --help' for a list of flags.\n`;
+  const report = blocks.join("").replace(/\w+:\/\/\S*@\S*/g, redactUrl);
+  return `quorate: invalid configuration (${count})\n${report}\nRun 'quorate serve --help' for a list of flags.\n`;
 }
