@@ -122,7 +122,10 @@ eachTarget((world) => {
         for (const layout of ["go", keyLayout]) await client.kv.put(`${stateOf(name, layout)}queue`, "");
         await client.kv.put(stateOf(name, other) + item, "left");
         for (const option of [undefined, keyLayout, other]) {
-          await assert.rejects(new Queue(client, name, { keyLayout: option }).take(), { code: "FAILED_PRECONDITION" });
+          const queue = new Queue(client, name, { keyLayout: option });
+          // That layout has a marker and all items, so this process overlooks nothing.
+          if (option === "go" && other === "go") assert.notDeepEqual(await queue.inspect(), emptyCounts);
+          else await assert.rejects(queue.take(), { code: "FAILED_PRECONDITION" });
         }
         const findings = await checkQueueProgress({ client, name, signal: undefined, nowMs: 0 });
         assert.match(
@@ -205,6 +208,17 @@ eachTarget(
         await assert.rejects(new Queue(client, "other").add("a"), { code: "PERMISSION_DENIED" });
         await assert.rejects(new Queue(client, queue.name, { keyLayout: "go" }).add("a"), new RegExp(`"__${app}/q/`));
       }
+    });
+
+    test("a producer whose role hides the go layout does not stop the queue", async () => {
+      const { root, client } = await connectAs("producer", ["shared/"]);
+      await new Queue(root, "shared/q", { keyLayout: "go" }).add("later", { delay: "1h" });
+      await new Queue(client, "shared/q").add("now");
+      await using restarted = root.clone();
+      await assert.rejects(new Queue(restarted, "shared/q").inspect(), /delete shared\/q\/\/queue/);
+      const item = await new Queue(restarted, "shared/q", { keyLayout: "go" }).take();
+      assert.equal(item.value, "now");
+      await item.done();
     });
 
     test("a queue in the prefix layout keeps running when its role loses the second prefix", async () => {
