@@ -208,10 +208,12 @@ export const quotesAny = (value: unknown, texts: readonly string[]): boolean =>
 
 /** Masks the secrets of `trees` where `text` quotes them. */
 export function redactText(text: string, trees: readonly unknown[], secrets: PathPatterns): string {
-  return trees
-    .flatMap((tree) => secretTextsOf(tree, secrets))
+  const texts = trees.flatMap((tree) => secretTextsOf(tree, secrets));
+  // `JSON.parse` quotes an excerpt of its input, which the search for whole secrets would miss.
+  const rest = texts.length === 0 ? text : text.replace(/Unexpected token .* is not valid JSON/s, "invalid JSON");
+  return texts
     .sort((a, b) => b.length - a.length)
-    .reduce((redacted, secret) => redacted.replaceAll(secret, masked), text);
+    .reduce((redacted, secret) => redacted.replaceAll(secret, masked), rest);
 }
 
 /** Adds to the reason for an automatic return to earlier values that it has brought back the secrets at `paths`. */

@@ -17,7 +17,7 @@ import {
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
-import { adaptLogger, type Warn, warn } from "../../sdk/internal/warn.ts";
+import { adaptLogger, throttle, type Warn, warn } from "../../sdk/internal/warn.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { callSafely } from "../internal/callbacks.ts";
@@ -204,10 +204,11 @@ export class Config<T>
    */
   select<Part>(selector: (values: DeepReadonly<T>) => Part): ConfigSlice<Part> {
     const selection = new ConfigSlice(selector(this.current), () => this.off("change", onChange));
+    const warn = throttle(this.#timing.clock, this.#warn);
     const onError = (error: unknown): void => {
-      // The error is not kept as the cause, because its message may contain a secret.
       const text = `failed to select a part of the configuration: ${this.#redact(reasonOf(error))}; the slice keeps its value`;
-      this.#warn(text, new ConfigError("CONFIG_INVALID", text, []));
+      // The error may contain a secret, so only its redacted stack is kept, which identifies the selector.
+      warn(text, Object.assign(new Error(text), { stack: this.#redact(String((error as Error)?.stack ?? "")) }));
     };
     const onChange = (next: DeepReadonly<T>): void => {
       const part = callSafely(() => selector(next), onError);

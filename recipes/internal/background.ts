@@ -2,6 +2,7 @@
 // it is closed. Calls with a deadline use `retry` of waiting.ts.
 
 import { type Client, ClosedError, type QuorateError } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
@@ -171,8 +172,10 @@ export class BackgroundTask {
   }
 
   async #sleep(ms: number, signal?: AbortSignal): Promise<void> {
-    this.#sleeping = anySignal(this.#closing, signal);
-    await sleep(this.#client.clock, ms, this.#sleeping, { ref: this.#options.ref ?? false });
-    this.#sleeping.stop();
+    using sleeping = anySignal(this.#closing, signal);
+    this.#sleeping = sleeping;
+    // A timer would retain a task that is never woken again.
+    if (ms === Infinity) await new Promise<void>((resolve) => onAbort(sleeping, resolve));
+    else await sleep(this.#client.clock, ms, sleeping, { ref: this.#options.ref ?? false });
   }
 }

@@ -22,6 +22,12 @@ export function callSafely<T>(call: () => T, onError: (error: unknown) => void):
   }
 }
 
+/** Emits `invalid` for a value that a codec or schema has rejected. Without a listener, that is a warning. */
+export function emitInvalid(emitter: EventEmitter, warn: Warn, key: string, error: Error): void {
+  if (emitter.listenerCount("invalid") > 0) safeEmit(() => emitter.emit("invalid", key, error));
+  else warn(`${error.message}; the value is ignored`, error);
+}
+
 /** Emits `failure` with `args`, of which the first is the error. Without a listener, the failure is a warning. */
 export function emitFailure(emitter: EventEmitter, warn: Warn, message: string, ...args: readonly unknown[]): void {
   if (emitter.listenerCount("failure") > 0) safeEmit(() => emitter.emit("failure", ...args));

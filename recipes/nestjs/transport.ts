@@ -42,8 +42,7 @@ const canFinishHandlers = (transport: Transport): boolean =>
 export function finishHandlersAtShutdown(transport: Transport, service: QuorateService): void {
   if (typeof transport.transportId !== "number" || transport.options?.gracefulShutdown === false) return;
   if (!canFinishHandlers(transport)) {
-    service.client.logger?.warn(
-      {},
+    service.shutdownSequence.warn(
       `a shutdown may cut off running handlers, because ${transport.constructor.name} cannot wait for them in this version of NestJS; ` +
         "upgrade @nestjs/microservices, or set drainDelay to more than your slowest handler takes",
     );

@@ -88,8 +88,9 @@ class ProcessGuard {
   readonly #onExit = (code: number): void => {
     process.exitCode = this.#finalCode(code) ?? 0;
     // A process warning would not be printed any more.
-    for (const label of this.#unfinished()) {
-      writeSync(process.stderr.fd, `QuorateShutdownWarning: the process exits during ${label}\n`);
+    const failures = [...this.#shutdowns].flatMap(({ loggedFailures }) => loggedFailures);
+    for (const text of [...failures, ...this.#unfinished().map((label) => `the process exits during ${label}`)]) {
+      writeSync(process.stderr.fd, `QuorateShutdownWarning: ${text}\n`);
     }
   };
 }

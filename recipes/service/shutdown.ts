@@ -286,6 +286,11 @@ export class Shutdown {
     this.warn(message);
   }
 
+  /** The failures that went to a logger, which may not be flushed before the process exits. */
+  get loggedFailures(): readonly string[] {
+    return this.#plan.client.logger === undefined ? [] : this.failures;
+  }
+
   warn(message: string): void {
     warn(this.#plan.client, "QuorateShutdownWarning", message);
   }

@@ -4,7 +4,7 @@
 import { type Clock, nextIoTurn, systemClock } from "./clock.ts";
 
 const sliceMs = 10;
-/** The number of items between two readings of the clock. */
+/** The number of items between two readings of the clock. It also limits the concurrency of an asynchronous codec. */
 const chunkSize = 64;
 
 /** Lasts from the first work in an iteration of the event loop to its end. All watches of the process share it. */
@@ -27,7 +27,8 @@ export function yieldIfBusy(clock: Clock): Promise<void> | undefined {
 export async function mapInSlices<A, B>(clock: Clock, items: readonly A[], map: (item: A) => B | Promise<B>) {
   const results: B[] = [];
   for (let start = 0; start < items.length; start += chunkSize) {
-    await yieldIfBusy(clock);
+    // No await may separate the check from the work, or concurrent watches would all pass the check first.
+    for (let pause = yieldIfBusy(clock); pause !== undefined; pause = yieldIfBusy(clock)) await pause;
     results.push(...(await Promise.all(items.slice(start, start + chunkSize).map(map))));
   }
   return results;

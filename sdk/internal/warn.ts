@@ -1,6 +1,7 @@
 // The only way in which the SDK and the recipes report a problem that no caller receives as an error.
 
 import type { EventEmitter } from "node:events";
+import type { Clock } from "../clock.ts";
 import { bigintsToStrings, InvalidArgumentError, QuorateError } from "../errors.ts";
 import type { Logger } from "../logger.ts";
 import { safeEmit } from "./safe-emit.ts";
@@ -44,8 +45,18 @@ export function warnFor({ logger }: WarningSource, type: WarningType, emitter?: 
   return (message, cause) => warn({ logger, emitter }, type, message, cause);
 }
 
+/** Passes on at most one warning per minute, for a cause that can affect thousands of keys or calls at once. */
+export function throttle(clock: Clock, warn: Warn): Warn {
+  let nextMs = Number.NEGATIVE_INFINITY;
+  return (message, cause) => {
+    if (clock.nowMs() < nextMs) return;
+    nextMs = clock.nowMs() + 60_000;
+    warn(message, cause);
+  };
+}
+
 /**
- * Wraps the application's logger in one that never throws, and whose fields `JSON.stringify` accepts.
+ * Wraps the application's logger in one that never throws or rejects, and whose fields `JSON.stringify` accepts.
  *
  * @throws {InvalidArgumentError} It lacks a method.
  */
@@ -56,13 +67,11 @@ export function adaptLogger(logger: Logger): Logger {
     }
     return (fields, message) => {
       const entry = bigintsToStrings(fields);
-      try {
-        // winston discards a message that follows an object, so it gets both as one object.
-        if ("transports" in logger) Reflect.apply(logger[level], logger, [{ ...entry, message }]);
-        else logger[level](entry, message);
-      } catch (error) {
-        warn({}, "QuorateRuntimeWarning", `failed to log "${message}": ${String(error)}`, error);
-      }
+      // winston discards a message that follows an object, so it gets both as one object.
+      const args = "transports" in logger ? [{ ...entry, message }] : [entry, message];
+      new Promise((resolve) => resolve(Reflect.apply(logger[level], logger, args))).catch((error: unknown) =>
+        warn({}, "QuorateRuntimeWarning", `failed to log "${message}": ${String(error)}`, error),
+      );
     };
   };
   return {

@@ -11,7 +11,7 @@ export interface Codec<Out, In = Out> {
   readonly name: string;
   /** Converts a value to the bytes to store. */
   encode(value: In): Uint8Array;
-  /** Converts stored bytes to a value. Throws if they are invalid. */
+  /** Converts stored bytes to a value. Throws if they are invalid. A watch decodes up to 64 values concurrently. */
   decode(bytes: Uint8Array): Out | PromiseLike<Out>;
 }
 

@@ -23,6 +23,7 @@ import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, type Timer } from "../internal/clock.ts";
 import { Heap } from "../internal/heap.ts";
+import { throttle, type Warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
 import { renewOnce } from "./renew-once.ts";
@@ -73,6 +74,7 @@ export class KeepAlive {
   readonly #invoker: UnaryInvoker;
   readonly #clock: Clock;
   readonly #logger: Logger | undefined;
+  readonly #logOpenFailure: Warn;
   readonly #closing = new AbortController();
   readonly #entries = new Map<bigint, LeaseEntry>();
   /** The next event of each lease: a keepalive is due, a response is overdue, or the deadline passes. */
@@ -99,6 +101,9 @@ export class KeepAlive {
     this.#invoker = invoker;
     this.#clock = invoker.clock;
     this.#logger = logger;
+    this.#logOpenFailure = throttle(invoker.clock, (reason) =>
+      logger?.warn({ reason }, "failed to open the keepalive stream"),
+    );
     this.#wallOffsetMs = this.#clock.wallMs() - this.#clock.nowMs();
   }
 
@@ -318,7 +323,7 @@ export class KeepAlive {
       this.#markAllLate();
       if (error instanceof StoreMismatchError) this.loseAll(error);
       else if (!(error instanceof CallFailure) && !(error instanceof QuorateError)) throw error;
-      this.#logger?.warn({ reason: error.message }, "failed to open the keepalive stream");
+      this.#logOpenFailure(error.message);
     }
   }
 

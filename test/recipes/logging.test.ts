@@ -11,6 +11,7 @@ import winston from "winston";
 import { z } from "zod";
 import * as quorate from "../../recipes/everything.ts";
 import { fastifyQuorate } from "../../recipes/fastify/index.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
 import { waitFor } from "../support/wait.ts";
 
@@ -71,14 +72,29 @@ test("Fastify's disabled logger does not hide warnings", async (t) => {
   assert.match(String(processWarning.mock.calls[0]?.arguments[0]), /is stored under/);
 });
 
-test("a logger that throws fails no call, and its messages are not lost", async (t) => {
+test("a logger that throws or rejects fails no call, and its messages are not lost", async (t) => {
   const processWarning = t.mock.method(process, "emitWarning", () => undefined);
   const fail = (): never => assert.fail("the log is closed");
-  const logger = { debug: fail, info: fail, warn: fail, error: fail };
+  const logger = { debug: fail, info: fail, warn: async () => fail(), error: fail };
   await using client = await quorate.connect({ endpoints: server.endpoint, logger });
   await causeLockWarning(client, "throwing");
   assert.match(String(processWarning.mock.calls.at(-1)?.arguments[0]), /is stored under.*the log is closed/);
   await assert.rejects(quorate.connect({ endpoints: server.endpoint, logger: {} as never }), /invalid logger/);
+});
+
+test("background tasks leave no timer or watch, even those of a replaced registration", async () => {
+  const timers = new Set<object>();
+  const setTimer: quorate.Clock["setTimer"] = (delayMs, callback, options) => {
+    const timer = systemClock.setTimer(delayMs, callback, options);
+    if (delayMs === Infinity) timers.add(timer);
+    return timer;
+  };
+  await using client = await quorate.connect({ endpoints: server.endpoint, clock: { ...systemClock, setTimer } });
+  await using successor = await quorate.connect(server.endpoint);
+  const register = (owner: quorate.Client) =>
+    new quorate.Registry(owner).register({ service: "replaced", address: "a:1", id: "x" });
+  await Promise.all([once(await register(client), "close"), register(successor)]);
+  assert.deepEqual([timers.size, client.inspect().watches], [0, []]);
 });
 
 test("JSON.stringify accepts every error class, and keeps its message and cause", () => {

@@ -365,6 +365,18 @@ eachTarget((world) => {
     assert.deepEqual([await app.closed, app.stdout], [[0, null], "pool closed\n"], app.output);
   });
 
+  test("a failed shutdown is reported on stderr, because a logger may not be flushed", async (t) => {
+    await using app = start(
+      t,
+      `const ignore = () => {};
+      const quorate = await connect({ logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } });
+      quorate.addResource(() => Promise.reject(new Error("the pool is stuck")));
+      process.emit("SIGTERM", "SIGTERM");`,
+    );
+    assert.deepEqual(await app.closed, [1, null], app.output);
+    assert.match(app.stderr, /^QuorateShutdownWarning: failed to stop .*the pool is stuck\n$/);
+  });
+
   test("a handler that outlasts app.close() of a NestJS microservice leaves time for the hooks, and the exit code is 1", async (t) => {
     await using app = start(
       t,

@@ -15,14 +15,23 @@ type Open = (client: Client, schema: StandardSchema) => AsyncDisposable | Promis
 
 const views: { readonly [name: string]: Open } = {
   collection: (client, schema) => client.watchCollection({ prefix }, { codec: jsonCodec(schema) }),
+  "set of collections": (client, schema) => {
+    for (let at = 0; at < 10; at++) client.watchCollection({ prefix }, { codec: jsonCodec(schema) });
+    return client;
+  },
   resolver: (client, metadataSchema) => new Registry(client).resolve("s", { metadataSchema }),
   group: (client, schema) => new Group(client, "services/s", { schema }).members(),
   configuration: (client, schema) => loadConfig({ schema, sources: [clusterSource(client, { prefix })] }),
 };
 
+/** A configuration validates a snapshot as a whole, and the test would release the held readers of a set all at once. */
+const inputsOf: { readonly [name: string]: readonly string[] } = {
+  configuration: ["backlog"],
+  "set of collections": ["snapshot"],
+};
+
 for (const [name, open] of Object.entries(views)) {
-  // A configuration validates a snapshot as a whole.
-  for (const input of name === "configuration" ? ["backlog"] : ["snapshot", "backlog"]) {
+  for (const input of inputsOf[name] ?? ["snapshot", "backlog"]) {
     test(`a ${name} yields to the event loop during a ${input}`, async (t) => {
       await using server = await startTestServer();
       await using client = await connect(server.endpoint);
@@ -37,7 +46,7 @@ for (const [name, open] of Object.entries(views)) {
       let written: Promise<unknown> | undefined;
       const validate = async (value: unknown) => {
         // Holds the reader back, so that all events are waiting for it.
-        await written;
+        if (written !== undefined) await written;
         units++;
         mostUnitsInTurn = Math.max(mostUnitsInTurn, ++unitsInTurn);
         return { value };

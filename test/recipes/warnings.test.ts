@@ -74,7 +74,7 @@ const withEvent: Cases = {
   ),
   "QuorateJobWarning: failed to take an item from queue q": async ({ client, observe, deny }) => {
     await deny();
-    observe(new Queue(client, "q").consume(() => undefined));
+    observe(new Queue(client, "q").consume(() => undefined, { concurrency: 3 }));
   },
   "QuorateRegistryWarning: failed to update membership m": async ({ client, observe, proxy }) => {
     observe(await new Group(client, "g").join({ id: "m" }));
@@ -92,6 +92,22 @@ const withEvent: Cases = {
   "QuorateConfigWarning: failed to select a part of the configuration: rejected": async (scene) => {
     (await startConfig(scene)).select(async ({ limit, password }) => limit === 1 || fail(`rejected ${password}`));
     await scene.root.kv.put("c/limit", "2");
+  },
+  "QuorateConfigWarning: failed to select a part of the configuration: invalid JSON": async (scene) => {
+    (await startConfig(scene)).select(({ limit, password }) => limit === 1 || JSON.parse(password));
+    for (const limit of ["2", "3"]) await scene.root.kv.put("c/limit", limit);
+  },
+  "QuorateRegistryWarning: failed to decode the value of services/s/": async ({ root, client, observe }) => {
+    observe(
+      await new Registry(client).resolve("s", {
+        metadataSchema: { "~standard": { version: 1, vendor: "test", validate: () => fail() } },
+      }),
+    );
+    for (const address of ["a:1", "b:1"]) await new Registry(root).register({ ...instance, address });
+  },
+  "QuorateRegistryWarning: failed to decode the value of g/": async ({ root, client, observe }) => {
+    observe(await new Group(client, "g").members());
+    for (const key of ["g/a", "g/b"]) await root.kv.put(key, "{");
   },
   "QuorateRegistryWarning: failed to filter instance": async ({ root, client, observe }) => {
     observe(await new Registry(client).resolve("s", { filter: () => fail() }));
@@ -192,7 +208,7 @@ for (const [text, cause] of Object.entries({ ...withEvent, ...withoutEvent })) {
         events.every((event) => event instanceof QuorateError),
         all,
       );
-      assert(!all.includes(secret), all);
+      assert(!all.includes(secret.slice(0, 7)), all);
     });
   }
 }

@@ -3,7 +3,8 @@ import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Codec, KeyValue, QuorateError, WatchBatch } from "../../../sdk/index.ts";
 import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
-import { warnFor } from "../../../sdk/internal/warn.ts";
+import { throttle, type Warn, warnFor } from "../../../sdk/internal/warn.ts";
+import { emitInvalid } from "../../internal/callbacks.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import type { MemberRecord } from "./member-record.ts";
 
@@ -61,6 +62,7 @@ export class GroupMemberList<T = unknown>
   /** The group name. */
   readonly group: string;
   readonly #range: ListWatch<MemberRecord<T>>;
+  readonly #warnOfInvalid: Warn;
   #sorted: readonly GroupMember<T>[] = [];
   #isClosed = false;
   readonly #members = new RangeMirror((kv: KeyValue<MemberRecord<T>>) => {
@@ -73,13 +75,15 @@ export class GroupMemberList<T = unknown>
   constructor(client: Client, group: string, codec: Codec<MemberRecord<T>, never>) {
     super();
     this.group = group;
+    const warn = warnFor(client, "QuorateRegistryWarning", this);
+    this.#warnOfInvalid = throttle(client.clock, warn);
     this.#range = new ListWatch(client, {
       range: { prefix: `${group}/` },
       codec,
       onBatch: (batch) => this.#apply(batch),
       action: `update the members of group ${group}`,
       effect: "the last list stays in use",
-      warn: warnFor(client, "QuorateRegistryWarning", this),
+      warn,
       onEnd: () => void this.close(),
     });
   }
@@ -134,7 +138,7 @@ export class GroupMemberList<T = unknown>
     this.#show(new Set(tombstones.map(({ key }) => this.#idOf(key))));
     for (const event of batch.events) {
       if (event.type !== "invalid" || this.#idOf(event.key) === undefined) continue;
-      safeEmit(() => this.emit("invalid", event.key, event.error));
+      emitInvalid(this, this.#warnOfInvalid, event.key, event.error);
     }
   }
 

@@ -7,7 +7,7 @@ import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
-import { warnFor } from "../../../sdk/internal/warn.ts";
+import { throttle, type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";
 import { keepTrying } from "../../internal/background.ts";
@@ -133,7 +133,9 @@ export class Consumer<T = string>
     });
     const stopListening = onAbort(signal, () => void this.close());
     void this.#monitorBacklog();
-    const workers = Array.from({ length: concurrency }, () => this.#work());
+    // All workers fail for the same reason.
+    const warnOfTake = throttle(client.clock, this.#context.warn);
+    const workers = Array.from({ length: concurrency }, () => this.#work(warnOfTake));
     void Promise.all(workers)
       .then(() => this.#source.close())
       .then(this.#onStopped);
@@ -214,9 +216,9 @@ export class Consumer<T = string>
     }
   }
 
-  async #work(): Promise<void> {
+  async #work(warn: Warn): Promise<void> {
     const { signal } = this.#closing;
-    const { client, warn } = this.#context;
+    const { client } = this.#context;
     const action = `take an item from queue ${this.name}`;
     // `take` retries outages itself, so any other error, such as a missing permission, lasts until an operator acts.
     const shouldRetry = (error: unknown): boolean =>
@@ -236,7 +238,7 @@ export class Consumer<T = string>
         if (signal.aborted || !(error instanceof SessionLostError)) return;
         // The queue was given a fixed session, which cannot be replaced.
         this.#lostSession = error;
-        return warn(`failed to ${action}: ${error.message}`, error);
+        return this.#context.warn(`failed to ${action}: ${error.message}`, error);
       }
       if (signal.aborted) return item.abandon();
       this.#items.add(item);

@@ -291,6 +291,8 @@ export class LeasedKeyReconciler<C> {
   }
 
   #fail(error: unknown): void {
+    this.#writer.close();
+    this.#watcher.close();
     this.#retain(undefined);
     this.#state = { kind: "stopped", error, isClosed: this.#isClosing };
     this.#markKey("unknown");

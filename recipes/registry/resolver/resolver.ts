@@ -14,10 +14,10 @@ import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import { ageMsOf, type Instant, instantOf } from "../../../sdk/internal/instant.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
-import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
+import { throttle, type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
-import { callSafely } from "../../internal/callbacks.ts";
+import { callSafely, emitInvalid } from "../../internal/callbacks.ts";
 import { Condition } from "../../internal/condition.ts";
 import { connectionError, WaitDeadline, waitForOthers } from "../../internal/waiting.ts";
 import { type ServiceEndpoint, toEndpoints } from "../catalog/endpoint.ts";
@@ -85,7 +85,7 @@ export class Resolver<M = unknown>
   /** @internal */
   readonly client: Client;
   readonly #instances: InstanceList<M>;
-  readonly #warn: Warn;
+  readonly #warnOfFilter: Warn;
   readonly #warnOfCache: Warn;
   readonly #keepLastMs: number;
   readonly #maxStaleMs: number;
@@ -99,7 +99,6 @@ export class Resolver<M = unknown>
   #revision = 0n;
   /** Number of endpoints excluded by `filter`. */
   #excluded = 0;
-  #isFilterFailing = false;
   readonly #file: EndpointCache<M> | undefined;
   #isClosed = false;
   /** Set while the list comes from the endpoint cache. */
@@ -112,7 +111,9 @@ export class Resolver<M = unknown>
     super();
     this.service = checkedService(service);
     this.client = client;
-    this.#warn = warnFor(client, "QuorateRegistryWarning", this);
+    const warn = warnFor(client, "QuorateRegistryWarning", this);
+    const warnOfInvalid = throttle(client.clock, warn);
+    this.#warnOfFilter = throttle(client.clock, warn);
     this.#warnOfCache = warnFor(client, "QuorateEndpointCacheWarning", this);
     const { keepLastMs, maxStaleMs } = readListOptions(options);
     this.#keepLastMs = keepLastMs;
@@ -139,8 +140,8 @@ export class Resolver<M = unknown>
       codec,
       nested,
       onChange: (state) => this.#onList(state),
-      onInvalid: (key, error) => safeEmit(() => this.emit("invalid", key, error)),
-      warn: this.#warn,
+      onInvalid: (key, error) => emitInvalid(this, warnOfInvalid, key, error),
+      warn,
       onEnd: () => void this.close(),
     });
   }
@@ -346,7 +347,7 @@ export class Resolver<M = unknown>
         since: instantOf(this.client.clock, Math.max(0, this.client.clock.wallMs() - savedAt.getTime())),
       };
     const all = toEndpoints(this.client, this.service, instances);
-    const endpoints = this.#filter === undefined ? all : this.#applyFilter(all);
+    const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
     this.#excluded = all.length - endpoints.length;
     this.#revision = revision;
     if (vanished.size > 0 && !this.#instances.range.isAfterOutage) {
@@ -382,19 +383,12 @@ export class Resolver<M = unknown>
     this.#show(expired);
   }
 
-  /** The filter runs for all endpoints on each change, so only the first of a series of failures is reported. */
-  #applyFilter(all: readonly ServiceEndpoint<M>[]): readonly ServiceEndpoint<M>[] {
-    const wasFailing = this.#isFilterFailing;
-    this.#isFilterFailing = false;
-    return all.filter((endpoint) => {
-      const onError = (error: unknown): void => {
-        const text = `failed to filter instance ${endpoint.id} of ${this.service}: ${reasonOf(error)}`;
-        if (!wasFailing && !this.#isFilterFailing)
-          this.#warn(`${text}; instances for which the filter throws are excluded`, error);
-        this.#isFilterFailing = true;
-      };
-      return callSafely(() => this.#filter!(endpoint), onError)?.value;
-    });
+  #passesFilter(endpoint: ServiceEndpoint<M>): boolean {
+    const onError = (error: unknown): void => {
+      const text = `failed to filter instance ${endpoint.id} of ${this.service}: ${reasonOf(error)}`;
+      this.#warnOfFilter(`${text}; instances for which the filter throws are excluded`, error);
+    };
+    return callSafely(() => this.#filter!(endpoint), onError)?.value ?? false;
   }
 
   #show(endpoints: readonly ServiceEndpoint<M>[]): void {

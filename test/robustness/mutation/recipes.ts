@@ -39,8 +39,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/watch-never-yields",
     description: "A backlog of watch events blocks the event loop.",
     file: "sdk/internal/time-slice.ts",
-    line: "await yieldIfBusy(clock);",
-    broken: "",
+    line: "pause !== undefined",
+    broken: "false",
     killedBy: ["time-slices", "a resolver yields"],
   },
   {
