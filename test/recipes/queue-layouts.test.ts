@@ -122,10 +122,7 @@ eachTarget((world) => {
         for (const layout of ["go", keyLayout]) await client.kv.put(`${stateOf(name, layout)}queue`, "");
         await client.kv.put(stateOf(name, other) + item, "left");
         for (const option of [undefined, keyLayout, other]) {
-          const queue = new Queue(client, name, { keyLayout: option });
-          // That layout has a marker and all items, so this process overlooks nothing.
-          if (option === "go" && other === "go") assert.notDeepEqual(await queue.inspect(), emptyCounts);
-          else await assert.rejects(queue.take(), { code: "FAILED_PRECONDITION" });
+          await assert.rejects(new Queue(client, name, { keyLayout: option }).take(), { code: "FAILED_PRECONDITION" });
         }
         const findings = await checkQueueProgress({ client, name, signal: undefined, nowMs: 0 });
         assert.match(
@@ -210,15 +207,15 @@ eachTarget(
       }
     });
 
-    test("a producer whose role hides the go layout does not stop the queue", async () => {
+    test("the error names the marker of a producer whose role hides the go layout", async () => {
       const { root, client } = await connectAs("producer", ["shared/"]);
       await new Queue(root, "shared/q", { keyLayout: "go" }).add("later", { delay: "1h" });
       await new Queue(client, "shared/q").add("now");
       await using restarted = root.clone();
-      await assert.rejects(new Queue(restarted, "shared/q").inspect(), /delete shared\/q\/\/queue/);
-      const item = await new Queue(restarted, "shared/q", { keyLayout: "go" }).take();
-      assert.equal(item.value, "now");
-      await item.done();
+      const queues = [undefined, "go" as const].map((keyLayout) => new Queue(restarted, "shared/q", { keyLayout }));
+      for (const queue of queues) await assert.rejects(queue.inspect(), /delete shared\/q\/\/queue/);
+      await root.kv.delete("shared/q//queue");
+      for (const queue of queues) assert.deepEqual(await queue.inspect(), { ...emptyCounts, ready: 1, delayed: 1 });
     });
 
     test("a queue in the prefix layout keeps running when its role loses the second prefix", async () => {

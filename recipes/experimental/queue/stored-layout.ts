@@ -58,15 +58,14 @@ export class StoredLayout {
     // Go's producers write a tail key but no marker, and their queue may also have Go consumers.
     const kind = this.#kind ?? stored?.layout.kind ?? (go?.hasTail ? "go" : "prefix");
     const [own, other] = kind === "go" ? [go!, prefix] : [prefix, go];
-    // A second marker alone hides no item, so it does not stop the processes that use the first.
-    if (stored !== undefined && stored !== own && !own.hasMarker) {
+    // The two layouts must not run side by side, because each has its own index of IDs.
+    const stray = prefix.hasMarker && go?.hasMarker ? `. If it should be "go", delete ${prefix.layout.marker}` : "";
+    if (stored !== undefined && stored !== own) {
       const cause = `its key layout is "${stored.layout.kind}", not "${kind}"`;
-      throw this.#error(`${cause}; set keyLayout to "${stored.layout.kind}", or use another queue name`);
+      throw this.#error(`${cause}; set keyLayout to "${stored.layout.kind}", or use another queue name${stray}`);
     }
     if (other?.hasItems) {
       const keys = `the keys under delayed/, claimed/ and poison/ from ${other.layout.state} to ${own.layout.state}`;
-      const stray =
-        prefix.hasMarker && go?.hasMarker ? `. If its layout should be "go", delete ${prefix.layout.marker} first` : "";
       throw this.#error(`its key layout is "${kind}", but it has items in the other layout; move ${keys}${stray}`);
     }
     return { ...own, other: other?.layout };
