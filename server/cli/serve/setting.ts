@@ -46,6 +46,6 @@ export function formatProblems(problems: readonly Problem[]): string {
     ({ label, found, expected, suggestion }) =>
       `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${suggestion}\n`,
   );
-  const report = blocks.join("").replace(/\w+:\/\/\S*@\S*/g, redactUrl);
+  const report = blocks.join("").replace(/\w*:\S*@\S*/g, redactUrl);
   return `quorate: invalid configuration (${count})\n${report}\nRun 'quorate serve --help' for a list of flags.\n`;
 }

@@ -22,11 +22,13 @@ for (const command of [
   ...memberFlags.map((flag) => `serve --${flag}`),
 ]) {
   test(`${command}URL does not print the password`, async (t) => {
-    const args = `${command}http://user:hunter2@127.0.0.1:1`.split(" ");
-    const program = join(repositoryRoot, "dist", "bin", "quorate.js");
-    const { status, stdout, stderr } = await run(process.execPath, [program, ...args], { cwd: tempDir(t) });
-    assert.notEqual(status, 0);
-    assert.match(stdout + stderr, /\*\*\*@127/);
-    assert.doesNotMatch(stdout + stderr, /hunter2/);
+    for (const scheme of ["http://", ""]) {
+      const args = `${command}${scheme}user:hunter2@127.0.0.1:1`.split(" ");
+      const program = join(repositoryRoot, "dist", "bin", "quorate.js");
+      const { status, stdout, stderr } = await run(process.execPath, [program, ...args], { cwd: tempDir(t) });
+      assert.notEqual(status, 0);
+      assert.match(stdout + stderr, /\*\*\*@127/);
+      assert.doesNotMatch(stdout + stderr, /hunter2/);
+    }
   });
 }
