@@ -124,6 +124,8 @@ export class Config<T>
   constructor(options: ConfigOptions<StandardSchema>, sources: readonly SourceImplementation[]);
   constructor(options: ConfigOptions<StandardSchema>, sources: readonly SourceImplementation[]) {
     super();
+    // Every slice adds a listener.
+    this.setMaxListeners(0);
     this.#options = options;
     const ofClient = sources
       .map((source) => (source.kind === "live" ? source.timing?.logger : undefined))
