@@ -41,6 +41,7 @@ export class ListWatch<T> {
   readonly #first = createDeferred<void>();
   /** While a caller waits for the first batch, it reports the failures. */
   #isAwaited = false;
+  #isHandling = false;
   #watch: Watch<T> | undefined;
   /** When the state was last known to be current, from a failure of the watch until its successor has delivered. */
   #currentBeforeFailure: Instant | undefined;
@@ -55,9 +56,9 @@ export class ListWatch<T> {
     this.done = this.#task.run(() => this.#follow());
   }
 
-  /** The revision up to which all changes were passed to `onBatch`. */
+  /** The revision up to which all changes were handled by `onBatch`; `0n` while it is running. */
   get revision(): bigint {
-    return this.#watch?.horizon ?? 0n;
+    return this.#isHandling ? 0n : (this.#watch?.horizon ?? 0n);
   }
 
   /** Asks the server to advance {@link revision}, which otherwise ignores changes outside the range for minutes. */
@@ -99,8 +100,10 @@ export class ListWatch<T> {
     this.#watch = watch;
     try {
       for await (const batch of watch) {
+        this.#isHandling = true;
         const handling = onBatch(batch);
         if (handling instanceof Promise) await handling;
+        this.#isHandling = false;
         watch.acknowledge();
         this.#task.onSuccess();
         this.#currentBeforeFailure = undefined;

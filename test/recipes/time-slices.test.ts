@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clusterSource, Group, loadConfig, Registry } from "../../recipes/index.ts";
-import { type Client, connect, jsonCodec, type StandardSchema } from "../../sdk/index.ts";
+import { type Client, connect, jsonCodec, op, type StandardSchema } from "../../sdk/index.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { waitFor } from "../support/wait.ts";
@@ -64,3 +64,28 @@ for (const [name, open] of Object.entries(views)) {
     });
   }
 }
+
+test("a catalog that yields within a batch shows neither a part of it nor its revision", async (t) => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  await using catalog = await new Registry(client).openCatalog();
+  // Each reading advances the clock, so a slice lasts for one chunk.
+  let nowMs = systemClock.nowMs();
+  t.mock.method(systemClock, "nowMs", () => (nowMs += 4));
+  const initial = catalog.revision;
+  const seen = new Set<string>();
+  let turn = setImmediate(function onTurn() {
+    seen.add(`${catalog.revision - initial} ${catalog.instances("s").length}`);
+    turn = setImmediate(onTurn);
+  });
+  t.after(() => clearImmediate(turn));
+  const puts = Array.from({ length: 128 }, (_, at) =>
+    op.put(`${prefix}h${at}:1`, `{"Op":0,"Addr":"h${at}:1","Metadata":null}`),
+  );
+  await client
+    .txn()
+    .then(...puts)
+    .commit();
+  await waitFor("the batch is applied", () => seen.has("1 128"));
+  assert.deepEqual([...seen], ["0 0", "1 128"]);
+});

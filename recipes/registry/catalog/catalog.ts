@@ -191,7 +191,9 @@ export class Catalog
     await this.#range.untilFirst(`the service list ${this.#namePrefix}`.trim(), options);
   }
 
-  #apply(batch: WatchBatch<Uint8Array>): void {
+  async #apply(stored: WatchBatch<Uint8Array>): Promise<void> {
+    const batch = await this.#instances.decode(stored);
+    if (this.#isClosed) return;
     const deltas = this.#instances.apply(batch);
     const services = [...deltas.keys()];
     for (const service of services) {

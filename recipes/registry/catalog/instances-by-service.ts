@@ -1,7 +1,8 @@
 // Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
-import type { WatchBatch } from "../../../sdk/index.ts";
+import type { Client, KeyValue, WatchBatch } from "../../../sdk/index.ts";
 import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
-import { placeKeyOf, type RegistryScope } from "../records/endpoint-record.ts";
+import { mapInSlices } from "../../../sdk/internal/time-slice.ts";
+import { placeKeyOf } from "../records/endpoint-record.ts";
 import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 
 /** How a change affected one service. */
@@ -20,19 +21,36 @@ interface Touching {
   readonly removed: Set<string>;
 }
 
+type EntryBatch = WatchBatch<RegistryEntry | undefined>;
 type Instances = Map<string, RegistryEntry>;
 
 export class InstancesByService {
-  readonly #mirror: RangeMirror<Uint8Array, RegistryEntry>;
+  readonly #client: Client;
+  readonly #isIncluded: (service: string) => boolean;
+  readonly #mirror = new RangeMirror<RegistryEntry | undefined, RegistryEntry>(({ value }) => value);
   readonly #services = new Map<string, Instances>();
 
   /** Tracks only services for which `isIncluded` returns `true`. */
-  constructor(scope: RegistryScope, isIncluded: (service: string) => boolean) {
-    this.#mirror = new RangeMirror((kv) => {
-      const entry = toEntry(scope, kv);
-      if (entry === undefined || !isIncluded(entry.service) || !isRegistration(scope, entry)) return undefined;
-      return entry.type === "endpoint" && entry.value.instance?.state === "leaving" ? undefined : entry;
-    });
+  constructor(client: Client, isIncluded: (service: string) => boolean) {
+    this.#client = client;
+    this.#isIncluded = isIncluded;
+  }
+
+  /** Parses the records of a batch, which is most of the work. A codec cannot, because it does not get the key. */
+  async decode(batch: WatchBatch<Uint8Array>): Promise<EntryBatch> {
+    const events = await mapInSlices(this.#client.clock, batch.events, (event) =>
+      event.type === "put"
+        ? { ...event, kv: { ...event.kv, value: this.#entryOf(event.kv) }, previous: undefined }
+        : { ...event, previous: undefined },
+    );
+    return { ...batch, events };
+  }
+
+  #entryOf(kv: KeyValue<Uint8Array>): RegistryEntry | undefined {
+    const entry = toEntry(this.#client, kv);
+    if (entry === undefined || !this.#isIncluded(entry.service) || !isRegistration(this.#client, entry))
+      return undefined;
+    return entry.type === "endpoint" && entry.value.instance?.state === "leaving" ? undefined : entry;
   }
 
   /** Names of the services that have instances in any state, unsorted. */
@@ -53,7 +71,7 @@ export class InstancesByService {
   }
 
   /** Applies a watch batch and returns the affected services. */
-  apply(batch: WatchBatch<Uint8Array>): ReadonlyMap<string, ServiceDelta> {
+  apply(batch: EntryBatch): ReadonlyMap<string, ServiceDelta> {
     const touched = new Map<string, Touching>();
     const touch = (service: string, revision: bigint): Touching => {
       const touching = touched.get(service) ?? { revision: 0n, vanished: new Set(), removed: new Set() };

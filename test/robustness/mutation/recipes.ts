@@ -12,6 +12,14 @@ export type RecipeMutant = Mutant & { readonly killedBy: WorkloadName | readonly
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
 export const recipeMutants: readonly RecipeMutant[] = [
   {
+    name: "recipes/catalog-revision-ahead",
+    description: "A catalog reports the revision of a batch that it has not applied yet.",
+    file: "recipes/internal/list-watch.ts",
+    line: "this.#isHandling = true;",
+    broken: "",
+    killedBy: ["time-slices", "a catalog that yields"],
+  },
+  {
     name: "recipes/mirror-keeps-missing-keys",
     description: "A key that a full state lacks stays in the mirror.",
     file: "sdk/internal/range-mirror.ts",
