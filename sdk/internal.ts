@@ -20,4 +20,5 @@ export type { LeaseInfo } from "./lease/lease.ts";
 export { graceMsOf } from "./lease/lease.ts";
 export { formatLeaseId, type LeaseHandle } from "./lease/lease-handle.ts";
 export type { Credentials, TlsSource } from "./options.ts";
+export { RangeMirror } from "./watch/range-mirror.ts";
 export type { InvalidEvent } from "./watch/watch-event.ts";

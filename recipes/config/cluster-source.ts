@@ -2,8 +2,8 @@
 
 import { bytesCodec, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { RangeMirror } from "../../sdk/internal/range-mirror.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
+import { RangeMirror } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { ListWatch } from "../internal/list-watch.ts";

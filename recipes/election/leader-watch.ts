@@ -2,8 +2,8 @@
 // reported once and in order unless it was compacted.
 
 import type { Client, Watch } from "../../sdk/index.ts";
-import { RangeMirror } from "../../sdk/internal/range-mirror.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
+import { RangeMirror } from "../../sdk/internal.ts";
 import { isContender, lenientText, queuePrefix, toContender } from "../ownership/contenders.ts";
 
 /** The leader of an election, or a candidate. */

@@ -3,9 +3,9 @@ import { EventEmitter } from "node:events";
 import { closedError } from "../call/server-errors.ts";
 import type { CodecError, QuorateError } from "../errors.ts";
 import { keepAliveDuring } from "../internal/clock.ts";
-import { RangeMirror } from "../internal/range-mirror.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import type { KeyValue } from "../keys/key-value.ts";
+import { RangeMirror } from "./range-mirror.ts";
 import type { Watch } from "./watch.ts";
 import type { WatchBatch } from "./watch-event.ts";
 

@@ -170,7 +170,7 @@ eachTarget((world) => {
     const leases = (seen["lease"] as LeaseDiagnostics[]).map(({ event }) => event);
     assert.deepEqual([leases[0], leases.at(-1)], ["grant", "lost"]);
     assert(
-      lines.some((line) => line.startsWith('info state {"state":"connected"')),
+      lines.some((line) => line.startsWith('info the client is connected {"state":"connected"')),
       lines.join("\n"),
     );
   });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WatchBatch, WatchEvent } from "../../sdk/index.ts";
-import { RangeMirror } from "../../sdk/internal/range-mirror.ts";
+import { RangeMirror } from "../../sdk/watch/range-mirror.ts";
 import { fc } from "../support/fast-check.ts";
 
 /** `null` deletes the key, and the mirror takes 0 for a tombstone. */

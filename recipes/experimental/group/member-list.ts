@@ -1,9 +1,9 @@
 // A live list of the members of a group.
 import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Codec, KeyValue, QuorateError, WatchBatch } from "../../../sdk/index.ts";
-import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { throttle, type Warn, warnFor } from "../../../sdk/internal/warn.ts";
+import { RangeMirror } from "../../../sdk/internal.ts";
 import { emitInvalid } from "../../internal/callbacks.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import type { MemberRecord } from "./member-record.ts";

@@ -8,8 +8,8 @@
 import type { Client, WatchBatch } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
-import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
+import { RangeMirror } from "../../../sdk/internal.ts";
 import type { Leadership } from "../../election/election.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { isContender, lenientText, queuePrefix } from "../../ownership/contenders.ts";

@@ -2,9 +2,8 @@
 // resolver.
 
 import type { Client, Codec, KeyValue, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
-import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
-import type { InvalidEvent } from "../../../sdk/internal.ts";
+import { type InvalidEvent, RangeMirror } from "../../../sdk/internal.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import {
   type EndpointRecord,

@@ -1,7 +1,7 @@
 // Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
 import type { Client, KeyValue, WatchBatch } from "../../../sdk/index.ts";
-import { RangeMirror } from "../../../sdk/internal/range-mirror.ts";
 import { mapInSlices } from "../../../sdk/internal/time-slice.ts";
+import { RangeMirror } from "../../../sdk/internal.ts";
 import { placeKeyOf } from "../records/endpoint-record.ts";
 import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 

@@ -22,7 +22,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/mirror-keeps-missing-keys",
     description: "A key that a full state lacks stays in the mirror.",
-    file: "sdk/internal/range-mirror.ts",
+    file: "sdk/watch/range-mirror.ts",
     line: "if (!present.has(key))",
     broken: "if (false)",
     killedBy: ["../sdk/range-mirror", "the mirror shows each state"],

@@ -1,7 +1,7 @@
 // The only code that applies watch batches to a map. It is pure, and a delta costs time in proportion to its events.
 
 import type { KeyValue } from "../keys/key-value.ts";
-import type { WatchBatch, WatchEvent } from "../watch/watch-event.ts";
+import type { WatchBatch, WatchEvent } from "./watch-event.ts";
 
 /** What one event did to a key. `undefined` means that the key is not in the mirror. */
 export interface KeyChange<T, V> {
