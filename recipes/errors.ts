@@ -95,6 +95,10 @@ export class OwnershipLostError extends QuorateError {
   }
 }
 
+/** Returns a loss as the error of a call whose work or write may have taken effect before it. */
+export const withUnknownOutcome = ({ kind, subject, token, reason, cause }: OwnershipLostError): OwnershipLostError =>
+  new OwnershipLostError(kind, subject, token, reason, { cause, outcome: "unknown" });
+
 const owned: { readonly [K in OwnershipKind]: string } = {
   lock: "lock",
   "read lock": "read lock",

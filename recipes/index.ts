@@ -68,7 +68,7 @@ export type { TopicMessage, TopicReader, TopicReadOptions } from "./experimental
 export { Counter } from "./experimental/values/counter.ts";
 export { SharedValue, type SharedValueOptions, type ValueSnapshot } from "./experimental/values/shared-value.ts";
 export type { HeldLock, Lockable } from "./lock/lockable.ts";
-export { acquireLocks, type HeldLocks } from "./lock/multi-lock.ts";
+export { acquireLocks, type HeldLocks, runWithLocks } from "./lock/multi-lock.ts";
 export { type LockOptions, Mutex } from "./lock/mutex.ts";
 export { ReadWriteLock } from "./lock/read-write-lock.ts";
 export { Semaphore, type SemaphoreOptions } from "./lock/semaphore.ts";

@@ -3,6 +3,7 @@
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
@@ -24,8 +25,8 @@ export class Leadership extends Ownership {
   #proclaiming: Promise<unknown> = Promise.resolve();
 
   /** @internal */
-  constructor({ entry, revision }: Acquired, value: string) {
-    super("election", entry, revision);
+  constructor(acquired: Acquired, value: string) {
+    super("election", acquired);
     this.#value = value;
     this.#modRevision = this.token;
   }
@@ -80,11 +81,16 @@ export class Leadership extends Ownership {
         this.#modRevision = stored.modRevision;
       }
     };
+    let isUnanswered = false;
+    const onFailure = (error: unknown): void => {
+      isUnanswered ||= isUnconfirmed(error);
+      throwIfNoLease(this.session, error);
+    };
     try {
-      await retry(deadline, attempt, { onFailure: (error) => throwIfNoLease(this.session, error) });
+      await retry(deadline, attempt, { onFailure });
     } catch (error) {
-      this.throwIfLost();
-      throw error;
+      if (this.lost === undefined) throw error;
+      throw isUnanswered ? withUnknownOutcome(this.lost) : this.lost;
     }
   }
 }
@@ -146,14 +152,15 @@ export class Election {
    *
    * @throws {OwnershipLostError} The leadership was lost while `body` was running. Its `signal` aborts, and the call
    *   rejects after `body` has settled.
-   * @throws Otherwise the error of {@link campaign}, of `body`, or of {@link Leadership.resign}.
+   * @throws Otherwise the error of {@link campaign} or of `body`. A failed resignation is only a warning.
    */
   async lead<T>(
     value: string,
     body: (leadership: Leadership) => Promise<T> | T,
     options: CallOptions = {},
   ): Promise<T> {
-    return runOwning(await this.campaign(value, options), body);
+    const leadership = await this.campaign(value, options);
+    return runOwning([leadership], () => body(leadership));
   }
 
   /** Returns the leader and the waiting candidates without campaigning. */

@@ -13,8 +13,9 @@ import { runOwning } from "../ownership/run-owning.ts";
  */
 export class HeldLock extends Ownership {
   /**
-   * Releases the lock: aborts `signal`, deletes the key if it still has its original create revision, and resolves once
-   * the server confirms. If the lock had been lost, nothing is changed, and `state` is `lost` afterwards. Idempotent.
+   * Releases the lock: aborts `signal`, deletes the key or hands it to a waiting call of the same session, and resolves
+   * once the server confirms that the key still existed. If the lock had been lost, `state` is `lost` afterwards.
+   * Idempotent.
    *
    * @throws {IndeterminateError} The server did not respond within 3 s. The delete is retried in the background.
    * @throws {TimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
@@ -61,8 +62,7 @@ export abstract class Lockable {
         ? claim.sessions.client.clock.setTimer(slowRunMs, () => warnWaiting(claim))
         : undefined;
     try {
-      const { entry, revision } = await acquire(claim, options);
-      return new HeldLock(claim.kind, entry, revision);
+      return new HeldLock(claim.kind, await acquire(claim, options));
     } finally {
       warning?.cancel();
     }
@@ -77,20 +77,22 @@ export abstract class Lockable {
   async tryAcquire(options: CallOptions = {}): Promise<HeldLock | undefined> {
     const claim = this.claim();
     const acquired = await tryAcquire(claim, options);
-    return acquired === undefined ? undefined : new HeldLock(claim.kind, acquired.entry, acquired.revision);
+    return acquired === undefined ? undefined : new HeldLock(claim.kind, acquired);
   }
 
   /**
    * Acquires the lock, runs `body`, releases the lock, and returns the result of `body`. If the lock is lost meanwhile,
    * its `signal` aborts and the call rejects after `body` has settled, even if `body` succeeded, because it may have
-   * overlapped with the next holder.
+   * overlapped with the next holder. If the release times out or is denied, the call returns the result and emits the
+   * warning `QuorateLockWarning`.
    *
    * @throws {OwnershipLostError} The lock was lost before `body` finished. If `body` also threw, its error becomes the
    *   warning `QuorateLockWarning`.
-   * @throws Otherwise the error of {@link acquire}, of `body`, or of {@link HeldLock.release}.
+   * @throws Otherwise the error of {@link acquire} or of `body`.
    */
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
-    return runOwning(await this.acquire(options), body);
+    const lock = await this.acquire(options);
+    return runOwning([lock], () => body(lock));
   }
 }
 

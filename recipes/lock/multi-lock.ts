@@ -1,11 +1,13 @@
 // Acquires several locks in a global order, which prevents deadlocks between callers.
 
 import { type CallOptions, InvalidArgumentError, type Op, type Txn, type TxnResult } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
-import { isUnconfirmed, type OwnershipLostError, unconfirmedError } from "../errors.ts";
+import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
+import { runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
@@ -17,18 +19,16 @@ const namesOf = (locks: readonly { readonly name: string }[]): string => locks.m
 export class HeldLocks implements AsyncDisposable {
   /** The individual locks, in acquisition order. */
   readonly locks: readonly HeldLock[];
-  readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
-  readonly #onLost = (): void => this.#check();
-  #lost: OwnershipLostError | undefined;
+  /** Reading the signal of a lock aborts it if its deadline has passed. */
+  readonly #deadlineSignal = createDeadlineSignal(() => void this.locks.some(({ signal }) => signal.aborted));
 
   /** @internal */
   constructor(locks: readonly HeldLock[]) {
     this.locks = locks;
-    for (const { signal } of locks) signal.addEventListener("abort", this.#onLost, { once: true });
-    this.#check();
+    for (const { signal } of locks) onAbort(signal, () => this.#deadlineSignal.abort(signal.reason));
   }
 
-  /** Aborts with the error of the first lock that ends. Reading `aborted` checks the session deadlines first. */
+  /** Aborts with the first signal of a lock that does. Reading `aborted` checks the session deadlines first. */
   get signal(): AbortSignal {
     return this.#deadlineSignal.signal;
   }
@@ -51,8 +51,7 @@ export class HeldLocks implements AsyncDisposable {
     txn: Txn<Then, Else>,
     options: CallOptions = {},
   ): Promise<TxnResult<Then, Else>> {
-    this.#check();
-    if (this.#lost !== undefined) throw this.#lost;
+    for (const lock of this.locks) lock.throwIfLost();
     return commitGuarded(this.locks[0]!.session.client, this.locks, txn, options);
   }
 
@@ -71,21 +70,13 @@ export class HeldLocks implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }
-
-  #check(): void {
-    if (this.#lost !== undefined) return;
-    const lost = this.locks.map((lock) => lock.lost).find((loss) => loss !== undefined);
-    if (lost === undefined) return;
-    this.#lost = lost;
-    for (const { signal } of this.locks) signal.removeEventListener("abort", this.#onLost);
-    this.#deadlineSignal.abort(lost);
-  }
 }
 
 /**
  * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
  * callers. `timeout` applies to the whole wait. If the cluster does not respond, the cleanup takes up to 6 s more.
- * With `timeout: 0`, the locks are acquired only if all of them are free.
+ * With `timeout: 0`, the locks are acquired only if all of them are free. Closing the client releases them at once;
+ * {@link runWithLocks} makes it wait for the work.
  *
  * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty,
  *   has more than 128 locks or contains a name twice.
@@ -124,6 +115,25 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
     const unconfirmed = [error, ...releases].find(isUnconfirmed);
     throw unconfirmed === undefined ? ending : unconfirmedError(ending, unconfirmed.message);
   }
+}
+
+/**
+ * Acquires the locks like {@link acquireLocks}, runs `body`, releases them, and returns the result of `body`. Closing the
+ * client or a session aborts the set's `signal`, and waits for `body` before it releases any lock.
+ *
+ * @throws Like {@link acquireLocks} and {@link Lockable.runExclusive}.
+ *
+ * @example
+ * const accounts = [new Mutex(client, "locks/accounts/1"), new Mutex(client, "locks/accounts/2")];
+ * await runWithLocks(accounts, (both) => both.commit(client.txn().then(op.put("accounts/1", "90"))), { timeout: "5s" });
+ */
+export async function runWithLocks<T>(
+  locks: readonly Lockable[],
+  body: (locks: HeldLocks) => Promise<T> | T,
+  options: CallOptions = {},
+): Promise<T> {
+  const held = await acquireLocks(locks, options);
+  return runOwning(held.locks, () => body(held));
 }
 
 /** Returns the timeout of the whole call, and that of each lock. */

@@ -71,6 +71,8 @@ export class Mutex extends Lockable {
       kind: "lock",
       name: this.name,
       sessions: this.#sessions,
+      // The key shows the label of its holder.
+      batchGroup: this.#label ?? "",
       place: (leaseId) => waiterSpecOf(this.name, leaseId),
       value: () => describeHolder(this.#sessions.client, this.#label),
     };

@@ -62,7 +62,7 @@ export class ReadWriteLock {
     readonly readers: readonly LockContender[];
     /** The current writer, if any. */
     readonly writer: LockContender | undefined;
-    /** The waiters, in arrival order. */
+    /** The waiters, in arrival order. A session's second writer and the calls after it wait in-process, unlisted. */
     readonly waiters: readonly (LockContender & { readonly mode: "read" | "write" })[];
   }> {
     const { revision, items } = await listQueue(this.#client, `${this.name}/`, options);
@@ -95,10 +95,14 @@ class LockSide extends Lockable {
   protected claim(): Claim {
     const { name } = this;
     const side = this.#side;
+    const writers = `${name}/write/`;
     return {
       kind: `${side} lock`,
       name,
       sessions: this.#sessions,
+      ...(side === "write"
+        ? { localLimit: { name: writers, count: 1 }, batchGroup: this.#label ?? "" }
+        : { yieldsTo: writers }),
       place: (leaseId): WaiterSpec => ({
         name,
         key: `${name}/${side}/${side}-${uniquePart(this.#sessions.client, leaseId)}`,

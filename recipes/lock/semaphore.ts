@@ -127,7 +127,7 @@ export class Semaphore extends Lockable {
         checkWaiters: (keys) => this.#checkLimits(keys),
       }),
       // A local caller with another limit must reach the server, which shows the conflict.
-      localLimit: { name: `${name}/holders/${permits}`, count: permits },
+      localLimit: { name: `${name}/holders/${permits}/`, count: permits },
       value: () => describeHolder(this.#sessions.client, this.#label, this.#limit),
       prepare: (session, deadline) => this.#checkBeforeJoining(session, deadline),
     };

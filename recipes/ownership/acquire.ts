@@ -1,8 +1,7 @@
-// The acquisition steps shared by locks and elections: get a session, take the in-process lock on the key, and wait in
-// the queue on the server.
+// The acquisition that locks and elections share: join, wait, hold and leave.
 
 import type { CallOptions } from "../../sdk/index.ts";
-import { keepAliveDuring, keepProcessAlive } from "../../sdk/internal/clock.ts";
+import { keepProcessAlive } from "../../sdk/internal/clock.ts";
 import { isDenied } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, waitTimeoutError } from "../errors.ts";
@@ -19,13 +18,8 @@ import {
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { explainSelfWait } from "./local-holders.ts";
-import {
-  acquireLocalLock,
-  isLocalLockTaken,
-  type LocalLimit,
-  type LocalLock,
-  tryAcquireLocalLock,
-} from "./local-queue.ts";
+import { type LocalLimit, LocalQueue } from "./local-queue.ts";
+import { LockBatch } from "./lock-batch.ts";
 import { QueueEntry } from "./queue-entry.ts";
 import type { WaiterSpec } from "./waiter-spec.ts";
 
@@ -35,8 +29,12 @@ export interface Claim {
   readonly sessions: Sessions;
   /** Returns the waiter's key and queue for a lease. */
   readonly place: (leaseId: bigint) => WaiterSpec;
-  /** For shared resources: limits how many keys one session may have in the queue. */
-  readonly localLimit?: LocalLimit;
+  /** Default: one caller for each key. */
+  readonly localLimit?: LocalLimit | undefined;
+  /** The name of another local queue, whose current waiters go first. */
+  readonly yieldsTo?: string | undefined;
+  /** Local callers of an exclusive lock may hand its key to each other if this is equal. Default: no handoff. */
+  readonly batchGroup?: string | undefined;
   /** Returns the value of the key. Called when joining the queue. */
   readonly value: () => string;
   /** Runs before joining the queue, for example to check the number of permits. */
@@ -47,97 +45,122 @@ export interface Claim {
 
 export interface Acquired {
   readonly entry: QueueEntry;
+  /** The fencing token. */
+  readonly token: bigint;
   /** Revision at which ownership was observed. */
   readonly revision: bigint;
+  readonly batch: LockBatch | undefined;
 }
 
-/** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
+/** Waits for ownership. On rejection the key has been deleted, unless the error's `outcome` is `unknown`. */
 export async function acquire(claim: Claim, options: CallOptions): Promise<Acquired> {
-  // A claim with `complete` waits for other processes even at the head of the queue.
-  if (hasZeroTimeout(options) && claim.complete === undefined) {
-    // The timeout would elapse before a session is open, or between the two requests of a semaphore.
-    const acquired = await tryAcquire(claim, { ...options, timeout: cleanupTimeoutMs });
-    if (acquired === undefined) throw waitTimeoutError(`${claim.kind} ${claim.name}`, 0);
-    return acquired;
-  }
-  const startMs = claim.sessions.client.clock.nowMs();
-  let explain: (() => Error | undefined) | undefined;
-  let entry: QueueEntry | undefined;
-  let hasWaitedLocally = false;
-  // A timeout without a cause reads like contention, which is known only once the caller is in a queue.
-  const causeOfDelay = (): Error | undefined => {
-    const { client } = claim.sessions;
-    const isQueued = hasWaitedLocally || (entry !== undefined && entry.token !== 0n);
-    return isQueued ? (explain?.() ?? connectionError(client)) : noResponseError(client)();
-  };
-  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, causeOfDelay);
-  const attempt = async (session: Session): Promise<Acquired> => {
-    explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
-    const place = claim.place(session.id);
-    const mustWait = isLocalLockTaken(session, place.key, claim.localLimit);
-    const scope = mustWait ? anySignal(session.signal, deadline.over) : undefined;
-    hasWaitedLocally = mustWait;
-    const localLock = await acquireLocalLock(session, place.key, scope?.signal, claim.localLimit).finally(scope?.stop);
-    await prepared(claim, session, localLock, deadline);
-    entry = new QueueEntry(session, localLock, place, claim.value());
-    let revision = await entry.waitForTurn(deadline);
-    if (claim.complete !== undefined) revision = await completed(claim.complete, entry, deadline);
-    publish(claim, "held", entry.token, startMs, undefined);
-    return { entry, revision };
-  };
-  const processRef = keepProcessAlive();
-  try {
-    return await withSession(claim, deadline, attempt);
-  } catch (error) {
-    publish(claim, "failed", entry?.token ?? 0n, startMs, error);
-    throw error;
-  } finally {
-    processRef.cancel();
-    deadline.dispose();
-  }
-}
-
-async function prepared(claim: Claim, session: Session, localLock: LocalLock, deadline: WaitDeadline): Promise<void> {
-  try {
-    await claim.prepare?.(session, deadline);
-  } catch (error) {
-    localLock.leave();
-    throw error;
-  }
-}
-
-async function completed(
-  complete: NonNullable<Claim["complete"]>,
-  entry: QueueEntry,
-  deadline: WaitDeadline,
-): Promise<bigint> {
-  try {
-    return await complete(entry, deadline);
-  } catch (error) {
-    throw await entry.abandon(error, deadline);
-  }
+  // A timeout of 0 would elapse before the cluster responds. A claim with `complete` always waits for other processes.
+  const acquired = await (hasZeroTimeout(options) && claim.complete === undefined
+    ? tryAcquire(claim, { ...options, timeout: cleanupTimeoutMs })
+    : new Acquisition(claim, options, true).run());
+  if (acquired === undefined) throw waitTimeoutError(`${claim.kind} ${claim.name}`, 0);
+  return acquired;
 }
 
 /** Acquires ownership only if there is no blocking holder or waiter. Returns `undefined` otherwise. */
-export function tryAcquire(claim: Claim, options: CallOptions): Promise<Acquired | undefined> {
-  return keepAliveDuring(takeIfFree(claim, options));
-}
+export const tryAcquire = (claim: Claim, options: CallOptions): Promise<Acquired | undefined> =>
+  new Acquisition(claim, withDefaultTimeout(options), false).run();
 
-async function takeIfFree(claim: Claim, options: CallOptions): Promise<Acquired | undefined> {
-  const startMs = claim.sessions.client.clock.nowMs();
-  using deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
-  const attempt = async (session: Session): Promise<Acquired | undefined> => {
+class Acquisition {
+  readonly #claim: Claim;
+  readonly #mayWait: boolean;
+  readonly #deadline: WaitDeadline;
+  #entry: QueueEntry | undefined;
+  #hasWaitedLocally = false;
+
+  constructor(claim: Claim, options: CallOptions, mayWait: boolean) {
+    const { client } = claim.sessions;
+    const explain = explainSelfWait(client, claim.name, claim.localLimit?.count ?? 1);
+    // A timeout without a cause reads like contention, which is known only once the caller is in a queue.
+    const causeOfDelay = (): Error | undefined => {
+      const isQueued = this.#hasWaitedLocally || Boolean(this.#entry?.createRevision);
+      return isQueued ? (explain() ?? connectionError(client)) : noResponseError(client)();
+    };
+    this.#claim = claim;
+    this.#mayWait = mayWait;
+    this.#deadline = new WaitDeadline(client, `${claim.kind} ${claim.name}`, options, causeOfDelay);
+  }
+
+  async run(): Promise<Acquired | undefined> {
+    const claim = this.#claim;
+    const startMs = claim.sessions.client.clock.nowMs();
+    const processRef = keepProcessAlive();
+    try {
+      const acquired = await withSession(claim, this.#deadline, (session) => this.#attempt(session));
+      if (acquired !== undefined) publish(claim, "held", acquired.token, startMs, undefined);
+      return acquired;
+    } catch (error) {
+      publish(claim, "failed", this.#entry?.createRevision ?? 0n, startMs, error);
+      throw error;
+    } finally {
+      processRef.cancel();
+      this.#deadline.dispose();
+    }
+  }
+
+  async #attempt(session: Session): Promise<Acquired | undefined> {
+    const claim = this.#claim;
+    const deadline = this.#deadline;
     const place = claim.place(session.id);
-    const localLock = await tryAcquireLocalLock(session, place.key, claim.localLimit);
-    if (localLock === undefined) return undefined;
-    await prepared(claim, session, localLock, deadline);
-    const entry = new QueueEntry(session, localLock, place, claim.value());
-    const revision = await entry.takeIfFree(deadline);
-    if (revision === undefined) return undefined;
-    publish(claim, "held", entry.token, startMs, undefined);
-    return { entry, revision };
-  };
-  return await withSession(claim, deadline, attempt);
+    const slot = await this.#takeSlot(session, claim.localLimit ?? { name: place.key, count: 1 });
+    if (slot === undefined) return undefined;
+    const { queue, handoff } = slot;
+    const entry = (this.#entry = handoff?.entry ?? new QueueEntry(session, place, () => queue.leave()));
+    try {
+      if (handoff !== undefined) return await this.#hold(handoff);
+      // Join: create the key.
+      await claim.prepare?.(session, deadline);
+      const position = await entry.join(claim.value(), deadline, !this.#mayWait);
+      if (position !== undefined) {
+        const batch = LockBatch.reserve(entry, queue, claim.batchGroup);
+        // Wait: until no earlier key blocks it.
+        let revision = await entry.waitForTurn(position, deadline);
+        if (claim.complete !== undefined) revision = await claim.complete(entry, deadline);
+        // Hold: the caller leaves through its `Ownership`.
+        batch?.start();
+        return await this.#hold({ entry, token: entry.createRevision, revision, batch });
+      }
+    } catch (error) {
+      throw await entry.abandon(error, deadline);
+    }
+    // Leave: the lock is busy, and the caller does not wait.
+    await entry.awaitRemoval(entry.leave(), deadline.cleanupOver);
+    return undefined;
+  }
+
+  /** Waits for the earlier callers of the session. Returns `undefined` if there are any and the caller may not wait. */
+  async #takeSlot(session: Session, limit: LocalLimit) {
+    const { yieldsTo } = this.#claim;
+    const earlier = yieldsTo === undefined ? undefined : LocalQueue.withWaiters(session, yieldsTo);
+    if (earlier !== undefined) {
+      if (!this.#mayWait) return undefined;
+      await this.#waitLocally(session, earlier);
+      earlier.leave();
+    }
+    const queue = LocalQueue.of(session, limit);
+    if (queue.tryEnter()) return { queue, handoff: undefined };
+    return this.#mayWait ? { queue, handoff: await this.#waitLocally(session, queue) } : undefined;
+  }
+
+  async #waitLocally(session: Session, queue: LocalQueue): Promise<Acquired | undefined> {
+    this.#hasWaitedLocally = true;
+    using scope = anySignal(session.signal, this.#deadline.over);
+    return await queue.wait(scope, this.#claim.batchGroup);
+  }
+
+  async #hold(acquired: Acquired): Promise<Acquired> {
+    const { session } = acquired.entry;
+    await session.untilBound(this.#deadline.over);
+    session.throwIfLost();
+    // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
+    if (this.#deadline.isCanceled) throw this.#deadline.error;
+    return acquired;
+  }
 }
 
 /**

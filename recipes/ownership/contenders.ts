@@ -138,7 +138,7 @@ export interface LockContender {
   readonly key: string;
   /** ID of the lease. */
   readonly leaseId: bigint;
-  /** The key's create revision: its position in the queue, and the holder's fencing token. */
+  /** The key's create revision: its position in the queue, and the fencing token of its first holder. */
   readonly token: bigint;
   /** Host, process and label; `undefined` for other client libraries, which do not store them. */
   readonly info:

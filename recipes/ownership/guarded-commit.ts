@@ -19,8 +19,9 @@ type Ops = readonly Op<unknown>[];
 /** A held lock or leadership. */
 interface Owner {
   readonly key: string;
-  readonly token: bigint;
+  readonly entry: { readonly createRevision: bigint };
   ifOwner(): Compare;
+  onCommitted(): void;
   markNotFound(): OwnershipLostError;
 }
 
@@ -45,6 +46,7 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
       .then(txn.asOp())
       .else(...ownKeys)
       .commit(options);
+    for (const owner of owners) owner.onCommitted();
     if (result.succeeded) return result.responses[0];
     throwIfAnyLost(owners, result.responses);
     throw new QuorateError("INTERNAL", "failed to commit: the ownership check failed although all locks are held");
@@ -54,6 +56,7 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
     .then(...success)
     .else(...ownKeys, ...failure)
     .commit(options);
+  for (const owner of owners) owner.onCommitted();
   if (result.succeeded) return result as unknown as TxnResult<Then, Else>;
   throwIfAnyLost(owners, result.responses.slice(0, owners.length) as readonly (readonly KeyInfo[])[]);
   return { ...result, responses: result.responses.slice(owners.length) } as unknown as TxnResult<Then, Else>;
@@ -72,7 +75,7 @@ export function rejectElseWrites(txn: Txn<Ops, Ops>): void {
 
 /** `stored` has the key of each owner, as read by the transaction that failed. */
 function throwIfAnyLost(owners: readonly Owner[], stored: readonly (readonly KeyInfo[])[]): void {
-  const lost = owners.filter(({ token }, index) => stored[index]?.[0]?.createRevision !== token);
+  const lost = owners.filter(({ entry }, index) => stored[index]?.[0]?.createRevision !== entry.createRevision);
   const [error] = lost.map((owner) => owner.markNotFound());
   if (error !== undefined) throw error;
 }

@@ -4,7 +4,13 @@ import type { Client } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { OwnershipKind } from "../errors.ts";
 
-const holdersOf = (client: Client) => sharedState(client, "local-holders", () => new Map<string, Set<object>>());
+/** The holders of one name, numbered in the order of their acquisitions. */
+interface Holders {
+  readonly current: Set<number>;
+  last: number;
+}
+
+const holdersOf = (client: Client) => sharedState(client, "local-holders", () => new Map<string, Holders>());
 
 /** The kinds for which waiting on one's own process is probably a deadlock. It is normal for elections and barriers. */
 const lockKinds: readonly OwnershipKind[] = ["lock", "read lock", "write lock", "permit"];
@@ -13,12 +19,13 @@ const lockKinds: readonly OwnershipKind[] = ["lock", "read lock", "write lock", 
 export function addLocalHolder(client: Client, kind: OwnershipKind, name: string): () => void {
   if (!lockKinds.includes(kind)) return () => undefined;
   const byName = holdersOf(client);
-  const set = byName.get(name) ?? new Set<object>();
-  const holder = {};
-  byName.set(name, set.add(holder));
+  const holders = byName.get(name) ?? { current: new Set<number>(), last: 0 };
+  const holder = ++holders.last;
+  holders.current.add(holder);
+  byName.set(name, holders);
   return () => {
-    set.delete(holder);
-    if (set.size === 0) byName.delete(name);
+    holders.current.delete(holder);
+    if (holders.current.size === 0) byName.delete(name);
   };
 }
 
@@ -27,10 +34,15 @@ export function addLocalHolder(client: Client, kind: OwnershipKind, name: string
  * Node.js cannot tell cheaply whether the caller is one of them. If they release it, tasks merely took turns.
  */
 export function explainSelfWait(client: Client, name: string, capacity: number): () => Error | undefined {
-  const set = holdersOf(client).get(name);
-  const earlier = [...(set ?? [])];
-  return () =>
-    earlier.filter((holder) => set!.has(holder)).length < capacity
-      ? undefined
-      : new Error("this process holds it; locks are not reentrant, so a holder that acquires it again waits forever");
+  const { current = [], last = 0 } = holdersOf(client).get(name) ?? {};
+  return () => {
+    let count = 0;
+    for (const holder of current) {
+      if (holder > last || ++count === capacity) break;
+    }
+    if (count < capacity) return undefined;
+    return new Error(
+      "this process holds it; locks are not reentrant, so a holder that acquires it again waits forever",
+    );
+  };
 }

@@ -6,7 +6,6 @@ import {
   type Client,
   ClosedError,
   type Compare,
-  compare,
   type Op,
   op,
   type Txn,
@@ -15,16 +14,17 @@ import {
 import { onAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import type { Callback } from "../../sdk/internal/guarded-work.ts";
-import { warnFor } from "../../sdk/internal/warn.ts";
+import { warn, warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
-import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
+import { type OwnershipKind, OwnershipLostError, type OwnershipLostReason, reasonOf } from "../errors.ts";
 import { BackgroundTask } from "../internal/background.ts";
 import { cleanupTimeoutMs, timeLimit, waitForCompletion } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
+import type { Acquired } from "./acquire.ts";
 import { commitGuarded } from "./guarded-commit.ts";
 import { addLocalHolder } from "./local-holders.ts";
-import type { QueueEntry } from "./queue-entry.ts";
+import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
 
 /** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
@@ -41,14 +41,17 @@ export abstract class Ownership implements AsyncDisposable {
   /** The key that represents this ownership in the store. */
   readonly key: string;
   /**
-   * Fencing token: the create revision of {@link key}. It increases with every acquisition, so a resource can reject
-   * delayed writes from an earlier holder.
+   * Fencing token. It increases with every acquisition, so a resource can reject delayed writes from an earlier holder.
+   * It is a revision of the store, but not always the create revision of {@link key}.
    */
   readonly token: bigint;
   /** The session that the key is attached to. */
   readonly session: Session;
   /** @internal */
-  protected readonly entry: QueueEntry;
+  readonly entry: QueueEntry;
+  readonly #acquired: Acquired;
+  /** Txns with the condition {@link ifOwner} that may still be applied. */
+  #pendingCommits = 0;
   readonly #kind: OwnershipKind;
   /** Created on first use, because most holders of a brief lock never read it. */
   #deadlineSignal: DeadlineSignal | undefined;
@@ -63,13 +66,15 @@ export abstract class Ownership implements AsyncDisposable {
   #interruption: Error | undefined;
   #releasing: Promise<void> | undefined;
 
-  /** @internal `revision` is the revision at which ownership was observed. */
-  constructor(kind: OwnershipKind, entry: QueueEntry, revision: bigint) {
+  /** @internal */
+  constructor(kind: OwnershipKind, acquired: Acquired) {
+    const { entry, token, revision } = acquired;
+    this.#acquired = acquired;
     this.#kind = kind;
     this.entry = entry;
     this.name = entry.name;
     this.key = entry.key;
-    this.token = entry.token;
+    this.token = token;
     this.session = entry.session;
     this.#sinceMs = this.client.clock.nowMs();
     this.#removeLocalHolder = addLocalHolder(this.client, kind, this.name);
@@ -132,9 +137,15 @@ export abstract class Ownership implements AsyncDisposable {
     if (lost !== undefined) throw lost;
   }
 
-  /** @internal Returns a transaction condition that holds only while ownership is held. */
+  /** @internal Returns a condition for one txn, which no later holder satisfies. */
   ifOwner(): Compare {
-    return compare(this.key).createRevision("==", this.token);
+    this.#pendingCommits++;
+    return this.entry.isOwn();
+  }
+
+  /** @internal Reports that a txn with the condition {@link ifOwner} was sent once and has its response. */
+  onCommitted(): void {
+    this.#pendingCommits--;
   }
 
   /**
@@ -224,17 +235,31 @@ export abstract class Ownership implements AsyncDisposable {
 
   async #release(): Promise<void> {
     if (this.lost !== undefined) return;
+    const { entry, batch } = this.#acquired;
+    const wasValid = this.session.remainingMs() > 0;
     this.#end("released");
+    // Only deleting the key keeps a pending commit from being applied under the next holder.
+    const removal = batch !== undefined && this.#pendingCommits === 0 ? batch.release(this.#acquired) : entry.leave();
     // This limit is not the caller's. A `TimeoutError` would look as if the lock had never been acquired.
     const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
+    let outcome: KeyOutcome | undefined;
     try {
-      if ((await this.entry.leave(limit)) === "deleted") return;
+      outcome = await entry.awaitRemoval(removal, limit);
     } finally {
       limit.dispose();
+      if (outcome !== "present") this.#onUnconfirmedRelease(outcome, wasValid);
     }
-    // The key was already gone, so another process may have held it before this release.
-    const reason = this.session.lost === undefined ? "deleted" : "session";
-    this.#endError = this.#lostError(reason, this.session.lost);
+  }
+
+  /** Without a response, the session's deadline at the time of the release decides whether the lock was still held. */
+  #onUnconfirmedRelease(outcome: KeyOutcome | undefined, wasValid: boolean): void {
+    const { lost } = this.session;
+    const isGone = outcome === "absent" || lost?.reason === "notFound" || lost?.reason === "storeMismatch";
+    if (isGone || !wasValid) {
+      this.#endError = this.#lostError(isGone && lost === undefined ? "deleted" : "session", lost);
+    } else if (outcome === "session" && lost?.reason !== "released") {
+      warn(this.client, "QuorateLockWarning", `failed to confirm the release of ${this.name}: ${reasonOf(lost)}`, lost);
+    }
   }
 
   #lostError(reason: OwnershipLostReason, cause: unknown): OwnershipLostError {
@@ -244,7 +269,7 @@ export abstract class Ownership implements AsyncDisposable {
   /** Deletes the key after a loss, in case it still exists and would block other waiters. */
   async #deleteAfterLoss(): Promise<void> {
     try {
-      await this.entry.leave(undefined);
+      await this.entry.leave();
     } catch {
       // Permanent error, such as permission denied. The key expires with the session, and the loss is already reported.
     }
@@ -280,7 +305,7 @@ export abstract class Ownership implements AsyncDisposable {
   /** Returns a revision at which the key had its original create revision, or `undefined` if it is gone. */
   async #revisionWhereOwned(signal: AbortSignal): Promise<bigint | undefined> {
     const { responses, revision } = await this.client.txn().then(op.keys(this.key)).commit({ signal });
-    return responses[0]?.[0]?.createRevision === this.token ? revision : undefined;
+    return responses[0]?.[0]?.createRevision === this.entry.createRevision ? revision : undefined;
   }
 
   #publish(event: "released" | "lost"): void {

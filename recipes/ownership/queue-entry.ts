@@ -4,16 +4,19 @@
 // - The entry is the owner when a single linearizable read shows its key at the original create revision and no
 //   blocking key before it. Existence alone is not enough: the key may have been deleted and recreated behind other
 //   waiters. A txn that creates the key only if the queue is empty shows the same.
+// - Later entries of the session reuse the key, so every delete names a revision, and an entry only takes a key that one
+//   of its own requests has created. A late delete therefore matches no later entry, and no token is repeated.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
 import { compare, type KeyValue, type ListResult, op, QuorateError } from "../../sdk/index.ts";
-import { type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
+import { Canceler, type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { anySignal, awaitWatch, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
-import type { LocalLock } from "./local-queue.ts";
+import { deleteIfUnchanged } from "./orphan-key-cleaner.ts";
+import { type LocalLock, tryAcquireLocalLock } from "./session-keys.ts";
 import { retryInSession } from "./session-retry.ts";
 import { waitDelete } from "./wait-delete.ts";
 import { type Blockers, findBlockers, type KeyWithLease, lookBack, type WaiterSpec } from "./waiter-spec.ts";
@@ -25,8 +28,8 @@ interface Position {
   readonly blockers: Blockers | undefined;
 }
 
-/** How the key was removed: we deleted it, it was already gone, or it expires with its lost session. */
-export type RemovalOutcome = "deleted" | "absent" | "session";
+/** What a release found: the key still existed, it was already gone, or the session was lost before a response. */
+export type KeyOutcome = "present" | "absent" | "session";
 
 /**
  * After this many consecutive joins of an empty queue, a session expects the next queue to be empty too. A wrong guess
@@ -36,17 +39,22 @@ export const minEmptyJoins = 32;
 
 export class QueueEntry {
   readonly session: Session;
+  /** Aborts when the entry starts to leave. */
+  readonly leaving = new Canceler();
   readonly #place: WaiterSpec;
-  readonly #value: string;
-  readonly #localLock: LocalLock;
-  #token = 0n;
-  #leaving: Promise<RemovalOutcome> | undefined;
+  readonly #onLeft: () => void;
+  #localLock: LocalLock | undefined;
+  #value = "";
+  #createRevision = 0n;
+  /** Whether a join of this entry had an unknown outcome, or its delete has failed. */
+  #hasUnknownWrite = false;
+  #removal: Promise<KeyOutcome> | undefined;
 
-  constructor(session: Session, localLock: LocalLock, place: WaiterSpec, value: string) {
+  /** `onLeft` is called once, when the session's next caller may use the key. */
+  constructor(session: Session, place: WaiterSpec, onLeft: () => void) {
     this.session = session;
     this.#place = place;
-    this.#value = value;
-    this.#localLock = localLock;
+    this.#onLeft = onLeft;
   }
 
   get name(): string {
@@ -57,77 +65,46 @@ export class QueueEntry {
     return this.#place.key;
   }
 
-  /** Create revision of the key: the position in the queue, and later the fencing token. */
-  get token(): bigint {
-    return this.#token;
+  /** Create revision of the key: the position in the queue. `0n` until the entry has joined. */
+  get createRevision(): bigint {
+    return this.#createRevision;
   }
 
   /** Returns the condition that the key still has its original create revision. */
   isOwn() {
-    return compare(this.key).createRevision("==", this.#token);
+    return compare(this.key).createRevision("==", this.#createRevision);
   }
 
   /**
-   * Joins the queue and waits for ownership. Resolves with the revision at which ownership was observed. On rejection
-   * the key has been deleted, unless the error's `outcome` is `unknown`.
+   * Returns a txn that only advances the revision, and only while no newer key is in the queue. Go's `RWMutex` orders keys
+   * by mod revision, so it would overlook a key that was rewritten after its own was created.
    */
-  async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
-    try {
-      const expectsEmpty = this.session.emptyJoins >= minEmptyJoins;
-      let position = await (expectsEmpty ? this.#joinEmpty(deadline) : this.#join(deadline));
-      while (position.blockers !== undefined)
-        position = await this.#advance(position.blockers, position.revision, deadline);
-      await this.session.untilBound(deadline.over);
-      this.session.throwIfLost();
-      // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
-      if (deadline.isCanceled) throw deadline.error;
-      return position.revision;
-    } catch (error) {
-      throw await this.abandon(error, deadline);
-    }
-  }
-
-  /**
-   * Acquires ownership only if nothing blocks it. Returns the revision at which ownership was observed, or `undefined`.
-   */
-  async takeIfFree(deadline: WaitDeadline): Promise<bigint | undefined> {
-    try {
-      const position = await this.#join(deadline, true);
-      if (position !== undefined && position.blockers === undefined) {
-        await this.session.untilBound(deadline.over);
-        this.session.throwIfLost();
-        return position.revision;
-      }
-    } catch (error) {
-      throw await this.abandon(error, deadline);
-    }
-    if (this.#token !== 0n) await this.leave(deadline.cleanupOver);
-    else this.#localLock.leave();
-    return undefined;
-  }
-
-  /**
-   * Deletes the key and resolves once it is gone or its session is lost. `deadline` only limits the wait; the delete
-   * continues in the background. Idempotent.
-   *
-   * @throws {IndeterminateError} `deadline` aborted first. If its reason is a caller's timeout or abort, the error has
-   *   that class instead.
-   */
-  async leave(deadline: CancelSignal | undefined): Promise<RemovalOutcome> {
-    this.#leaving ??= this.#leave();
-    if (deadline === undefined) return this.#leaving;
-    try {
-      return await raceAbort(this.#leaving, deadline);
-    } catch (cause) {
-      if (!deadline.aborted) throw cause;
-      throw unconfirmedError(cause, `failed to confirm the deletion of ${this.key}; retrying in the background`);
-    }
+  rewriteIfLast() {
+    const isLast = compare(this.#place.waiters).createRevision("<", this.#createRevision + 1n);
+    return this.session.client
+      .txn()
+      .if(this.isOwn(), isLast)
+      .then(op.put(this.key, this.#value, { keepLease: true }));
   }
 
   // --- joining ---
 
+  /** Creates the key. With `isOnlyIfFree`, returns `undefined` if the entry is blocked; the caller must then leave. */
+  async join(value: string, deadline: WaitDeadline, isOnlyIfFree: boolean): Promise<Position | undefined> {
+    this.#value = value;
+    this.#localLock = tryAcquireLocalLock(this.session, this.key);
+    if (this.#localLock === undefined) throw this.#conflictError();
+    if (!isOnlyIfFree)
+      return this.session.emptyJoins >= minEmptyJoins ? this.#joinEmpty(deadline) : this.#join(deadline);
+    // "Fewer than N holders" cannot be expressed as a compare, so a semaphore joins, checks, and leaves if it is full.
+    const isShared = this.#place.capacity > 1;
+    if (isShared && (await this.#isFull(deadline))) return undefined;
+    const position = await this.#join(deadline, !isShared);
+    return position?.blockers === undefined ? position : undefined;
+  }
+
   /** Joins without reading the queue if it is empty, and as usual otherwise. */
-  async #joinEmpty(deadline: WaitDeadline): Promise<Position> {
+  async #joinEmpty(deadline: WaitDeadline): Promise<Position | undefined> {
     const { client, id: leaseId } = this.session;
     // A reader's key is outside the range that it waits for.
     const attempt = client
@@ -139,44 +116,46 @@ export class QueueEntry {
       this.session.emptyJoins = 0;
       return this.#join(deadline);
     }
-    this.#token = revision;
+    this.#createRevision = revision;
     return { revision, blockers: undefined };
   }
 
   /** The caller's signal does not cancel this request: we need the response to know whether there is a key to delete. */
   #commitJoin<T>(deadline: WaitDeadline, commit: (signal: CancelSignal) => Promise<T>): Promise<T> {
-    return retryInSession(this.session, deadline, commit, () => this.#localLock.markUnknownWrite());
+    return retryInSession(this.session, deadline, commit, () => {
+      this.#hasUnknownWrite = true;
+    });
   }
 
-  async #join(deadline: WaitDeadline): Promise<Position>;
-  async #join(deadline: WaitDeadline, isOnlyIfFree: true): Promise<Position | undefined>;
-  async #join(deadline: WaitDeadline, isOnlyIfFree = false): Promise<Position | undefined> {
+  async #join(deadline: WaitDeadline, isOnlyIfEmpty = false): Promise<Position | undefined> {
     const { client, id: leaseId } = this.session;
-    const { waiters, capacity } = this.#place;
-    if (isOnlyIfFree && capacity > 1 && (await this.#isFull(deadline))) return undefined;
     const nearest = this.#readWaiters(lookBack(this.#place));
-    // "Fewer than N holders" cannot be expressed as a compare, so a semaphore joins, checks, and leaves if it is full.
-    const condition = isOnlyIfFree && capacity === 1 ? waiters : this.key;
     const attempt = client
       .txn()
-      .if(compare(condition).missing())
+      .if(compare(this.key).missing(), ...(isOnlyIfEmpty ? [compare(this.#place.waiters).missing()] : []))
       .then(op.put(this.key, this.#value, { leaseId }), nearest)
       .else(op.get(this.key, { codec: anyValue }), nearest);
     const result = await this.#commitJoin(deadline, (signal) => attempt.commit({ signal }));
     if (result.succeeded) {
       const [, { items: keys }] = result.responses;
-      this.#token = result.revision;
+      this.#createRevision = result.revision;
       this.#checkOwnKey(keys);
       this.session.emptyJoins = keys.every(({ key }) => key === this.key) ? this.session.emptyJoins + 1 : 0;
       return { revision: result.revision, blockers: await this.#findBlockers(keys, deadline) };
     }
     const [own, { items: keys }] = result.responses;
-    if (own !== undefined) {
-      this.#adopt(own.createRevision, own.leaseId);
-      return this.#readPosition(deadline);
+    // Without the own key, `isOnlyIfEmpty` has failed. If the range holds only unrelated keys, join normally.
+    if (own === undefined) return keys.some((info) => this.#place.isWaiter(info)) ? undefined : this.#join(deadline);
+    if (own.leaseId !== leaseId) throw this.#conflictError();
+    if (this.#localLock?.hasUnknownWrite) {
+      // The key may be an earlier entry's, with its value and token, and with a delete in flight.
+      const removal = deleteIfUnchanged(client, own);
+      await retryInSession(this.session, deadline, (signal) => removal.commit({ signal }));
+      return this.#join(deadline, isOnlyIfEmpty);
     }
-    // Reached only with `isOnlyIfFree`. If the range holds only unrelated keys, join normally.
-    return keys.some((info) => this.#place.isWaiter(info)) ? undefined : this.#join(deadline);
+    if (!this.#hasUnknownWrite) throw this.#conflictError();
+    this.#createRevision = own.createRevision;
+    return this.#readPosition(deadline);
   }
 
   /** Reads whether a semaphore is full, which avoids creating a key for a `tryAcquire` that would fail. */
@@ -187,21 +166,23 @@ export class QueueEntry {
     return findBlockers(this.#place, responses[0]!.items, revision + 1n) !== undefined;
   }
 
-  /**
-   * Takes over an existing key, but only if one of our own requests with an unknown outcome may have created it.
-   * Otherwise another program shares the lease, and adopting its key would silently share the lock.
-   */
-  #adopt(createRevision: bigint, leaseId: bigint): void {
-    if (!this.#localLock.hasUnknownWrite || leaseId !== this.session.id) {
-      throw new QuorateError(
-        "CONFLICT",
-        `failed to acquire ${this.name}: key ${this.key} already exists; another program is using the same lease`,
-      );
-    }
-    this.#token = createRevision;
+  /** For a key that none of our requests can have created. Taking it would silently share the lock. */
+  #conflictError(): QuorateError {
+    return new QuorateError(
+      "CONFLICT",
+      `failed to acquire ${this.name}: key ${this.key} already exists; another program is using the same lease`,
+    );
   }
 
   // --- waiting ---
+
+  /** Waits until nothing blocks the entry, and returns the revision at which that was observed. */
+  async waitForTurn(joined: Position, deadline: WaitDeadline): Promise<bigint> {
+    let position = joined;
+    while (position.blockers !== undefined)
+      position = await this.#advance(position.blockers, position.revision, deadline);
+    return position.revision;
+  }
 
   /** Waits for the keys that blocked this entry at `revision`, and returns its next position. */
   async #advance(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<Position> {
@@ -237,7 +218,7 @@ export class QueueEntry {
 
   /** Returns the txn that reads the own key and the keys before it at one revision. */
   #positionRead() {
-    const before = this.#readWaiters(lookBack(this.#place), this.#token - 1n);
+    const before = this.#readWaiters(lookBack(this.#place), this.#createRevision - 1n);
     return this.session.client.txn().then(op.get(this.key, { codec: anyValue }), before);
   }
 
@@ -247,7 +228,7 @@ export class QueueEntry {
     revision: bigint,
     deadline: WaitDeadline,
   ): Promise<Position> {
-    if (own?.createRevision !== this.#token) {
+    if (own?.createRevision !== this.#createRevision) {
       throw new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
     }
     return { revision, blockers: await this.#findBlockers(ahead!.items, deadline) };
@@ -275,7 +256,7 @@ export class QueueEntry {
     for (let page = keys; ; ) {
       warnOfData(this.session.client, this.#place, page);
       this.#place.checkWaiters?.(page);
-      const found = findBlockers(this.#place, page, this.#token);
+      const found = findBlockers(this.#place, page, this.#createRevision);
       const last = page.at(-1);
       const isAll = pageSize === 0 || page.length < pageSize || last === undefined || last.createRevision <= 1n;
       if (found !== undefined || isAll) return found;
@@ -303,13 +284,51 @@ export class QueueEntry {
 
   // --- leaving ---
 
+  /** Deletes the key, and resolves once it is gone or its session is lost. Idempotent. */
+  leave(): Promise<KeyOutcome> {
+    return (this.#removal ??= this.#leave());
+  }
+
+  /**
+   * Waits for a release, which continues in the background after `limit`.
+   *
+   * @throws {IndeterminateError} `limit` aborted first. If its reason is a caller's timeout or abort, the error has
+   *   that class instead.
+   */
+  async awaitRemoval(removal: Promise<KeyOutcome>, limit: CancelSignal): Promise<KeyOutcome> {
+    try {
+      return await raceAbort(removal, limit);
+    } catch (cause) {
+      if (!limit.aborted) throw cause;
+      throw unconfirmedError(cause, `failed to confirm the deletion of ${this.key}; retrying in the background`);
+    }
+  }
+
+  /** Finds out whether the key still exists. Our own delete could overtake the read, so its outcome takes precedence. */
+  async verify(): Promise<KeyOutcome> {
+    if (this.#removal !== undefined) return this.#removal;
+    try {
+      const stored = await this.#readKey(this.leaving.signal);
+      return stored?.createRevision === this.#createRevision ? "present" : (this.#removal ?? "absent");
+    } catch (error) {
+      if (this.#removal === undefined) throw error;
+      return this.#removal;
+    }
+  }
+
+  #readKey(signal: AbortSignal): Promise<KeyWithLease | undefined> {
+    const { client } = this.session;
+    const retries = { action: `read ${this.key}`, warn: warnFor(client, "QuorateLockWarning"), signal };
+    return keepTrying(client, () => client.kv.get(this.key, { codec: anyValue, signal }), retries);
+  }
+
   /** Leaves the queue after a failed acquisition and returns the error to report to the caller. */
   async abandon(error: unknown, deadline: WaitDeadline): Promise<unknown> {
     const isOver = deadline.isOver;
     // Without a key there is no cleanup to limit, and the caller may use its deadline for another attempt.
     if (this.#mayExist) deadline.end();
     try {
-      await this.leave(deadline.cleanupOver);
+      await this.awaitRemoval(this.leave(), deadline.cleanupOver);
     } catch (failure) {
       // A key that may be left behind matters more than the original error, which becomes the cause.
       return isUnconfirmed(failure) ? unconfirmedError(isOver ? deadline.error : error, failure.message) : failure;
@@ -323,42 +342,43 @@ export class QueueEntry {
 
   /** False if the key was certainly never created. */
   get #mayExist(): boolean {
-    return this.#token !== 0n || this.#localLock.hasUnknownWrite;
+    return this.#createRevision !== 0n || this.#hasUnknownWrite;
   }
 
-  async #leave(): Promise<RemovalOutcome> {
+  async #leave(): Promise<KeyOutcome> {
+    this.leaving.abort(null);
     try {
-      return await this.#delete();
+      return this.#mayExist ? await this.#delete() : "absent";
+    } catch (error) {
+      if (this.session.lost !== undefined) return "session";
+      // The session survives if a permission returns in time. The orphan key cleaner then deletes the key.
+      this.#hasUnknownWrite = true;
+      throw error;
     } finally {
-      this.#localLock.leave();
+      if (this.#hasUnknownWrite) this.#localLock!.hasUnknownWrite = true;
+      this.#localLock?.leave();
+      this.#onLeft();
     }
   }
 
-  /**
-   * Deletes the key if it is ours. The delete is conditional on the create revision or lease, so it is safe to retry.
-   */
-  async #delete(): Promise<RemovalOutcome> {
-    if (!this.#mayExist) return "absent";
+  async #delete(): Promise<KeyOutcome> {
     const { client, id, signal } = this.session;
-    const isOurs = this.#token === 0n ? compare(this.key).leaseId("==", id) : this.isOwn();
-    const removal = client.txn().if(isOurs).then(op.delete(this.key));
+    this.session.throwIfLost();
+    if (this.#createRevision === 0n) {
+      const stored = await this.#readKey(signal);
+      if (stored?.leaseId !== id) return "absent";
+      this.#createRevision = stored.createRevision;
+    }
+    const removal = client.txn().if(this.isOwn()).then(op.delete(this.key));
     let isUnanswered = false;
     const shouldRetry = (error: unknown): boolean => {
       isUnanswered ||= isUnconfirmed(error);
       return isRetryable(error);
     };
     const retries = { action: `delete ${this.key}`, warn: warnFor(client, "QuorateLockWarning"), signal, shouldRetry };
-    try {
-      this.session.throwIfLost();
-      const { succeeded } = await keepTrying(client, () => removal.commitUrgently({ signal }), retries);
-      // An earlier attempt with an unknown outcome may have deleted it.
-      return succeeded || isUnanswered ? "deleted" : "absent";
-    } catch (error) {
-      if (this.session.lost !== undefined) return "session";
-      // The session survives if a permission returns in time. The orphan key cleaner then deletes the key.
-      this.#localLock.markUnknownWrite();
-      throw error;
-    }
+    const { succeeded } = await keepTrying(client, () => removal.commitUrgently({ signal }), retries);
+    // An earlier attempt with an unknown outcome may have deleted it.
+    return succeeded || isUnanswered ? "present" : "absent";
   }
 }
 

@@ -1,44 +1,43 @@
-// Runs a function while holding a lock or leadership.
+// Runs a function while holding locks or a leadership.
 
 import { warn } from "../../sdk/internal/warn.ts";
-import { OwnershipLostError, reasonOf } from "../errors.ts";
+import { reasonOf, withUnknownOutcome } from "../errors.ts";
 import type { Ownership } from "./ownership.ts";
 
-/** Runs `body`, releases `owned`, and rejects if either failed or ownership was lost. */
-export async function runOwning<O extends Ownership, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
+/** Runs `body`, releases all of `owned`, and rejects if `body` failed or one of them was lost. */
+export async function runOwning<T>(owned: readonly Ownership[], body: () => Promise<T> | T): Promise<T> {
   let hasStarted = false;
+  const guardFrom = (index: number): Promise<T> => {
+    if (index < owned.length) return owned[index]!.runGuarded(() => guardFrom(index + 1));
+    for (const one of owned) one.throwIfLost();
+    hasStarted = true;
+    return runAndRelease(owned, body);
+  };
   try {
-    return await owned.runGuarded(() => {
-      hasStarted = true;
-      return runAndRelease(owned, body);
-    });
+    return await guardFrom(0);
   } finally {
-    // The session is about to be revoked, which also deletes a key whose release fails.
-    if (!hasStarted) await Promise.allSettled([owned.release()]);
+    if (!hasStarted) await Promise.all(owned.map(releaseOrWarn));
   }
 }
 
+/** The key of a failed release is deleted in the background, or expires with its session. */
+const releaseOrWarn = (owned: Ownership): Promise<void> =>
+  owned.release().catch((error: unknown) => warnOf(owned, `failed to release ${owned.name}`, error));
+
 /**
- * Rejects with one error, so that callers can tell by its class what to do: a loss comes first, then the error of `body`,
- * and then that of the release. A second failure becomes a warning.
+ * Rejects with one error, so that callers can tell by its class what to do: a loss comes first, and then the error of
+ * `body`. Any other failure becomes a warning.
  */
-async function runAndRelease<O extends Ownership, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
-  const [result] = await Promise.allSettled([(async () => body(owned))()]);
-  try {
-    await owned.release();
-  } catch (error) {
-    if (result.status === "fulfilled") throw error;
-    warnOf(owned, `failed to release ${owned.name} after its callback had failed`, error);
-    throw result.reason;
-  }
-  const lost = owned.state === "lost" ? owned.lost : undefined;
-  if (lost !== undefined) {
-    if (result.status === "rejected" && !isEcho(result.reason, lost)) {
-      warnOf(owned, `${owned.name} was lost, and its callback also threw an error`, result.reason);
+async function runAndRelease<T>(owned: readonly Ownership[], body: () => Promise<T> | T): Promise<T> {
+  const [result] = await Promise.allSettled([(async () => body())()]);
+  await Promise.all(owned.map(releaseOrWarn));
+  const ended = owned.find(({ state }) => state === "lost");
+  if (ended !== undefined) {
+    if (result.status === "rejected" && !owned.some(({ lost }) => isEcho(result.reason, lost!))) {
+      warnOf(ended, `${ended.name} was lost, and its callback also threw an error`, result.reason);
     }
     // The body may have done part or all of its work, so the caller must not assume that nothing happened.
-    const { kind, subject, token, reason, cause } = lost;
-    throw new OwnershipLostError(kind, subject, token, reason, { cause, outcome: "unknown" });
+    throw withUnknownOutcome(ended.lost!);
   }
   if (result.status === "rejected") throw result.reason;
   return result.value;

@@ -153,8 +153,7 @@ export class Session
     checkOptions(options, callOptionNames, "close");
     const { work } = this.client;
     this.#isClosing = true;
-    // A lost session guards nothing any more.
-    if (this.lost !== undefined || work.callbacks(this.id).length === 0) return this.#lease.close(options);
+    if (work.callbacks(this.id).length === 0) return this.#lease.close(options);
     if (this.#closing === undefined) {
       this.#closing = work
         .interrupt(new ClosedError("the session is closing"), this.id)
@@ -238,11 +237,12 @@ export class Session
   }
 
   /**
-   * Revokes the lease as soon as the cluster is reachable. It could otherwise live for another TTL, or longer after a
-   * leader election, and needlessly block waiters.
+   * Revokes the lease as soon as its callbacks have returned and the cluster is reachable. It could otherwise live for
+   * another TTL, or longer after a leader election, and needlessly block waiters.
    */
   async #revokeAfterLoss(): Promise<void> {
-    await Promise.all(this.#retained);
+    const { work } = this.client;
+    await Promise.all([...this.#retained, ...work.callbacks(this.id).map((callback) => work.untilReturned(callback))]);
     const revoking = keepTrying(this.client, () => this.client.lease.revoke(this.id), {
       action: `revoke lease ${formatLeaseId(this.id)} of a lost session`,
       warn: warnFor(this.client, "QuorateSessionWarning"),

@@ -17,6 +17,7 @@ import {
   ReadWriteLock,
   Registry,
   runOnce,
+  runWithLocks,
   Semaphore,
   type ServiceOptions,
   startSchedule,
@@ -37,7 +38,9 @@ const guards: { readonly [kind: string]: (client: Client, name: string, body: Bo
   "write lock": (client, name, body) => new ReadWriteLock(client, name).write.runExclusive(body),
   semaphore: (client, name, body) => new Semaphore(client, name, { permits: 1 }).runExclusive(body),
   lead: (client, name, body) => new Election(client, name).lead("me", body),
-  runOnce: (client, name, body) => runOnce(client, name, body),
+  // With this TTL, it shares the default session.
+  runOnce: (client, name, body) => runOnce(client, name, body, { session: { ttl: "15s" } }),
+  "set of locks": (client, name, body) => runWithLocks([new Mutex(client, `${name}-a`), new Mutex(client, `${name}-b`)], body),
   singleton: (client, name, body) => void startSingleton(client, name, body),
   schedule: (client, name, body) => void startSchedule(client, name, "* * * * * *", body),
 };

@@ -197,11 +197,15 @@ simulate("a waiter survives a brief disconnect but loses its session in a long p
   await (await second).release();
 });
 
-simulate("an unconfirmed release after a callback does not look like a timeout of the acquisition", async (world) => {
+simulate("an unconfirmed release after a callback returns its result with a warning", async (world) => {
   const { client, proxy } = await world.start();
   const session = await openSession(client, { ttl: "60s" });
-  const running = new Mutex(client, "lock", { session }).runExclusive(() => proxy.blackhole(), { timeout: "1m" });
-  await assert.rejects(running, { code: "INDETERMINATE" });
+  const result = await new Mutex(client, "lock", { session }).runExclusive(() => {
+    proxy.blackhole();
+    return 42;
+  });
+  assert.equal(result, 42);
+  assert.match(world.warnings.join(), /QuorateLockWarning: failed to release lock/);
 });
 
 simulate("a release of several locks that times out is one TimeoutError", async (world) => {

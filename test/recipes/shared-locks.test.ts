@@ -298,7 +298,7 @@ simulate("readers hold together, a writer alone; a reader waits for a writer tha
   const readers = await Promise.all([lock.read.acquire(), lock.read.acquire()]);
   const { lock: writing } = await begin(client, lock.write, prefix);
   const { lock: reading } = await begin(client, lock.read, prefix);
-  const { lock: later } = await begin(client, lock.write, prefix);
+  const { lock: later } = await begin(client, new ReadWriteLock(await world.connect(), name).write, prefix);
   const seen = await lock.inspect();
   assert.deepEqual([seen.readers.length, seen.writer], [2, undefined]);
   assert.deepEqual(

@@ -17,7 +17,7 @@ import {
   waitForOthers,
 } from "../../internal/waiting.ts";
 import { checkedName, lenientText } from "../../ownership/contenders.ts";
-import { OrphanKeyCleaner } from "../../ownership/orphan-key-cleaner.ts";
+import { cleanOrphanKey } from "../../ownership/orphan-key-cleaner.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import { waitDelete } from "../../ownership/wait-delete.ts";
 import { type SessionInit, sessionsOf } from "../../session/session-source.ts";
@@ -96,7 +96,7 @@ export class Barrier {
       if (attempts > 1) {
         // An earlier attempt may still arrive. After a release it would hold the barrier again, with no one to release it.
         const signal = timeoutSignal(this.#client.clock, maxRequestDelayMs);
-        new OrphanKeyCleaner(
+        cleanOrphanKey(
           this.#client,
           this.name,
           signal,

@@ -124,13 +124,13 @@ export class DoubleBarrier {
     await this.#checkCapacity(entry, deadline);
     for (;;) {
       const { revision, own, others, readyRevision } = await this.#readPosition(entry, deadline);
-      if (own?.createRevision !== entry.token) {
+      if (own?.createRevision !== entry.createRevision) {
         throw new QuorateError(
           "REMOVED",
           `failed to enter barrier ${this.name}: key ${entry.key} was deleted while waiting`,
         );
       }
-      if (readyRevision > entry.token) return readyRevision;
+      if (readyRevision > entry.createRevision) return readyRevision;
       // Ignore participants of the previous round that have not left yet.
       const round = others
         .filter(({ createRevision }) => createRevision > readyRevision)
@@ -145,8 +145,8 @@ export class DoubleBarrier {
   async #checkCapacity(entry: QueueEntry, deadline: WaitDeadline): Promise<void> {
     // If the token's revision was compacted, the current state still shows the earlier participants until the round
     // starts.
-    const { others, readyRevision } = await this.#readPosition(entry, deadline, { revision: entry.token });
-    if (readyRevision > entry.token) {
+    const { others, readyRevision } = await this.#readPosition(entry, deadline, { revision: entry.createRevision });
+    if (readyRevision > entry.createRevision) {
       throw new QuorateError(
         "FAILED_PRECONDITION",
         `failed to enter barrier ${this.name}: the round has started and its history was compacted, so it may have been full. ` +
@@ -154,7 +154,7 @@ export class DoubleBarrier {
       );
     }
     const round = others.filter(
-      ({ createRevision }) => createRevision > readyRevision && createRevision <= entry.token,
+      ({ createRevision }) => createRevision > readyRevision && createRevision <= entry.createRevision,
     );
     if (round.length <= this.count) return;
     throw new QuorateError(
@@ -236,9 +236,9 @@ export class BarrierHandle extends Ownership {
   readonly #readyRevision: bigint;
 
   /** @internal */
-  constructor({ entry, revision }: Acquired) {
-    super("barrier", entry, revision);
-    this.#readyRevision = revision;
+  constructor(acquired: Acquired) {
+    super("barrier", acquired);
+    this.#readyRevision = acquired.revision;
   }
 
   /**

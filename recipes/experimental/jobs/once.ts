@@ -12,23 +12,36 @@ import {
   type Txn,
 } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
-import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkOptions, sessionOptionNames } from "../../../sdk/internal/options.ts";
+import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
+import { ttlToMs } from "../../../sdk/internal/ttl.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
+import { isUnconfirmed, withUnknownOutcome } from "../../errors.ts";
 import { keepTrying } from "../../internal/background.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { RunMonitor, toRunTimeoutMs } from "../../internal/run-monitor.ts";
-import { cleanupTimeoutMs, hasZeroTimeout, readFromCluster, startTimeout } from "../../internal/waiting.ts";
+import {
+  cleanupTimeoutMs,
+  hasZeroTimeout,
+  isRetryable,
+  pendingWriteError,
+  readFromCluster,
+  startTimeout,
+} from "../../internal/waiting.ts";
 import type { HeldLock } from "../../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../../lock/mutex.ts";
 import { describeHolder, lenientText } from "../../ownership/contenders.ts";
 import { rejectElseWrites } from "../../ownership/guarded-commit.ts";
 import { runOwning } from "../../ownership/run-owning.ts";
+import { Session, ttlDefault } from "../../session/session.ts";
+import type { SessionInit } from "../../session/session-source.ts";
 
 /**
  * Runs `body` unless it has already completed in this cluster. Concurrent callers wait for the one that is running it.
  * If `body` throws or its process crashes, the next caller runs it.
  *
  * The task completes once but may start several times, so its effects outside the store must be idempotent.
+ * Unless `session` sets a TTL, the lock has one of at least 60 s, and survives a task that blocks for up to 25 s.
  *
  * @returns Whether this call ran the task.
  * @throws {OwnershipLostError} The lock was lost while the task was running, so another instance may have started it.
@@ -80,8 +93,8 @@ export async function runOnce(
   const remaining = startTimeout(client.clock, waitOptions);
   const readOptions = hasZeroTimeout(waitOptions) ? { ...waitOptions, timeout: cleanupTimeoutMs } : waitOptions;
   if (await isDone(client, name, readOptions)) return false;
-  const lock = await new Mutex(client, name, { session, label }).acquire(remaining());
-  return runOwning(lock, async () => {
+  const lock = await new Mutex(client, name, { session: withLongTtl(client, session), label }).acquire(remaining());
+  const runTask = async (): Promise<boolean> => {
     if (await isDone(client, name, { signal: lock.endSignal })) return false;
     let isFinished = false;
     const done = async (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<void> => {
@@ -119,7 +132,26 @@ export async function runOnce(
     lock.throwIfToldToStop();
     await done(client.txn());
     return true;
-  });
+  };
+  let hasRun: boolean | undefined;
+  try {
+    return await runOwning([lock], async () => (hasRun = await runTask()));
+  } catch (error) {
+    // The marker proves the result, even if the lock was lost afterwards.
+    if (hasRun === undefined) throw error;
+    return hasRun;
+  }
+}
+
+/** Migrations often block the event loop. This is the longest TTL that a restore waits for (`--max-session-ttl`). */
+const defaultTtl = "60s";
+
+function withLongTtl(client: Client, session: SessionInit = {}): SessionInit {
+  checkSameVersion(session, "session");
+  if (session instanceof Session) return session;
+  checkOptions(session, sessionOptionNames, "session");
+  const isLongEnough = ttlToMs(client.sessionOptions.ttl ?? ttlDefault) >= ttlToMs(defaultTtl);
+  return session.ttl !== undefined || isLongEnough ? session : { ...session, ttl: defaultTtl };
 }
 
 const isDone = async (client: Client, name: string, options: CallOptions): Promise<boolean> =>
@@ -146,11 +178,16 @@ async function commitOnce(
     return guarded.commit({ signal });
   };
   const warn = warnFor(client, "QuorateJobWarning");
-  const result = await keepTrying(client, commit, { action: `finish ${name}`, warn, signal, ref: true }).catch(
-    (error) => {
-      throw lock.lost ?? error;
-    },
-  );
+  let isUnanswered = false;
+  const shouldRetry = (error: unknown): boolean => {
+    isUnanswered ||= isUnconfirmed(error);
+    return isRetryable(error);
+  };
+  const retries = { action: `finish ${name}`, warn, signal, shouldRetry, ref: true };
+  const result = await keepTrying(client, commit, retries).catch((error) => {
+    if (!isUnanswered) throw lock.lost ?? error;
+    throw lock.lost === undefined ? pendingWriteError(error) : withUnknownOutcome(lock.lost);
+  });
   if (result.succeeded && !result.responses[0].succeeded) {
     throw new QuorateError("CONFLICT", `failed to finish ${name}: a transaction condition failed; nothing was written`);
   }

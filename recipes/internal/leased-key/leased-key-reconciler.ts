@@ -16,7 +16,7 @@ import { raceAbort } from "../../../sdk/internal/abort.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { isUnconfirmed, reasonOf, SessionLostError } from "../../errors.ts";
-import { type LocalLock, tryAcquireLocalLock } from "../../ownership/local-queue.ts";
+import { type LocalLock, tryAcquireLocalLock } from "../../ownership/session-keys.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
@@ -306,7 +306,7 @@ export class LeasedKeyReconciler<C> {
     if (!this.#isWanted) return this.#remove();
     const session = await this.#session();
     if (!this.#isWanted) return this.#remove();
-    await this.#acquireLocalLock(session);
+    this.#acquireLocalLock(session);
     const written = this.#written;
     if (written?.session === session && written.version >= this.#desired.version) return;
     // A new session starts a new epoch, even if the key still exists under the old one.
@@ -343,11 +343,11 @@ export class LeasedKeyReconciler<C> {
   }
 
   /** Allows one reconciler per key and session; two would undo each other's writes. */
-  async #acquireLocalLock(session: Session): Promise<void> {
+  #acquireLocalLock(session: Session): void {
     if (this.#localLock?.session === session) return;
     this.#localLock?.lock.leave();
     this.#localLock = undefined;
-    const lock = await tryAcquireLocalLock(session, this.#options.key);
+    const lock = tryAcquireLocalLock(session, this.#options.key);
     if (lock === undefined) {
       throw new QuorateError("CONFLICT", `${this.#options.key} is already registered by this process`);
     }
@@ -460,7 +460,7 @@ export class LeasedKeyReconciler<C> {
   async #send<T>(txn: { commitUrgently(options: { signal: AbortSignal }): Promise<T> }, session: Session): Promise<T> {
     const { client, signal } = session;
     const shouldRetry = (error: unknown): boolean => {
-      if (isUnconfirmed(error)) this.#localLock?.lock.markUnknownWrite();
+      if (isUnconfirmed(error) && this.#localLock !== undefined) this.#localLock.lock.hasUnknownWrite = true;
       throwIfNoLease(session, error);
       session.throwIfLost();
       if (isRetryable(error)) this.#onRetry(error);

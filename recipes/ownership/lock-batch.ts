@@ -1,0 +1,87 @@
+// Lets the callers that were waiting when their session joined a wait queue hold its key one after the other. A handoff
+// within such a batch needs no request. Invariants:
+// - Tokens are the revisions from the creation of the key to its last rewrite. A rewrite is applied only while no newer
+//   contender exists, so every later holder has a higher token.
+// - A batch overtakes nobody, because its callers were all waiting before that rewrite.
+// - A release is confirmed by a later request, so a holder still learns that its key was deleted.
+
+import { sleep } from "../../sdk/internal/clock.ts";
+import { anySignal, timeLimit } from "../internal/waiting.ts";
+import type { Acquired } from "./acquire.ts";
+import type { LocalQueue } from "./local-queue.ts";
+import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
+
+const maxBatchSize = 31;
+/** No handoff starts later than this after the batch could begin. Other sessions wait that much longer for their turn. */
+const maxBatchMs = 20;
+/** The first release waits for the rewrites, so a lost one may delay it by this much. */
+const reserveTimeoutMs = 250;
+
+export class LockBatch {
+  readonly #entry: QueueEntry;
+  readonly #queue: LocalQueue;
+  readonly #group: string;
+  readonly #lastTicket: number;
+  readonly #reserving: Promise<void>;
+  #lastToken = 0n;
+  #endMs = 0;
+  #confirming: Promise<KeyOutcome> | undefined;
+
+  /** Reserves tokens for an entry that has just joined, if the next local waiter may share its key. */
+  static reserve(entry: QueueEntry, queue: LocalQueue, group: string | undefined): LockBatch | undefined {
+    return group !== undefined && queue.first?.batchGroup === group ? new LockBatch(entry, queue, group) : undefined;
+  }
+
+  private constructor(entry: QueueEntry, queue: LocalQueue, group: string) {
+    this.#entry = entry;
+    this.#queue = queue;
+    this.#group = group;
+    this.#lastTicket = queue.lastTicket;
+    this.#reserving = this.#reserve(Math.min(queue.length, queue.batchSize));
+  }
+
+  /** Starts the time limit. A batch needs both the lock and its tokens, so the later of the two counts. */
+  start(): void {
+    this.#endMs = this.#entry.session.client.clock.nowMs() + maxBatchMs;
+  }
+
+  /** Hands the lock to the next caller of the batch, or deletes the key. Settles like {@link QueueEntry.leave}. */
+  async release(held: Acquired): Promise<KeyOutcome> {
+    await this.#reserving;
+    const { session, createRevision } = this.#entry;
+    const next = this.#queue.first;
+    const isMember = next?.batchGroup === this.#group && next.ticket <= this.#lastTicket;
+    const isOpen = held.token < this.#lastToken && session.client.clock.nowMs() < this.#endMs;
+    if (isMember && isOpen && session.state === "held") {
+      next.admit({ ...held, token: held.token + 1n });
+      return (this.#confirming ??= this.#confirm());
+    }
+    // The size follows what batches use, so that long holds waste only one write each.
+    const handoffs = Number(held.token - createRevision);
+    this.#queue.batchSize = Math.min(maxBatchSize, Math.max(2 * handoffs + 1, this.#queue.batchSize >> 1));
+    return this.#entry.leave();
+  }
+
+  async #reserve(count: number): Promise<void> {
+    const { session, leaving } = this.#entry;
+    const limit = timeLimit(session.client.clock, reserveTimeoutMs);
+    using signal = anySignal(limit, leaving);
+    const rewrite = this.#entry.rewriteIfLast();
+    const reserveOne = async (): Promise<void> => {
+      const { succeeded, revision } = await rewrite.commit({ signal });
+      if (succeeded && revision > this.#lastToken) this.#lastToken = revision;
+    };
+    // A failure only shortens the batch. The callers that are left join by themselves, and report a lasting error.
+    await Promise.allSettled(Array.from({ length: count }, reserveOne));
+    limit.dispose();
+    this.start();
+  }
+
+  /** Confirms all handoffs with the delete that ends the batch, or with a read if the last holder takes longer. */
+  async #confirm(): Promise<KeyOutcome> {
+    await sleep(this.#entry.session.client.clock, maxBatchMs, this.#entry.leaving);
+    // The read would prove nothing about a later handoff.
+    this.#lastToken = 0n;
+    return this.#entry.verify();
+  }
+}
