@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 /** The programs in dist/test, by npm script and name. The first lines of each source file describe its arguments. */
 const programs = {
   tool: {
+    "fault-pairs": "robustness/sim/fault-pairs/main.js",
     h2spec: "server/transport/h2spec/main.js",
     interop: "compat/interop/main.js",
     package: "e2e/package/main.js",

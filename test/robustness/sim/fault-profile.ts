@@ -2,6 +2,7 @@
 // kinds and frequency of faults. Many seeds disable some kinds entirely, because one fault can mask a bug that another
 // exposes (swarm testing).
 
+import type { MaintenanceIntervals } from "../../../server/core/replica/maintenance/maintenance-intervals.ts";
 import type { WatchLimits } from "../../../server/core/watch/watch-stream.ts";
 import type { Random } from "../../../server/lib/random.ts";
 
@@ -64,6 +65,8 @@ export interface FaultProfile {
    */
   readonly storeWeight: number;
   readonly watchLimits: WatchLimits;
+  /** Default: every few seconds. */
+  readonly maintenanceIntervals?: MaintenanceIntervals;
   readonly network: {
     readonly delayMinMs: number;
     readonly delayMaxMs: number;

@@ -159,12 +159,12 @@ export class SimCluster {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** Runs the simulation until `work` settles, for at most ten minutes. */
-  async finish<T>(work: Promise<T>): Promise<T> {
+  /** Runs the simulation until `work` settles, for at most `forMs`. */
+  async finish<T>(work: Promise<T>, forMs = 600_000): Promise<T> {
     let isDone = false;
     const watched = work.finally(() => (isDone = true));
     watched.catch(() => undefined);
-    await this.until(600_000, () => isDone);
+    await this.until(forMs, () => isDone);
     if (!isDone) throw new Error("the simulation did not finish");
     return watched;
   }

@@ -101,7 +101,7 @@ const replicaConfigOf = (profile: FaultProfile): ReplicaConfig => ({
   maxRequestBytes: 1 << 20,
   quotaBytes: 0,
   slowApplyMs: 100,
-  maintenanceIntervals: {
+  maintenanceIntervals: profile.maintenanceIntervals ?? {
     corruptCheckIntervalMs: 3000,
     corruptCheckDelayMs: 1000,
     compactHashCheckIntervalMs: 1000,
