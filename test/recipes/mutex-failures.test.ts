@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { acquireLocks, Mutex, OwnershipLostError, openSession, SessionLostError } from "../../recipes/index.ts";
+import { acquireLocks, Mutex, OwnershipLostError, openSession, runOnce, SessionLostError } from "../../recipes/index.ts";
 import { AbortError, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -224,4 +224,65 @@ simulate("a callback's error is not hidden by an unconfirmed release", async (wo
     throw ownError;
   });
   assert.equal(await rejection(running), ownError);
+});
+
+simulate("after a sleep of the machine, only a confirmed release returns the result", async (world) => {
+  for (const isReachable of [true, false]) {
+    const { client, proxy, process } = await world.start();
+    const running = new Mutex(client, "lock").runExclusive((lock) => {
+      if (!isReachable) proxy.blackhole();
+      process.wallOffsetMs += 60_000;
+      return lock.remainingMs();
+    });
+    if (isReachable) assert.equal(await running, 0);
+    else await assert.rejects(running, { code: "LOCK_LOST", outcome: "unknown" });
+  }
+});
+
+simulate("closing a lost session does not revoke it under a running callback", async (world) => {
+  const { client, proxy } = await world.start();
+  const session = await openSession(client, { ttl: "60s" });
+  const running = new Mutex(client, "lock", { session }).runExclusive(async () => {
+    proxy.refuse();
+    await sleep(55_000);
+  });
+  await sleep(46_000);
+  assert.equal(session.state, "lost");
+  proxy.heal();
+  const closing = session.close();
+  await sleep(8000);
+  assert.equal((await keysBelow(client, "lock/")).length, 1);
+  await assert.rejects(running, { code: "LOCK_LOST" });
+  await closing;
+  assert.deepEqual(await keysBelow(client, "lock/"), []);
+});
+
+simulate("runOnce survives a stall of 20 s at any point between two keepalives", async (world) => {
+  const instances = [await world.start(), await world.start(), await world.start()];
+  for (let delayMs = 0; delayMs <= 20_000; delayMs += 4000) {
+    let runs = 0;
+    await Promise.all(
+      instances.map(({ client, stall }) =>
+        runOnce(client, `migration-${delayMs}`, async () => {
+          runs++;
+          await sleep(delayMs);
+          await stall(20_000);
+        }),
+      ),
+    );
+    assert.equal(runs, 1);
+  }
+});
+
+simulate("runOnce has a TTL of at least 60 s unless it is given one", async (world) => {
+  const cases = [
+    ["10s", undefined, 60_000],
+    ["10s", { revokeOnDisconnect: true }, 60_000],
+    ["5m", undefined, 300_000],
+    ["5m", { ttl: "10s" }, 10_000],
+  ] as const;
+  for (const [index, [ttl, session, ttlMs]] of cases.entries()) {
+    const client = await world.connect({ session: { ttl } });
+    assert(await runOnce(client, `task-${index}`, ({ lock }) => assert.equal(lock.session.ttlMs, ttlMs), { session }));
+  }
 });

@@ -12,7 +12,7 @@ export type LockKind = "lock" | "election" | "sharedLock" | "semaphore";
 export interface ContenderInfo {
   readonly key: string;
   readonly leaseId: string;
-  /** The key's create revision. It orders the waiters and is the holder's fencing token. */
+  /** The key's create revision. It orders the waiters and is the fencing token of its first holder. */
   readonly token: string;
   /** Absent if the client stores no holder metadata, as with etcdctl and the Go client. */
   readonly host?: string;

@@ -36,7 +36,7 @@ export interface Participant {
   readonly pid?: number;
   /** When the participant created its key, by its own clock. ISO 8601. */
   readonly since?: string;
-  /** Create revision of the key, which is both the queue position and the fencing token. */
+  /** Create revision of the key, which is the queue position and the fencing token of its first holder. */
   readonly token: number;
   /** Hexadecimal; absent without a lease. */
   readonly leaseId?: string;
