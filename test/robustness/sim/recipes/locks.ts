@@ -14,7 +14,7 @@ import {
 import { minEmptyJoins } from "../../../../recipes/ownership/queue-entry.ts";
 import { op, type SessionOptions } from "../../../../sdk/index.ts";
 import type { SimCluster } from "../sim-cluster.ts";
-import { type App, changesOf, type Workload } from "./app.ts";
+import { type App, changesOf, isOutage, type Workload } from "./app.ts";
 
 type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "session" | "ifOwner" | "commit" | "release">;
 type Wait = { readonly timeout?: number };
@@ -37,6 +37,8 @@ interface Holder {
   readonly name: string;
   readonly key: string;
   readonly token: number;
+  /** That of its key when it acquired the lock, or 0 if the key was already gone. Consecutive holders may share a key. */
+  readonly createRevision: number;
   readonly share: number;
 }
 
@@ -54,16 +56,20 @@ export const disconnects: Workload = (cluster) => locksWith(cluster, { ttl: "20s
 
 /** The same with brief holds and timeouts, so that most waits end, fail or are canceled during a waiting read. */
 export const handoffs: Workload = (cluster) => {
-  const { run, verify } = locksWith(cluster, {}, { pauseMs: 300, holdMs: 60, timeoutMs: 80 });
+  const { run, verify } = locksWith(cluster, {}, { pauseMs: 300, holdMs: 60, timeoutMs: 80, callers: 1 });
   const loseResponses = (app: App) => app.repeat(8000, async () => app.faults.holdResponse("Wait/Txn").drop());
   return { run: (app) => Promise.all([run(app), loseResponses(app)]), verify };
 };
 
-/** The longest pause between acquisitions, the longest hold, and the shortest timeout. */
-const defaultPace = { pauseMs: 800, holdMs: 300, timeoutMs: 300 };
+/** The same with bursts of callers in each session, whose holds are brief enough to pass a lock on inside the process. */
+export const crowds: Workload = (cluster) =>
+  locksWith(cluster, {}, { pauseMs: 2000, holdMs: 3, timeoutMs: 80, callers: 8 });
+
+/** The longest pause between acquisitions, the longest hold, the shortest timeout, and the calls that start together. */
+const defaultPace = { pauseMs: 800, holdMs: 300, timeoutMs: 300, callers: 1 };
 
 function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultPace): ReturnType<Workload> {
-  const { scheduler, note } = cluster.world;
+  const { scheduler, note, truth } = cluster.world;
   const mayLoseEarly = (app: App): boolean =>
     session.revokeOnDisconnect === true && (app.wasReset || app.faults.drops > 0);
   /** From the acquisition to the last time at which the holder found its signal not aborted, in simulation time. */
@@ -72,7 +78,13 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
   /** Reads a count and writes it back under the lock. An exclusive holder increments it. */
   async function hold(app: App, kind: string, share: number, owned: readonly Owned[], guards: Pick<Owned, "commit">) {
     const { client } = app;
-    const holders = owned.map(({ name, key, token }) => ({ name, key, token: Number(token), share }));
+    const holders = owned.map(({ name, key, token }) => ({
+      name,
+      key,
+      token: Number(token),
+      createRevision: truth.keyAt(key, truth.revision)?.createRevision ?? 0,
+      share,
+    }));
     const own = holders.map((holder) => ({ ...holder, fromMs: scheduler.nowMs, untilMs: -1 }));
     const observe = (): void => {
       for (const [at, belief] of own.entries())
@@ -135,7 +147,11 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
   return {
     run(app) {
       const chosen = (family ??= app.pick(families));
-      const step = () => use(app, app.pick(chosen), app.pick([{}, { timeout: 5000 }, { timeout: pace.timeoutMs }]));
+      const call = () => use(app, app.pick(chosen), app.pick([{}, { timeout: 5000 }, { timeout: pace.timeoutMs }]));
+      const step = async (): Promise<void> => {
+        for (const result of await Promise.allSettled(Array.from({ length: pace.callers }, call)))
+          if (result.status === "rejected" && !isOutage(result.reason)) throw result.reason;
+      };
       const witness = session.revokeOnDisconnect === true && watchOwnSession(app);
       return Promise.all([app.repeat(pace.pauseMs, step), app.repeat(pace.pauseMs, step), witness]);
     },
@@ -150,6 +166,7 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
         const inside = [...earlier.filter(({ untilMs }) => untilMs > belief.fromMs), belief];
         assert(sumOfShares(inside) <= 1, `too many believe that they hold a lock: ${JSON.stringify(inside)}`);
         assert(!earlier.some((other) => isOutOfOrder(other, belief)), `token ${belief.token} was granted out of order`);
+        assert(!earlier.some(({ token }) => token === belief.token), `token ${belief.token} was granted twice`);
       }
       verifyWrites(cluster);
     },
@@ -163,11 +180,14 @@ function verifyWrites(cluster: SimCluster): void {
   const writes: (Holder & { readonly count: number })[] = [];
   for (const { keyValue, revision } of changesOf(cluster, "data/locks/")) {
     const write: (typeof writes)[number] = JSON.parse(keyValue.value);
-    const isQueued = ({ key, token }: Holder) => cluster.world.truth.keyAt(key, revision)?.createRevision === token;
+    const isQueued = ({ key, createRevision }: Holder) =>
+      cluster.world.truth.keyAt(key, revision)?.createRevision === createRevision;
     const earlier = writes.filter(({ name }) => name === write.name);
     const at = `at revision ${revision}: ${keyValue.value}`;
     assert(isQueued(write), `a former holder wrote ${at}`);
-    assert(sumOfShares([...earlier.filter(isQueued), write]) <= 1, `too many holders ${at}`);
+    // The holders that share a key take turns, which the tokens and the count show.
+    const others = earlier.filter((other) => other.key !== write.key && isQueued(other));
+    assert(sumOfShares([...others, write]) <= 1, `too many holders ${at}`);
     assert(!earlier.some((other) => isOutOfOrder(other, write)), `a fencing token decreased ${at}`);
     assert.equal(write.count, (earlier.at(-1)?.count ?? 0) + Math.floor(write.share), `an update was lost ${at}`);
     writes.push(write);

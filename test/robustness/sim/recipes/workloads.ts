@@ -2,9 +2,22 @@ import { counter, queue, topic } from "./delivery.ts";
 import { registry } from "./discovery.ts";
 import { barrier, jobs } from "./jobs.ts";
 import { kv } from "./kv.ts";
-import { disconnects, handoffs, locks } from "./locks.ts";
+import { crowds, disconnects, handoffs, locks } from "./locks.ts";
 import { config } from "./releases.ts";
 
-export const workloads = { locks, registry, config, queue, counter, topic, jobs, barrier, kv, disconnects, handoffs };
+export const workloads = {
+  locks,
+  registry,
+  config,
+  queue,
+  counter,
+  topic,
+  jobs,
+  barrier,
+  kv,
+  disconnects,
+  handoffs,
+  crowds,
+};
 export type WorkloadName = keyof typeof workloads;
 export const workloadNames = Object.keys(workloads) as WorkloadName[];
