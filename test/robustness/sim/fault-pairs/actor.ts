@@ -45,6 +45,7 @@ export class Actor {
     this.client = new Client({
       ...options,
       endpoints: this.route.endpoint,
+      followMembership: false,
       // The session of a client without faults is never lost, so its renewals would only take time.
       session: injector === undefined ? { ttl: "60s" } : sessionOptions,
       clock: { ...process.clock, setTimer },

@@ -1,5 +1,5 @@
 // Enumerates the cases of a scenario, shortest first, and groups their violations.
-import { isFault } from "./injector.ts";
+import { type FaultKind, faultsOf } from "./injector.ts";
 import { runCase } from "./run-case.ts";
 import { type ScenarioName, scenarios } from "./scenarios.ts";
 
@@ -9,10 +9,17 @@ export interface Exploration {
   readonly failures: readonly string[];
 }
 
-/** Runs every case with up to `maxFaults` faults, or stops at the first violation whose name starts with `stopAt`. */
-export async function explore(name: ScenarioName, maxFaults: number, stopAt?: string): Promise<Exploration> {
+/**
+ * Runs every single fault, and every pair of the kinds in `paired`, each with all of its late arrivals. Stops early at a
+ * violation whose name starts with `stopAt`.
+ */
+export async function explore(name: ScenarioName, paired: readonly FaultKind[], stopAt?: string): Promise<Exploration> {
   const found = new Map<string, { count: number; readonly example: string }>();
   const queue: (readonly string[])[] = [[]];
+  const isIncluded = (choices: readonly string[]): boolean => {
+    const faults = faultsOf(choices);
+    return faults.length === 1 || (faults.length === 2 && faults.every((kind) => paired.includes(kind)));
+  };
   let cases = 0;
   for (const choices of queue) {
     cases++;
@@ -24,8 +31,7 @@ export async function explore(name: ScenarioName, maxFaults: number, stopAt?: st
       found.set(invariant, group);
     }
     if (stopAt !== undefined && [...violations.keys()].some((invariant) => invariant.startsWith(stopAt))) break;
-    const canAddFault = choices.filter(isFault).length < maxFaults;
-    for (const choice of extensions) if (canAddFault || !isFault(choice)) queue.push([...choices, choice]);
+    queue.push(...extensions.map((choice) => [...choices, choice]).filter(isIncluded));
   }
   const failures = [...found].map(([invariant, { count, example }]) => `${invariant} (${count} cases): ${example}`);
   return { cases, failures: failures.sort() };

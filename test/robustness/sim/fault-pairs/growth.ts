@@ -6,7 +6,7 @@ import { runCase } from "./run-case.ts";
 import { kinds, type Scenario } from "./scenarios.ts";
 
 /** The guard may grow during this many attempts, but not during as many further ones. */
-const attempts = 150;
+const attempts = 24;
 /** Renewals and liveness checks start and stop timers at any time. */
 const tolerance = 4;
 

@@ -22,15 +22,16 @@ export const faultKinds = {
   outage: "the cluster is unreachable for 4.5 s",
   deadline: "the cluster is unreachable until just after the session's deadline",
 };
-type FaultKind = keyof typeof faultKinds;
+export type FaultKind = keyof typeof faultKinds;
 
-const writeFaults = Object.keys(faultKinds) as FaultKind[];
+export const allFaults = Object.keys(faultKinds) as FaultKind[];
 /** Nobody can tell whether a read without a response has arrived. */
-const readFaults = writeFaults.filter((kind) => kind !== "unanswered" && kind !== "cut");
+const readFaults = allFaults.filter((kind) => kind !== "unanswered" && kind !== "cut");
 /** A stream cannot lose a single message. */
 const watchFaults: readonly FaultKind[] = ["reset", "abort", "outage", "deadline"];
 
-export const isFault = (choice: string): boolean => choice.includes(":");
+export const faultsOf = (choices: readonly string[]) =>
+  choices.flatMap((choice) => choice.split(":").slice(1) as FaultKind[]);
 
 interface Withheld {
   readonly request: UnaryRequest;
@@ -155,7 +156,7 @@ export class Injector {
     send: (request: UnaryRequest) => PendingCall,
     failures: Set<(failure: CallFailure) => void>,
   ): PendingCall {
-    const chosen = this.#nextFault(actor, canWrite(request) ? writeFaults : readFaults, () => describeRequest(request));
+    const chosen = this.#nextFault(actor, canWrite(request) ? allFaults : readFaults, () => describeRequest(request));
     const fault = this.shouldLose?.(request) ? "lost" : chosen;
     const number = this.#requests;
     const { promise: response, resolve, reject } = createDeferred<Uint8Array>();

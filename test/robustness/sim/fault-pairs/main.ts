@@ -2,22 +2,24 @@
 import { parseOptionsOrExit } from "../../../support/parse-options.ts";
 import { explore } from "./explore.ts";
 import { checkGrowth } from "./growth.ts";
+import { allFaults, type FaultKind } from "./injector.ts";
 import { runCase } from "./run-case.ts";
 import { type ScenarioName, scenarioNames, scenarios } from "./scenarios.ts";
 
 const allNames = [...scenarioNames, "growth"];
-const usage = `usage: npm run tool -- fault-pairs [SCENARIO...] [--faults N] [--stop-at TEXT] [--case CHOICES]
+const usage = `usage: npm run tool -- fault-pairs [SCENARIO...] [--pairs KINDS] [--stop-at TEXT] [--case CHOICES]
   SCENARIO        ${allNames.join(", ")} (default: all)
-  --faults N      the most faults in a case (default: 2)
+  --pairs KINDS   the faults to combine, or "" for single faults (default: ${allFaults})
   --stop-at TEXT  end a scenario at the first violation that starts with TEXT, such as "rule 1"
   --case CHOICES  print the trace of one case, such as "1:lost 2:reset 2@5", or "" for no faults
 `;
 const { values, positionals } = parseOptionsOrExit(usage, {
   args: process.argv.slice(2),
   allowPositionals: true,
-  options: { faults: { type: "string", default: "2" }, "stop-at": { type: "string" }, case: { type: "string" } },
+  options: { pairs: { type: "string" }, "stop-at": { type: "string" }, case: { type: "string" } },
 });
-if (!/^\d+$/.test(values.faults) || positionals.some((name) => !allNames.includes(name))) {
+const paired = (values.pairs?.split(",").filter((kind) => kind !== "") ?? allFaults) as FaultKind[];
+if (paired.some((kind) => !allFaults.includes(kind)) || positionals.some((name) => !allNames.includes(name))) {
   process.stderr.write(usage);
   process.exit(2);
 }
@@ -28,7 +30,7 @@ async function check(name: ScenarioName): Promise<readonly string[]> {
     return [...violations.keys()];
   }
   const before = process.cpuUsage();
-  const { cases, failures } = await explore(name, Number(values.faults), values["stop-at"]);
+  const { cases, failures } = await explore(name, paired, values["stop-at"]);
   const { user, system } = process.cpuUsage(before);
   console.log(`  ${cases} cases in ${((user + system) / 1e6).toFixed(1)} s of CPU time`);
   return failures;
