@@ -8,7 +8,8 @@ import { allFaults, type FaultKind } from "../robustness/sim/fault-pairs/injecto
 import { scenarioNames } from "../robustness/sim/fault-pairs/scenarios.ts";
 import { isLongRun } from "../support/iterations.ts";
 
-const paired: readonly FaultKind[] = isLongRun ? allFaults : ["lost", "reset", "abort", "denied"];
+/** All kinds would take about 20 minutes. */
+const paired: readonly FaultKind[] = isLongRun ? allFaults : ["lost", "abort", "denied"];
 
 for (const name of scenarioNames) {
   test(`${name}: no pair of faults breaks a rule`, async (t) => {

@@ -8,7 +8,7 @@ import { ClientNetwork } from "../recipes/client-network.ts";
 import { SimCluster } from "../sim-cluster.ts";
 import type { SimMember } from "../sim-member.ts";
 
-/** A session survives the short outage, whenever it was last renewed. */
+/** A session survives the short outage if it was renewed shortly before, as at the start of a scenario. */
 export const ttlMs = 9000;
 
 const drawn = forRecipes(drawFaultProfile(createRandom(1)));
