@@ -4,10 +4,10 @@ import { defaultSession, type Session } from "../../../../recipes/index.ts";
 import { sessionsOf } from "../../../../recipes/session/session-source.ts";
 import { Client } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../../sdk/internal/clock.ts";
+import type { Dial } from "../../../../sdk/internal/transport.ts";
 import { startProcess } from "../recipes/app.ts";
 import type { Route } from "../recipes/client-network.ts";
 import type { SimProcess } from "../sim-process.ts";
-import type { Injector } from "./injector.ts";
 import { type Stage, ttlMs } from "./stage.ts";
 
 export const sessionOptions = { ttl: `${ttlMs / 1000}s` } as const;
@@ -26,7 +26,7 @@ export class Actor {
   activeCalls = 0;
   readonly #stage: Stage;
 
-  constructor(stage: Stage, name: string, injector?: Injector) {
+  constructor(stage: Stage, name: string, injector?: { wrap(actor: Actor, dial: Dial): Dial }) {
     const { process, options } = startProcess(stage.network, stage.random.fork(name));
     const setTimer: Clock["setTimer"] = (delayMs, callback) => {
       const entry = { delayMs };

@@ -42,6 +42,9 @@ interface Holder {
   readonly share: number;
 }
 
+/** From the acquisition to the last time at which the holder found its signal not aborted, in simulation time. */
+type Belief = Holder & { readonly fromMs: number; untilMs: number };
+
 /** Why two holders, in the order in which they held the lock, break the order of fencing tokens. */
 const isOutOfOrder = (earlier: Holder, later: Holder): boolean =>
   earlier.name === later.name && earlier.share + later.share > 1 && later.token < earlier.token;
@@ -72,8 +75,7 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
   const { scheduler, note, truth } = cluster.world;
   const mayLoseEarly = (app: App): boolean =>
     session.revokeOnDisconnect === true && (app.wasReset || app.faults.drops > 0);
-  /** From the acquisition to the last time at which the holder found its signal not aborted, in simulation time. */
-  const beliefs: (Holder & { readonly fromMs: number; untilMs: number })[] = [];
+  const beliefs: Belief[] = [];
 
   /** Reads a count and writes it back under the lock. An exclusive holder increments it. */
   async function hold(app: App, kind: string, share: number, owned: readonly Owned[], guards: Pick<Owned, "commit">) {
@@ -160,20 +162,24 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
       const left = () =>
         cluster.world.truth.live().filter(({ key, lease }) => key.startsWith("locks/") && lease !== 0n);
       await app.eventually(() => assert.deepEqual(left(), []));
-      const held = beliefs.filter(({ untilMs }) => untilMs >= 0);
-      for (const [at, belief] of held.entries()) {
-        const earlier = held.slice(0, at).filter(({ name }) => name === belief.name);
-        const inside = [...earlier.filter(({ untilMs }) => untilMs > belief.fromMs), belief];
-        assert(sumOfShares(inside) <= 1, `too many believe that they hold a lock: ${JSON.stringify(inside)}`);
-        assert(!earlier.some((other) => isOutOfOrder(other, belief)), `token ${belief.token} was granted out of order`);
-        assert(!earlier.some(({ token }) => token === belief.token), `token ${belief.token} was granted twice`);
-      }
+      verifyBeliefs(beliefs);
       verifyWrites(cluster);
     },
   };
 }
 
 const sumOfShares = (holders: readonly Holder[]): number => holders.reduce((sum, { share }) => sum + share, 0);
+
+function verifyBeliefs(beliefs: readonly Belief[]): void {
+  const held = beliefs.filter(({ untilMs }) => untilMs >= 0);
+  for (const [at, belief] of held.entries()) {
+    const earlier = held.slice(0, at).filter(({ name }) => name === belief.name);
+    const inside = [...earlier.filter(({ untilMs }) => untilMs > belief.fromMs), belief];
+    assert(sumOfShares(inside) <= 1, `too many believe that they hold a lock: ${JSON.stringify(inside)}`);
+    assert(!earlier.some((other) => isOutOfOrder(other, belief)), `token ${belief.token} was granted out of order`);
+    assert(!earlier.some(({ token }) => token === belief.token), `token ${belief.token} was granted twice`);
+  }
+}
 
 /** Checks the guarded writes in the order of their revisions, which does not depend on any clock. */
 function verifyWrites(cluster: SimCluster): void {
