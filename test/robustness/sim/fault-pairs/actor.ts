@@ -23,7 +23,6 @@ export class Actor {
   /** The signal of each call so far. */
   readonly signals: AbortSignal[] = [];
   readonly timers = new Set<{ readonly delayMs: number }>();
-  activeCalls = 0;
   readonly #stage: Stage;
 
   constructor(stage: Stage, name: string, injector?: { wrap(actor: Actor, dial: Dial): Dial }) {

@@ -141,7 +141,6 @@ export class Call {
     const actor = this.#actor;
     stage.log?.(`${this.label} starts`);
     actor.waiters.set(this.#controller, stage.nowMs + this.#timeoutMs);
-    actor.activeCalls++;
     try {
       await call({ signal: this.#controller.signal, timeout: this.#timeoutMs });
       stage.log?.(`${this.label} resolves`);
@@ -149,7 +148,6 @@ export class Call {
       this.#checkCause(error);
       if (this.#holds.length === 0 && isNotApplied(error)) this.#checkNoKey(error);
     }
-    actor.activeCalls--;
     actor.waiters.delete(this.#controller);
     await Promise.all(this.#pending);
   }
@@ -176,8 +174,8 @@ export class Call {
 
   #checkNoKey(error: unknown): void {
     const { stage, injector } = this.#context;
-    // Otherwise the key may be that of another call.
-    if (this.#actor.activeCalls > 1 || injector.arrivals > 0) return;
+    // The key may be that of another call, even one that has ended, or a late one that the guard is about to remove.
+    if (this.#actor.signals.length > 1 || injector.arrivals > 0) return;
     const leaseId = this.#actor.currentSession()?.id;
     const isLeft = stage.truth
       .live()
