@@ -3,6 +3,7 @@
 import { membersOf } from "./conf-change.ts";
 import type { Progress } from "./progress.ts";
 import type { RaftState } from "./raft-state.ts";
+import type { ReadRequest } from "./read-only.ts";
 import { type Entry, entrySizeBytes, type MemberId } from "./types.ts";
 
 /**
@@ -172,16 +173,17 @@ export function confirmReads(raft: RaftState): void {
   const round = raft.tracker.reachedByQuorum((progress) =>
     progress.id === raft.id ? raft.reads.round : progress.roundAcked,
   );
-  for (const { request, index } of raft.reads.confirmedTo(round)) {
-    const { from, session, id } = request;
-    if (from === raft.id) {
-      raft.localReads.confirmed(session, id, index);
-      continue;
-    }
-    raft.send({ type: "read-response", from: raft.id, to: from, term: raft.term, session, id, index });
-    const reader = raft.tracker.progress(from);
-    if (reader !== undefined) awaitCommit(raft, reader, index);
+  for (const { request, index } of raft.reads.confirmedTo(round)) respondToRead(raft, request, index);
+}
+
+export function respondToRead(raft: RaftState, { from, session, id }: ReadRequest, index: number): void {
+  if (from === raft.id) {
+    raft.localReads.confirmed(session, id, index);
+    return;
   }
+  raft.send({ type: "read-response", from: raft.id, to: from, term: raft.term, session, id, index });
+  const reader = raft.tracker.progress(from);
+  if (reader !== undefined) awaitCommit(raft, reader, index);
 }
 
 /** Whether the leader has committed an entry in its own term. Until then, its commit index may be stale. */

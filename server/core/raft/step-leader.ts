@@ -12,7 +12,15 @@ import type {
 } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import type { Leadership, RaftState } from "./raft-state.ts";
-import { advanceCommit, awaitCommit, confirmReads, hasCommittedInTerm, sendHeartbeats } from "./replication.ts";
+import type { ReadRequest } from "./read-only.ts";
+import {
+  advanceCommit,
+  awaitCommit,
+  confirmReads,
+  hasCommittedInTerm,
+  respondToRead,
+  sendHeartbeats,
+} from "./replication.ts";
 import { canTakeOver } from "./transferee.ts";
 import { entryOverheadBytes, type MemberId } from "./types.ts";
 
@@ -57,13 +65,23 @@ export function stepLeader(raft: RaftState, leadership: Leadership, message: Mes
       handleHeartbeatResponse(raft, progress, message);
       return;
     case "read-request":
-      if (raft.reads.length >= raft.options.maxReads) return;
-      raft.reads.add(message, raft.log.committed, hasCommittedInTerm(raft));
+      handleReadRequest(raft, message);
       return;
     default:
       // Ignore late vote responses and messages meant for followers.
       return;
   }
+}
+
+/**
+ * The request shows that its sender was in this term after the read began, and so is this member. If the two are a
+ * quorum, a heartbeat round would prove nothing more.
+ */
+function handleReadRequest(raft: RaftState, request: ReadRequest): void {
+  const isQuorum = raft.tracker.reachedByQuorum(({ id }) => Number(id === raft.id || id === request.from)) === 1;
+  const isCommitCurrent = hasCommittedInTerm(raft);
+  if (isQuorum && isCommitCurrent) respondToRead(raft, request, raft.log.committed);
+  else if (raft.reads.length < raft.options.maxReads) raft.reads.add(request, raft.log.committed, isCommitCurrent);
 }
 
 function handleAccepted(

@@ -88,10 +88,6 @@ export const commitRules: readonly Rule[] = [
     // A heartbeat's commit index is capped at the match index, and entry 3 is still in flight.
     host.node.step(message("read-request", 3n, term, { session: 7, id: 1 }));
     host.settle();
-    const round = take(host, "heartbeat").at(-1)?.round ?? -1;
-    assert.deepEqual(sent(host), []);
-    host.node.step(message("heartbeat-response", 2n, term, { round, commit: 0 }));
-    host.settle();
     assert.deepEqual(
       take(host, "read-response").map(({ to, index }) => [to, index]),
       [[3n, 3]],

@@ -1,10 +1,24 @@
 // ReadIndex rules: dissertation §6.4.
 import assert from "node:assert/strict";
+import type { ConfChange } from "../../../../server/core/raft/conf-change.ts";
 import { bootstrapSnapshot } from "../../../../server/core/raft/config.ts";
 import type { MemberId } from "../../../../server/core/raft/types.ts";
 import { Group } from "./group.ts";
 import { Host } from "./host.ts";
-import { alone, append, entriesOf, id, lead, message, type Rule, rule, take } from "./rule.ts";
+import {
+  addVoter,
+  alone,
+  append,
+  change,
+  entriesOf,
+  id,
+  lead,
+  message,
+  type Rule,
+  remove,
+  rule,
+  take,
+} from "./rule.ts";
 
 const voters: readonly MemberId[] = [1n, 2n, 3n];
 const accepted = (from: MemberId, term: number, index: number) =>
@@ -13,8 +27,8 @@ const answered = (from: MemberId, term: number, round: number) =>
   message("heartbeat-response", from, term, { round, commit: 0 });
 
 /** Member 1 leads and has committed its no-op. */
-function leading(): { readonly host: Host; readonly term: number } {
-  const host = alone();
+function leading(learners: readonly MemberId[] = []): { readonly host: Host; readonly term: number } {
+  const host = alone({ learners });
   const term = lead(host);
   host.settle();
   host.node.step(accepted(2n, term, 2));
@@ -33,6 +47,42 @@ function ask(host: Host): number {
 function roundOf(host: Host): number {
   host.settle();
   return take(host, "heartbeat").at(-1)?.round ?? -1;
+}
+
+const subsetsOf = (ids: readonly MemberId[]): MemberId[][] =>
+  ids.reduce<MemberId[][]>((subsets, member) => subsets.flatMap((subset) => [subset, [...subset, member]]), [[]]);
+
+/**
+ * Leader 1 proposes `confChange`. After `delivered` messages, the members of `far` are partitioned from the others and try
+ * to take over. Then every member reads. Returns whether the old leader has missed a commit.
+ */
+function readAcrossPartition(
+  group: Group,
+  confChange: ConfChange | undefined,
+  delivered: number,
+  far: readonly MemberId[],
+): boolean {
+  group.elect(1n);
+  let count = 0;
+  group.intercept = (sent) =>
+    count++ < delivered || far.includes(sent.from) === far.includes(sent.to) ? sent : undefined;
+  if (confChange !== undefined) group.host(1n).node.proposeConfChange(confChange);
+  group.settle();
+  count = delivered;
+  for (const to of far) {
+    group.host(to).node.step({ type: "timeout-now", from: 1n, to, term: 2 });
+    group.settle();
+  }
+  const hosts = [...group.hosts.values()];
+  const committed = Math.max(...hosts.map(({ node }) => node.status().commit));
+  for (const { node } of hosts) node.readIndex();
+  group.settle();
+  for (const host of hosts) {
+    const isStale = host.readStates.some((state) => state.kind === "confirmed" && state.index < committed);
+    const scenario = `${hosts.length} members, ${confChange?.kind} ${confChange?.id}, [${far}] cut after ${delivered} messages`;
+    assert(!isStale, `stale read at member ${host.id}: ${scenario}`);
+  }
+  return group.leaders.includes(1n) && group.host(1n).node.status().commit < committed;
 }
 
 export const readRules: readonly Rule[] = [
@@ -123,9 +173,9 @@ export const readRules: readonly Rule[] = [
   }),
 
   rule("pending reads are dropped when leadership is lost, and not confirmed in a later term", () => {
-    const { host, term } = leading();
+    const { host, term } = leading([4n]);
     const read = ask(host);
-    host.node.step(message("read-request", 2n, term, { session: 5, id: 1 }));
+    host.node.step(message("read-request", 4n, term, { session: 5, id: 1 }));
     roundOf(host);
     host.node.step(append(3n, term + 1, id(term, 2), []));
     host.settle();
@@ -195,6 +245,42 @@ export const readRules: readonly Rule[] = [
     assert.deepEqual(host.readStates, [{ kind: "dropped", id: read }]);
   }),
 
+  rule("a follower's read takes two messages if the follower and the leader are a quorum", () => {
+    const group = new Group({ voters });
+    group.elect(1n);
+    group.trace.length = 0;
+    const read = ask(group.host(2n));
+    group.settle();
+    assert.deepEqual(
+      group.trace.map(({ type }) => type),
+      ["read-request", "read-response"],
+    );
+    assert.deepEqual(group.host(2n).readStates, [{ kind: "confirmed", id: read, index: 2 }]);
+  }),
+
+  rule("a follower's read waits for the first commit of the term", () => {
+    const host = alone({ log: entriesOf(2, 2) });
+    const term = lead(host);
+    host.node.step(message("read-request", 2n, term, { session: 5, id: 1 }));
+    host.settle();
+    host.node.step(accepted(2n, term, 4));
+    host.node.step(answered(2n, term, roundOf(host)));
+    host.settle();
+    assert.deepEqual(
+      take(host, "read-response").map(({ index }) => index),
+      [4],
+    );
+  }),
+
+  rule("a read request of another term gets no response", () => {
+    for (const offset of [-1, 1]) {
+      const { host, term } = leading();
+      host.node.step(message("read-request", 2n, term + offset, { session: 5, id: 1 }));
+      host.settle();
+      assert.deepEqual(take(host, "read-response"), []);
+    }
+  }),
+
   rule("learners cannot confirm a read", () => {
     const group = new Group({ voters: [1n, 2n], learners: [3n] });
     group.elect(1n);
@@ -209,5 +295,27 @@ export const readRules: readonly Rule[] = [
     lead(host);
     for (let i = 0; i < 3; i++) ask(host);
     assert.deepEqual(host.node.readIndex(), { kind: "rejected", reason: "too-many-reads" });
+  }),
+];
+
+/** Slower than the other rules, so mutants face it last. */
+export const readSweeps: readonly Rule[] = [
+  rule("no read is stale, whichever members are partitioned during a configuration change", () => {
+    const learner = 9n;
+    const changes = [undefined, ...[addVoter(learner), remove(1n), remove(2n)].map(change)];
+    let deposed = 0;
+    for (let size = 2; size <= 5; size++) {
+      const ids = Array.from({ length: size }, (_, index) => BigInt(index + 1));
+      for (const far of subsetsOf([...ids.slice(1), learner])) {
+        for (const confChange of changes) {
+          // Each step is one message to or from each other member: the append, its commit, and their responses.
+          for (let steps = 0; steps <= (confChange === undefined ? 0 : 4); steps++) {
+            const group = new Group({ voters: ids, learners: [learner] });
+            if (readAcrossPartition(group, confChange, steps * size, far)) deposed++;
+          }
+        }
+      }
+    }
+    assert(deposed >= 100, `only ${deposed} scenarios had a deposed leader`);
   }),
 ];

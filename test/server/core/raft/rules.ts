@@ -5,7 +5,7 @@ import { earlyElectionRules } from "./early-election-rules.ts";
 import { electionRules } from "./election-rules.ts";
 import { logRules } from "./log-rules.ts";
 import { memberRules } from "./member-rules.ts";
-import { readRules } from "./read-rules.ts";
+import { readRules, readSweeps } from "./read-rules.ts";
 import type { Rule } from "./rule.ts";
 import { snapshotRules } from "./snapshot-rules.ts";
 
@@ -17,4 +17,5 @@ export const rules: readonly Rule[] = [
   ...commitRules,
   ...memberRules,
   ...snapshotRules,
+  ...readSweeps,
 ];
