@@ -74,6 +74,32 @@ const frameworkPlugin = {
   },
 };
 
+/**
+ * esbuild renames a class that refers to itself, and any name that two modules use. Its `keepNames` also restores the name
+ * of each closure whenever one is created, which slows every call of the client. These options restore only the names of
+ * classes and exported functions, once.
+ */
+const namesAtLoad = {
+  keepNames: false,
+  plugins: [
+    {
+      name: "classNamesPlugin",
+      setup(build) {
+        build.onLoad({ filter: /\.js$/ }, ({ path }) => {
+          const source = readFileSync(path, "utf8");
+          const names = [...source.matchAll(/^(?:export )?class (\w+)/gm)].map(([, name]) => name);
+          const restore = (name) => `Object.defineProperty(${name}, "name", { value: "${name}" });`;
+          return { contents: [source, ...names.map(restore)].join("\n") };
+        });
+      },
+    },
+  ],
+  footer: {
+    js: `for (const [name, value] of Object.entries(module.exports))
+  if (typeof value === "function" && value.name !== name) Object.defineProperty(value, "name", { value: name });`,
+  },
+};
+
 /** Returns the names of the values that a compiled module exports, without running it. */
 export function exportedValues(module) {
   const { metafile } = buildSync({
@@ -90,8 +116,12 @@ export function exportedValues(module) {
 
 function writeModuleWrapper(entryName, module) {
   const names = exportedValues(module);
+  // Node.js 20 scans an imported CommonJS file for exports, which is slow for a large bundle. The scan follows
+  // `module.exports = require(...)`, but not a variable.
+  const loader = `const all = require("./${entryName}.js");\nmodule.exports = all;\n`;
+  writeFileSync(join(clientDir, `${entryName}-loader.js`), loader);
   const lines = [
-    `import all from "./${entryName}.js";`,
+    `import all from "./${entryName}-loader.js";`,
     "",
     "export const {",
     ...names.map((name) => `  ${name},`),
@@ -134,7 +164,7 @@ async function buildClient() {
     define: { "import.meta.url": "bundleUrl" },
     banner: { js: `"use strict"; const bundleUrl = ${url};` },
   };
-  await bundle(mainEntry, join(clientDir, "index.js"), { external, ...ownUrl });
+  await bundle(mainEntry, join(clientDir, "index.js"), { external, ...ownUrl, ...namesAtLoad });
   await bundle("recipes/experimental/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
   for (const [name, module] of Object.entries(frameworkEntries)) {
     await bundle(module, join(clientDir, `${name}.js`), { packages: "external", plugins: [frameworkPlugin] });
