@@ -152,9 +152,9 @@ export interface ClientOptions {
   readonly maxReceiveBytes?: number | undefined;
   /**
    * Whether key-value and lease calls share one gRPC stream if the member offers that, which takes a fraction of the CPU
-   * time. Each call keeps its own timeout, error and outcome. With `false`, on etcd and through a gRPC proxy, each call
-   * has its own stream. Default: `true`, unless `@opentelemetry/instrumentation-grpc` is active, because that creates
-   * spans for streams.
+   * time. Each call keeps its own timeout, error and outcome. On etcd and through a gRPC proxy, concurrent gets share a
+   * read-only txn instead. With `false`, each call has its own stream. Default: `true`, unless
+   * `@opentelemetry/instrumentation-grpc` is active, because that creates spans for streams.
    */
   readonly pipeline?: boolean | undefined;
   /**

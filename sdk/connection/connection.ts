@@ -2,7 +2,13 @@
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 import { type CancelSignal, onAbort } from "../internal/abort.ts";
 import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
-import { ackDelayShare, type Connect, type PendingCall, type Transport } from "../internal/transport.ts";
+import {
+  ackDelayShare,
+  type Connect,
+  type PendingCall,
+  type Transport,
+  type UnaryRequest,
+} from "../internal/transport.ts";
 import { Activity } from "./activity.ts";
 import type { Address } from "./address.ts";
 import { CallQueue, type Lane } from "./call-queue.ts";
@@ -23,7 +29,7 @@ import { CallbackStream, firstResponse, type StreamCall, type StreamHandlers } f
 export type Metadata = { readonly [name: string]: string };
 
 /** Options of one unary call on encoded messages. */
-export interface UnaryOptions {
+export interface UnaryOptions extends Pick<UnaryRequest, "isBatchable"> {
   readonly metadata?: Metadata;
   /** Time limit in milliseconds. It is also sent to the server as `grpc-timeout`. */
   readonly timeoutMs: number;
@@ -308,7 +314,7 @@ export class Connection {
         const sentMs = this.clock.nowMs();
         const leftMs = timeoutMs - (sentMs - startMs);
         if (leftMs < Math.min(timeoutMs * minTimeLeft.share, minTimeLeft.maxMs)) return false;
-        const request = { path, message, metadata, timeoutMs: leftMs };
+        const request = { path, message, metadata, timeoutMs: leftMs, isBatchable: options.isBatchable };
         const sent = isStreaming ? firstResponse(this.#transport, request, sentMs) : this.#transport.unary(request);
         call.pending = sent;
         call.isWaiting = false;

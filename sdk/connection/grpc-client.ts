@@ -23,6 +23,7 @@ import {
 import type { Address } from "./address.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
 import { type Dialed, dial } from "./dialer.ts";
+import { GetBatcher } from "./get-batcher.ts";
 import { CallFailure, classifyStatus, grpcStatus, LocalFailure, ProxyFailure } from "./grpc-status.ts";
 import { maxPipelineMessageBytes, Pipeline, pipelinePath } from "./pipeline.ts";
 import { readTls } from "./tls-source.ts";
@@ -180,12 +181,13 @@ class GrpcClient implements Transport {
   readonly #unaryStubs = new Map<string, Stub>();
   readonly #streamStubs = new Map<string, Stub>();
   readonly #pipeline: Pipeline | undefined;
+  readonly #batcher: GetBatcher | undefined;
   readonly #ackMetadata: Headers;
   #hasAcks = false;
 
   constructor(dialed: Dialed, url: string, options: ConnectionOptions) {
     const { isDirect } = dialed;
-    const { clock, middleware = [], messageTypes } = options;
+    const { clock, middleware = [], messageTypes, pipeline = !isInstrumented() } = options;
     this.#dialed = dialed;
     this.#clock = clock;
     this.#url = url;
@@ -196,19 +198,17 @@ class GrpcClient implements Transport {
     this.isDirect = isDirect;
     this.#ackMetadata = isDirect ? {} : { [ackHeader]: grpcTimeout(options.deadAfterMs * ackDelayShare) };
     // A proxy routes, limits and times out whole streams. It would also keep all calls on a member that hangs.
-    this.#pipeline = isDirect ? this.#openPipeline(options) : undefined;
+    this.#pipeline = pipeline && isDirect ? this.#openPipeline(options) : undefined;
+    // Middleware must see each get as the call that it is.
+    if (pipeline && !isDirect && middleware.length === 0)
+      this.#batcher = new GetBatcher(this.#invoke, { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn });
   }
 
-  #openPipeline({
-    pipeline = !isInstrumented(),
-    clock,
-    channelOptions = {},
-    ...options
-  }: ConnectionOptions): Pipeline | undefined {
+  #openPipeline({ clock, channelOptions = {}, ...options }: ConnectionOptions): Pipeline | undefined {
     const limitOf = (value: unknown): number => (typeof value === "number" && value >= 0 ? value : Infinity);
     const maxReceiveBytes = limitOf(channelOptions["grpc.max_receive_message_length"] ?? options.maxReceiveBytes);
     const maxSendBytes = limitOf(channelOptions["grpc.max_send_message_length"]);
-    if (!pipeline || Math.min(maxReceiveBytes, maxSendBytes) < maxPipelineMessageBytes) return undefined;
+    if (Math.min(maxReceiveBytes, maxSendBytes) < maxPipelineMessageBytes) return undefined;
     // Middleware sees the calls, not the stream that carries them.
     const stub = this.#createStub(createClientFactory().use(recorder), pipelinePath, true, rawTypes);
     return new Pipeline({
@@ -240,6 +240,7 @@ class GrpcClient implements Transport {
 
   close(): void {
     this.#pipeline?.close();
+    this.#batcher?.close();
     this.#dialed.channel.close();
   }
 
@@ -253,6 +254,7 @@ class GrpcClient implements Transport {
   }
 
   unary(request: UnaryRequest): PendingCall {
+    if (request.isBatchable && this.#batcher !== undefined) return this.#batcher.get(request);
     // With middleware, the innermost one offers each attempt to the pipeline.
     if (this.#pipeline === undefined || this.#messageTypes !== undefined) return this.#invoke(request);
     return this.#pipeline.unary(request, this.#invoke);

@@ -13,6 +13,8 @@ export interface UnaryRequest {
   readonly metadata: Headers;
   /** Sent to the member. The caller enforces it. */
   readonly timeoutMs: number;
+  /** A linearizable `Range` of one key at the current revision, which may share a txn with others. */
+  readonly isBatchable?: boolean | undefined;
 }
 
 /** A unary call. It takes no AbortSignal, because creating one costs more than a pipelined call. */

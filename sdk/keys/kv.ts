@@ -386,7 +386,9 @@ export class Kv {
     const { serializable = false } = options;
     const request = rangeRequest(keys, options, serializable ? { ...flags, serializable } : flags, this.#context);
     const revisionMin = this.#invoker.guard.revision;
-    if (!serializable) return this.#invoker.unary(kvMethods.range, request, call, { isLinearizable: true });
+    const isBatchable = request.rangeEnd.length === 0 && request.revision === 0n;
+    if (!serializable)
+      return this.#invoker.unary(kvMethods.range, request, call, { isLinearizable: true, isBatchable });
     const response = await this.#invoker.unary(kvMethods.range, request, call);
     if ((response.header?.revision ?? 0n) >= revisionMin) return response;
     // The member is behind a revision that this client has seen. Repeat as linearizable to keep reads monotonic.
