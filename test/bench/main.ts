@@ -1,5 +1,6 @@
 // `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`.
 import { cliUsage, runCli } from "./cli/cli.ts";
+import { contentionUsage, runContention } from "./contention/contention.ts";
 import { crashUsage, runCrash } from "./crash/crash.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { runXds, xdsUsage } from "./discovery/xds.ts";
@@ -21,6 +22,7 @@ const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
   ["record", { run: runRecord, usage: recordUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
+  ["contention", { run: runContention, usage: contentionUsage }],
   ["cli", { run: runCli, usage: cliUsage }],
   ["fleet", { run: runFleet, usage: fleetUsage }],
   ["crash", { run: runCrash, usage: crashUsage }],

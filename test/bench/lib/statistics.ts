@@ -21,3 +21,9 @@ export function spreadOf(values: readonly number[]): Spread {
   if (known.length === 0) return { median: Number.NaN, min: Number.NaN, max: Number.NaN };
   return { median: median(known), min: Math.min(...known), max: Math.max(...known) };
 }
+
+/** Returns NaN for an empty list. */
+export function quantile(values: readonly number[], share: number): number {
+  const sorted = [...values].sort((a, b) => a - b);
+  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
+}

@@ -8,7 +8,7 @@ import { connect } from "../../../sdk/index.ts";
 import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
 import { installedTargets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { median } from "../lib/statistics.ts";
+import { median, quantile } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
 
@@ -120,11 +120,6 @@ function contendInGo(): Program {
     if (status !== 0 || word !== "ok") return { handOversMs: [], callsPerRelease: undefined };
     return { handOversMs: times.map((microseconds) => Number(microseconds) / 1000), callsPerRelease: undefined };
   };
-}
-
-function quantile(values: readonly number[], share: number): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
 }
 
 function parseLocksOptions(args: readonly string[]) {

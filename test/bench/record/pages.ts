@@ -1,8 +1,9 @@
-// Generates the benchmark figures in the README and the docs from results.recorded.json.
+// Generates the benchmark figures in the README and the docs from the recorded samples.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { markdownTable } from "../../support/markdown-table.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import { rows as contentionRows, linesOf } from "../contention/rows.ts";
 import { median } from "../lib/statistics.ts";
 import { formatCount, formatShort } from "../lib/text-table.ts";
 import { memoryPhases } from "../memory/memory.ts";
@@ -12,6 +13,8 @@ import { type Row, rows } from "../realistic/rows.ts";
 import { rows as sdkRows } from "../sdk/rows.ts";
 
 export const recordedPath = join(repositoryRoot, "test/bench/record/results.recorded.json");
+export const contentionPath = join(repositoryRoot, "test/bench/record/contention.recorded.json");
+export const contentionServers = ["Quorate", "Redis", "PostgreSQL"];
 export const pagePaths = ["README.md", "docs/overview.md", "docs/benchmarks.md", "docs/operations/sizing.md"].map(
   (path) => join(repositoryRoot, path),
 );
@@ -42,6 +45,10 @@ const parts: { readonly [name: string]: (results: Results) => string } = {
   overview: (results) =>
     comparisonTable(results, rowsNamed("put", "get", "put-lone-3-warm", "list-paged", "delete-prefix", "failover")),
   sdk: sdkTable,
+  contention: () => contentionTable(contentionRows),
+  "contention-readme": () =>
+    contentionTable(contentionRows.filter(({ name }) => ["one-name", "zipf", "handoff"].includes(name))),
+  "contention-setup": contentionSetup,
   fleet: fleetTable,
   crash: crashSentence,
   faster: (results) => verdictTable(results, "faster"),
@@ -107,6 +114,19 @@ function sdkTable(results: Results): string {
     formatCount(median(samplesOf(results, { mode: "plain", row: `sdk-${row}`, server }, "perSecond")));
   const lines = sdkRows.map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]);
   return markdownTable(["Operations per second", ...contenders], lines);
+}
+
+function contentionTable(selected: typeof contentionRows): string {
+  const lines = linesOf(readResults(contentionPath), selected, contentionServers).map(({ cells }) => cells);
+  return markdownTable(
+    ["Workload", "Quorate, three members", "One Redis with fsync", "PostgreSQL advisory locks"],
+    lines,
+  );
+}
+
+function contentionSetup(): string {
+  const { machine, servers } = readResults(contentionPath);
+  return `${contentionServers.map((name) => servers[name]).join(", ")}. ${machine}.`;
 }
 
 function readmeFigures(results: Results): string {

@@ -21,7 +21,7 @@ const ca = job.caFile === undefined ? undefined : readFileSync(job.caFile);
 
 const stores = {
   async sdk(): Promise<Store> {
-    const entry = pathToFileURL(join(job.checkout, "dist/recipes/everything.js")).href;
+    const entry = pathToFileURL(join(job.checkout, "dist/quorate-client/index.mjs")).href;
     const { connect, Election, Mutex, Queue, ReadWriteLock, Semaphore } = (await import(entry)) as typeof Quorate;
     const client = await connect({
       endpoints: job.endpoints,

@@ -32,8 +32,9 @@ Measures operations per second from one Node.js process. Redis takes part with o
   --help
 `;
 
-interface Server extends AsyncDisposable {
+export interface Server extends AsyncDisposable {
   readonly endpoints: readonly string[];
+  readonly follower?: string | undefined;
 }
 
 interface Contender extends Pick<Job, "library" | "checkout"> {
@@ -146,7 +147,8 @@ export async function startCluster(
     }
     // Every library gets the same member, because a follower forwards requests.
     const leader = members.find(({ id }) => id === leaderId)!.clientUrls;
-    return { endpoints: leader, [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]() };
+    const follower = endpoints.find((endpoint) => !leader.includes(endpoint));
+    return { endpoints: leader, follower, [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]() };
   } catch (error) {
     await cluster[Symbol.asyncDispose]();
     throw error;
@@ -154,7 +156,7 @@ export async function startCluster(
 }
 
 /** Redis fsyncs every write before it responds, as the others do. */
-async function startRedis(isSecure: boolean, workDir: string): Promise<Server> {
+export async function startRedis(isSecure: boolean, workDir: string): Promise<Server> {
   const port = String((await freePorts(1))[0]);
   const settings = {
     ...{ bind: "127.0.0.1", dir: mkdtempSync(join(workDir, "redis-")), appendonly: "yes", appendfsync: "always" },

@@ -28,7 +28,7 @@ export function findPostgres(): string | undefined {
 }
 
 /** PostgreSQL refuses to run as root, so map root to another UID in a user namespace. */
-const asOrdinaryUser = process.getuid?.() === 0 ? ["unshare", "--map-user=1000", "--map-group=1000"] : [];
+export const asOrdinaryUser = process.getuid?.() === 0 ? ["unshare", "--map-user=1000", "--map-group=1000"] : [];
 
 export function canRunPostgres(): boolean {
   const [program, ...args] = [...asOrdinaryUser, "true"];
