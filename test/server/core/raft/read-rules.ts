@@ -54,20 +54,20 @@ const subsetsOf = (ids: readonly MemberId[]): MemberId[][] =>
 
 /**
  * Leader 1 proposes `confChange`. After `delivered` messages, the members of `far` are partitioned from the others and try
- * to take over. Then every member reads. Returns whether the old leader has missed a commit.
+ * to take over. Then every member reads. `isDeposed` means that member 1 still leads, but has missed a commit.
  */
 function readAcrossPartition(
   group: Group,
   confChange: ConfChange | undefined,
   delivered: number,
   far: readonly MemberId[],
-): boolean {
-  group.elect(1n);
+): { readonly isDeposed: boolean; readonly isChangeComplete: boolean } {
   let count = 0;
   group.intercept = (sent) =>
     count++ < delivered || far.includes(sent.from) === far.includes(sent.to) ? sent : undefined;
   if (confChange !== undefined) group.host(1n).node.proposeConfChange(confChange);
   group.settle();
+  const isChangeComplete = count <= delivered;
   count = delivered;
   for (const to of far) {
     group.host(to).node.step({ type: "timeout-now", from: 1n, to, term: 2 });
@@ -82,7 +82,8 @@ function readAcrossPartition(
     const scenario = `${hosts.length} members, ${confChange?.kind} ${confChange?.id}, [${far}] cut after ${delivered} messages`;
     assert(!isStale, `stale read at member ${host.id}: ${scenario}`);
   }
-  return group.leaders.includes(1n) && group.host(1n).node.status().commit < committed;
+  const isDeposed = group.leaders.includes(1n) && group.host(1n).node.status().commit < committed;
+  return { isDeposed, isChangeComplete };
 }
 
 export const readRules: readonly Rule[] = [
@@ -303,15 +304,20 @@ export const readSweeps: readonly Rule[] = [
   rule("no read is stale, whichever members are partitioned during a configuration change", () => {
     const learner = 9n;
     const changes = [undefined, ...[addVoter(learner), remove(1n), remove(2n)].map(change)];
+    // A member with a slow disk reads under the old configuration, in which it still trusts a removed leader.
+    const variants = changes.flatMap((confChange) => [false, true].map((isLagging) => ({ confChange, isLagging })));
     let deposed = 0;
-    for (let size = 2; size <= 5; size++) {
+    for (let size = 2; size <= 4; size++) {
       const ids = Array.from({ length: size }, (_, index) => BigInt(index + 1));
       for (const far of subsetsOf([...ids.slice(1), learner])) {
-        for (const confChange of changes) {
-          // Each step is one message to or from each other member: the append, its commit, and their responses.
-          for (let steps = 0; steps <= (confChange === undefined ? 0 : 4); steps++) {
+        for (const { confChange, isLagging } of variants) {
+          for (let delivered = 0, isLast = false; !isLast; delivered++) {
             const group = new Group({ voters: ids, learners: [learner] });
-            if (readAcrossPartition(group, confChange, steps * size, far)) deposed++;
+            group.elect(1n);
+            if (isLagging) group.slowDisks.add(2n);
+            const { isDeposed, isChangeComplete } = readAcrossPartition(group, confChange, delivered, far);
+            if (isDeposed) deposed++;
+            isLast = isChangeComplete;
           }
         }
       }
