@@ -111,6 +111,8 @@ describe("batched gets on etcd", requires("etcd"), () => {
     await using server = await startFilled();
     const address = `127.0.0.1:${(await freePorts(1))[0]}`;
     const flags = [`--endpoints=${server.endpoint}`, `--listen-addr=${address}`, `--data-dir=${tempDir(t)}`];
+    // The proxy of etcd 3.5 and 3.6 exits unless it can reach itself at this URL.
+    flags.push(`--advertise-client-url=${address}`);
     await using proxy = launch(programPath("etcd"), ["grpc-proxy", "start", ...flags]);
     await proxy.waitForOutput("started gRPC proxy");
     assert.deepEqual(await compare(server, { endpoints: `http://${address}` }), []);

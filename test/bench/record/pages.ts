@@ -126,7 +126,10 @@ function contentionTable(selected: typeof contentionRows): string {
 
 function contentionSetup(): string {
   const { machine, servers } = readResults(contentionPath);
-  return `${contentionServers.map((name) => servers[name]).join(", ")}. ${machine}.`;
+  return `${contentionServers
+    .map((name) => servers[name])
+    .join(", ")
+    .replace(" Version:", "")}. ${machine}.`;
 }
 
 function readmeFigures(results: Results): string {
