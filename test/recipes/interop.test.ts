@@ -1,7 +1,7 @@
 // Locks and elections shared with etcdctl.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Election, Mutex } from "../../recipes/index.ts";
+import { Election, Mutex, openSession } from "../../recipes/index.ts";
 import { launch, type TestProcess } from "../support/process.ts";
 import { programPath, requires } from "../support/requirements.ts";
 import { waitFor } from "../support/wait.ts";
@@ -33,6 +33,44 @@ eachTarget((world) => {
     assert.equal(again.output, "");
     await lock.release();
     await waitFor("etcdctl gets it", () => again.output.includes(name));
+  });
+
+  test("etcdctl lock gets its turns among many callers of one session", requires("etcdctl"), async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const [name, counter] = [`${prefix}lock`, `${prefix}counter`];
+    await using session = await openSession(client, { ttl: "1m" });
+    const tokens: bigint[] = [];
+    let holders = 0;
+    /** The write is not guarded, so only the lock protects it. */
+    const increment = async (token: bigint): Promise<void> => {
+      assert.equal(++holders, 1, "two holders");
+      tokens.push(token);
+      await client.kv.put(counter, String(Number((await client.kv.get(counter))?.value ?? 0) + 1));
+      holders--;
+    };
+    let isDone = false;
+    // The callers stop only after etcdctl has had all its turns, so it must get them while the local queue is full.
+    const runCaller = async (): Promise<void> => {
+      while (!isDone) await new Mutex(client, name, { session }).runExclusive(({ token }) => increment(token));
+    };
+    const runEtcdctl = async (): Promise<void> => {
+      for (let turn = 0; turn < 3; turn++) {
+        const before = tokens.length;
+        await waitFor("our callers have had turns", () => tokens.length >= before + 20);
+        await using theirs = startEtcdctl(world.server.endpoint, ["lock", "--ttl=60", name]);
+        await theirs.waitForOutput("\n");
+        // The create revision of its key is the fencing token of an etcd client.
+        await increment((await client.kv.get(theirs.output.trim()))!.createRevision);
+        await theirs.stop();
+      }
+    };
+    const contenders = [Promise.all([runEtcdctl(), runEtcdctl()]), ...Array.from({ length: 30 }, runCaller)];
+    await Promise.all(contenders.map((contender) => contender.finally(() => (isDone = true))));
+    assert.equal((await client.kv.get(counter))?.value, String(tokens.length));
+    for (const [at, token] of tokens.entries())
+      assert(token > (tokens[at - 1] ?? 0n), `token ${token} follows ${tokens[at - 1]}`);
+    assert.deepEqual(await keysBelow(client, `${name}/`), []);
   });
 
   test("Election and etcdctl elect share one queue and see each other's values", requires("etcdctl"), async () => {
