@@ -391,7 +391,8 @@ export class CodecError extends QuorateError {
 
 /**
  * Why the lease of a session was lost. A loss is permanent.
- * - `deadline`: no keepalive was acknowledged before the client-side deadline.
+ * - `deadline`: no keepalive was acknowledged before the client-side deadline. Or, with `revokeOnDisconnect`, the client
+ *   did not return within the grace period.
  * - `notFound`: the server reports that the lease has expired or was revoked.
  * - `storeMismatch`: the cluster's store was replaced. See {@link StoreMismatchError}.
  * - `released`: the holder gave the lease up, by closing the session or its client.

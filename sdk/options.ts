@@ -47,8 +47,9 @@ export interface SessionOptions {
   readonly margin?: Duration | undefined;
   /**
    * Ends the session when the client's connection has closed and the client has not returned to any member within
-   * `grace` (default: `"500ms"`), so that a crashed process loses its locks and registrations in under a second. A reset
-   * by a proxy or firewall can then end the session before its holder notices, so guard writes with
+   * `grace` (default: `"500ms"`), so that a crashed process loses its locks and registrations in under a second. A running
+   * client that cannot return in time, after a reset or the kill of its member, loses the session too. If it is stalled
+   * or does not see the reset, it notices that too late, so guard writes with
    * the lock's `commit`. `grace` must be at least 100 ms and less than the TTL. On etcd and through HTTP/2 proxies,
    * only the TTL applies, and the client warns of that. Default: false.
    */

@@ -373,6 +373,7 @@ export class Connection {
           : { next: () => Promise.reject(this.#notSent()) },
       {
         onMessage: (message) => handlers.onMessage(message),
+        onAbandon: handlers.onAbandon,
         onEnd: (failure) => {
           if (failure !== undefined && isNoLeader(failure)) this.#setLeaderless(true);
           handlers.onEnd(failure && this.#withCloseCause(failure));
@@ -497,7 +498,10 @@ export class Connection {
     // use-after-free. The session is therefore left alone until the socket has closed, or until the next turn.
     const endCalls = (): void => {
       this.#reportClose();
-      for (const call of [...this.#calls]) call.end(cause);
+      for (const call of [...this.#calls]) {
+        if (call instanceof CallbackStream) call.abandon(cause);
+        else call.end(cause);
+      }
     };
     const destroySocket = (): void =>
       this.#transport.destroy(() => {
@@ -528,7 +532,7 @@ export class Connection {
     this.#onClose = undefined;
     this.#closeCause ??= cause;
     this.#closeChannel();
-    for (const call of [...this.#calls]) if (call instanceof CallbackStream) call.end(cause);
+    for (const call of [...this.#calls]) if (call instanceof CallbackStream) call.abandon(cause);
   }
 
   /** Closes the connection because the client is closing. Open calls fail. */

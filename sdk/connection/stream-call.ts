@@ -9,6 +9,8 @@ export interface StreamHandlers {
   onMessage(message: Uint8Array): void;
   /** Called last, at most once. `failure` is `undefined` if the stream ended with status OK. */
   onEnd(failure: CallFailure | undefined): void;
+  /** If set, it is called when the client gives up the connection, and the stream lasts as long as the socket. */
+  readonly onAbandon?: ((cause: CallFailure) => void) | undefined;
 }
 
 /** An open bidirectional stream of encoded messages. */
@@ -37,7 +39,7 @@ export class CallbackStream implements StreamCall {
   #writable: Deferred<void> | undefined;
   #paused: Deferred<void> | undefined;
 
-  /** @param onClosed Called once, before `onEnd`, and also when the call is canceled. */
+  /** @param onClosed Called before `onEnd` and `onAbandon`, and when the call is canceled. It must be idempotent. */
   constructor(start: StartStream, handlers: StreamHandlers, onClosed: () => void) {
     this.#handlers = handlers;
     this.#onClosed = onClosed;
@@ -72,6 +74,13 @@ export class CallbackStream implements StreamCall {
     this.endWriting();
     this.resume();
     this.#onClosed();
+  }
+
+  /** Call when the client gives up the connection. */
+  abandon(cause: CallFailure): void {
+    this.#onClosed();
+    if (this.#handlers.onAbandon === undefined) this.end(cause);
+    else this.#handlers.onAbandon(cause);
   }
 
   /** Cancels the call if it is still open, and calls `onEnd`. */

@@ -140,7 +140,12 @@ export class KeepAlive {
     const entry = this.#entries.get(lease.id);
     if (entry === undefined || entry.isIsolated) return;
     entry.nextMs = 0;
-    this.#schedule(entry);
+    this.reschedule(lease);
+  }
+
+  reschedule(lease: LeaseHandle): void {
+    const entry = this.#entries.get(lease.id);
+    if (entry !== undefined) this.#schedule(entry);
     this.#arm();
   }
 
@@ -292,6 +297,8 @@ export class KeepAlive {
     this.#isOpening = true;
     void this.#openStream().finally(() => {
       this.#isOpening = false;
+      // After a stall, this can run before the timer. A lease that is past its deadline must not be renewed.
+      this.#checkClocks();
       if (this.#stream !== undefined) this.#send(this.#entries.values(), this.#stream);
       this.#scheduleAll();
     });

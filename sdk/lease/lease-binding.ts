@@ -3,6 +3,9 @@
 //
 // A member cannot tell a crash from any other closing of the socket. The client therefore retains the socket of a binding
 // until a later binding has made it void, even if it has given up on that connection.
+//
+// The stream is kept with the socket, because its end shows whether the grace period may be running: a status from the member
+// proves that the binding has ended without effect, and anything else may look like a crash to the member.
 import { BindRequest, BindResponse } from "../../proto/gen/quoratepb/binding.ts";
 import { bindMethod } from "../call/methods.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
@@ -26,14 +29,14 @@ export interface LeaseBindingOptions {
 }
 
 const retryBackoff = { initialMs: 20, maxMs: 1000 };
-/** How long the member may take to end a binding. After that the stream is canceled, which has the same effect later. */
+/** How long the client waits for the member to end a binding. */
 const unbindTimeoutMs = 1000;
 
 export class LeaseBinding {
   readonly #options: LeaseBindingOptions;
   readonly #lease: LeaseHandle;
   readonly #graceMs: number;
-  /** Releases the socket of the last confirmed binding. */
+  /** Releases the stream and the socket of the last confirmed binding. */
   #releaseSocket: (() => void) | undefined;
   /** Consecutive attempts that ended without a binding. */
   #failures = 0;
@@ -91,12 +94,13 @@ export class LeaseBinding {
     const { endpoint, connection } = ready;
     const lease = this.#lease;
     const { metadata, token } = await invoker.metadata({ signal: lease.signal });
+    // A binding would renew the lease.
+    if (lease.signal.aborted) return;
     const failure = await this.#bind(ready, { ...metadata, hasleader: "true" });
     if (failure === undefined || lease.signal.aborted) return;
     if (isTokenRejected(failure)) invoker.invalidateToken(token);
     else if (isTransient(failure)) {
       if (endpoint.connection === connection) invoker.pool.fail(endpoint, failure);
-      // If the connection was reset, the grace period is running.
       if (failure.progress === "sent" && this.#releaseSocket !== undefined) lease.markLate();
     } else if (toClientError(failure, "read", undefined).code === "LEASE_NOT_FOUND") {
       lease.markLost("notFound", "it has expired or was revoked, possibly by revokeOnDisconnect");
@@ -117,7 +121,7 @@ export class LeaseBinding {
     const lease = this.#lease;
     const { promise: ended, resolve: end } = createDeferred<CallFailure | undefined>();
     this.#streamEnd = ended;
-    let state = "requested" as "requested" | "confirmed" | "acknowledged";
+    let state = "requested" as "requested" | "confirmed" | "left";
     const onMessage = (message: Uint8Array): void => {
       try {
         invoker.guard.check(BindResponse.decode(message).header, endpoint.address.url, "notApplied");
@@ -128,19 +132,27 @@ export class LeaseBinding {
       }
       if (state === "requested") {
         state = "confirmed";
-        const releasePrevious = this.#releaseSocket;
-        this.#releaseSocket = connection.retainSocket();
-        releasePrevious?.();
+        const releaseSocket = connection.retainSocket();
+        this.#releaseSocket?.();
+        this.#releaseSocket = () => {
+          call.cancel();
+          releaseSocket();
+        };
+        lease.markBound();
         call.write(new Uint8Array(0));
         this.#failures = 0;
         if (lease.state === "suspended") renewSoon(lease);
-      } else {
-        state = "acknowledged";
+      } else if (state === "confirmed") {
         timer.cancel();
         this.#settle();
       }
     };
-    const call = connection.stream(bindMethod.path, metadata, { onMessage, onEnd: end });
+    const onEnd = (failure: CallFailure | undefined): void => {
+      end(failure);
+      const isReset = failure !== undefined && failure.progress !== "answered";
+      if (isReset && state !== "requested") lease.markDisconnected(this.#graceMs);
+    };
+    const call = connection.stream(bindMethod.path, metadata, { onMessage, onEnd, onAbandon: end });
     const timer = invoker.clock.setTimer(lease.ttlMs / 3, () =>
       end(new CallFailure(grpcStatus.unavailable, "binding a lease timed out", "sent")),
     );
@@ -157,9 +169,13 @@ export class LeaseBinding {
       timer.cancel();
       unbindTimer?.cancel();
       stopListening();
-      call.cancel();
       this.#streamEnd = undefined;
-      if (state !== "requested") this.#pending ??= createDeferred();
+      if (state === "requested") call.cancel();
+      else {
+        state = "left";
+        call.endWriting();
+        this.#pending ??= createDeferred();
+      }
     }
   }
 }

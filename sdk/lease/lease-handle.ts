@@ -1,6 +1,6 @@
 // The holder's view of a lease. Its deadline is the send time of the last acknowledged keepalive plus the TTL minus a
 // margin, on the monotonic clock. The server counts from the later receive time, so a holder that stops at this
-// deadline stops before the lease expires.
+// deadline stops before the lease expires. After a reset of a bound lease's connection, the grace period also limits it.
 
 import { EventEmitter } from "node:events";
 import { leaseChannel } from "../diagnostics.ts";
@@ -29,6 +29,8 @@ export interface LeaseKeeper {
   remove(lease: LeaseHandle): void;
   /** Schedules an immediate keepalive. */
   renewSoon(lease: LeaseHandle): void;
+  /** Call when the deadline has become earlier. */
+  reschedule(lease: LeaseHandle): void;
   /** Returns a lower bound of the time for which the event loop has stalled since `sinceMs`. */
   stalledMsSince(sinceMs: number): number;
   /** See {@link LeaseHandle.untilBound}. */
@@ -38,6 +40,8 @@ export interface LeaseKeeper {
 
 /** The minimum margin, as a fraction of the TTL. */
 const marginShare = 0.25;
+/** The margin of a grace period, for a member that sees the reset first. The rest must outlast an early election. */
+const graceMarginShare = 0.1;
 /** Shorter stalls, as a fraction of the time without a keepalive, are not named as the cause of a loss. */
 const minStallShare = 0.1;
 
@@ -62,6 +66,8 @@ export class LeaseHandle
   readonly #marginMinMs: number;
   #times: LeaseTimes;
   #isLate = false;
+  /** The deadline for binding the lease again after a reset. A keepalive does not stop the member's grace period. */
+  #rebindByMs = Number.POSITIVE_INFINITY;
   #lost: LeaseLostError | undefined;
   #reported: LeaseState = "held";
   #revoking: Promise<void> | undefined;
@@ -93,7 +99,7 @@ export class LeaseHandle
 
   /** @internal When the lease is considered lost unless it is renewed, on the client's monotonic clock (by default `performance.now()`). */
   get deadlineMs(): number {
-    return this.#times.sentMs + this.#times.ttlMs - this.marginMs;
+    return Math.min(this.#times.sentMs + this.#times.ttlMs - this.marginMs, this.#rebindByMs);
   }
 
   /** The current state. Reading it checks the clock first. */
@@ -187,7 +193,7 @@ export class LeaseHandle
     if (this.#lost !== undefined) return;
     // Responses on different streams may be reordered. The deadline never moves backward.
     if (times.sentMs > this.#times.sentMs) this.#times = times;
-    this.#isLate = false;
+    this.#isLate = this.#rebindByMs !== Number.POSITIVE_INFINITY;
     this.#wallOffsetMs = this.#keeper.clock.wallMs() - this.#keeper.clock.nowMs();
     if (leaseChannel.hasSubscribers) {
       leaseChannel.publish({
@@ -207,6 +213,19 @@ export class LeaseHandle
     this.#report();
   }
 
+  /** @internal The connection of its binding has closed, so a member may revoke the lease after `graceMs`. */
+  markDisconnected(graceMs: number): void {
+    this.#rebindByMs = this.#keeper.clock.nowMs() + graceMs * (1 - graceMarginShare);
+    this.#keeper.reschedule(this);
+    this.markLate();
+  }
+
+  /** @internal All earlier bindings are void. After the deadline that proves nothing: a revoke may be in flight. */
+  markBound(): void {
+    this.check();
+    this.#rebindByMs = Number.POSITIVE_INFINITY;
+  }
+
   /** @internal Marks the lease as permanently lost. The signal aborts before any state listener runs. */
   markLost(reason: SessionLostReason, message: string, cause?: unknown, stalledMs = 0): void {
     if (this.#lost !== undefined) return;
@@ -219,6 +238,11 @@ export class LeaseHandle
   }
 
   #markOverdue(overdueMs: number): void {
+    if (this.deadlineMs === this.#rebindByMs) {
+      const cause = "its connection closed, and no member confirmed the client's return within the grace period";
+      this.markLost("deadline", `${cause}; to tolerate longer outages, raise the grace of revokeOnDisconnect`);
+      return;
+    }
     const text = `no keepalive sent in the last ${overdueMs} ms was acknowledged`;
     const stalledMs = Math.round(this.#keeper.stalledMsSince(this.#times.sentMs));
     if (stalledMs < overdueMs * minStallShare) this.markLost("deadline", text);

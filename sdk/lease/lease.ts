@@ -79,6 +79,7 @@ export class Leases {
       remove: (lease) => this.#keepAlive.remove(lease),
       stalledMsSince: (sinceMs) => this.#keepAlive.stalledMsSince(sinceMs),
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
+      reschedule: (lease) => this.#keepAlive.reschedule(lease),
       untilBound: async (lease, signal) => {
         const pending = this.#bindings.get(lease)?.pending;
         if (pending !== undefined) await waitAtMost(invoker.clock, pending, lease.ttlMs / 3, signal);

@@ -127,7 +127,7 @@ for (const reach of [1, 3] as const) {
     });
   }
 
-  for (const fault of ["kill", "stop", "pause"] as const) {
+  for (const fault of reach === 1 ? ["stop", "pause"] : ["kill", "stop", "pause"]) {
     simulate(`a ${fault} of the client's member keeps the session, with ${reach} endpoints`, async (simulation) => {
       const { first, assertBound } = await setUp(simulation, reach);
       const { member } = first;
@@ -143,6 +143,25 @@ for (const reach of [1, 3] as const) {
   }
 }
 
+simulate("a kill of the only reachable member loses the session, because it looks like a reset", async (simulation) => {
+  const { first, session } = await setUp(simulation, 1);
+  first.member.crash("kill");
+  first.cut();
+  await sleep(500);
+  assert.equal(session.lost?.reason, "deadline");
+});
+
+simulate("a grace period of 3 s outlasts an election that waits for its timeout", async (simulation) => {
+  const { leader, routes } = await setUp(simulation, 3);
+  const endpoints = routes.map(({ endpoint }) => endpoint).reverse();
+  const client = await simulation.connect({ endpoints, loadBalancingPolicy: "pickFirst" });
+  const session = await openSession(client, { ...options, revokeOnDisconnect: { grace: "3s" } });
+  leader.crash("kill");
+  routes.at(-1)!.cut();
+  await sleep(5000);
+  assert.equal(session.state, "held");
+});
+
 simulate("a leader change keeps the session, and its binding", async (simulation) => {
   const { leader, assertBound } = await setUp(simulation, 1);
   leader.crash("power");
@@ -150,11 +169,15 @@ simulate("a leader change keeps the session, and its binding", async (simulation
 });
 
 simulate("the grace period starts again if there is no leader to return to", async (simulation) => {
-  const { leader, first, assertBound } = await setUp(simulation, 3);
+  const { leader, session, observer, crash } = await setUp(simulation, 3);
   leader.life!.process.pause();
-  // The client's own member would notice its return without a leader.
-  first.refuse();
-  await assertBound();
+  crash();
+  await sleep(3000);
+  leader.life!.process.resume();
+  await sleep(1000);
+  assert(await exists(observer, session.id));
+  await sleep(10_000);
+  assert(!(await exists(observer, session.id)));
 });
 
 simulate("the backoff from an earlier outage does not delay the return after a reset", async (simulation) => {
@@ -197,19 +220,22 @@ simulate("a delayed request to bind does not end the session", async (simulation
   await assertBound();
 });
 
-simulate("a client that returns too late learns of its loss at once, and its commits fail", async (simulation) => {
-  const { client, first, session, observer } = await setUp(simulation, 1);
-  const held = await new Mutex(client, "lock", { session }).acquire();
-  const guarded = client.txn().then().if(held.ifOwner());
-  first.refuse();
-  const next = await new Mutex(observer, "lock").acquire({ timeout: 1000 });
-  assert(next.token > held.token);
-  assert.equal(session.state, "suspended");
-  first.heal();
-  await sleep(1500);
-  assert.equal(session.lost?.reason, "notFound");
-  assert.equal((await guarded.commit()).succeeded, false);
-});
+simulate(
+  "a client that returns too late has lost its session before a takeover, and its commits fail",
+  async (simulation) => {
+    const { client, first, session, observer } = await setUp(simulation, 1);
+    const held = await new Mutex(client, "lock", { session }).acquire();
+    const guarded = client.txn().then().if(held.ifOwner());
+    first.refuse();
+    const next = await new Mutex(observer, "lock").acquire({ timeout: 1000 });
+    assert(next.token > held.token);
+    assert.deepEqual([session.state, session.remainingMs(), held.signal.aborted], ["lost", 0, true]);
+    first.heal();
+    await sleep(1500);
+    assert.equal(session.lost?.reason, "deadline");
+    assert.equal((await guarded.commit()).succeeded, false);
+  },
+);
 
 simulate("without the option, and after `detach`, only the TTL ends a lease", async (simulation) => {
   const { client, observer, crash } = await setUp(simulation, 1);

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { createRandom } from "../../server/lib/random.ts";
-import { drawFaultProfile, forRecipes } from "../robustness/sim/fault-profile.ts";
+import { drawFaultProfile, type FaultProfile, forRecipes } from "../robustness/sim/fault-profile.ts";
 import { runIsolated, startProcess } from "../robustness/sim/recipes/app.ts";
 import { Balancer, type BalancerKind } from "../robustness/sim/recipes/balancer.ts";
 import { ClientNetwork, type Route } from "../robustness/sim/recipes/client-network.ts";
@@ -40,10 +40,14 @@ export interface Simulation {
 }
 
 /** Defines a test. It also fails if one of its faults never fired. Call it outside concurrent suites. */
-export function simulate(title: string, body: (simulation: Simulation) => Promise<void>): void {
+export function simulate(
+  title: string,
+  body: (simulation: Simulation) => Promise<void>,
+  profile: Partial<FaultProfile> = {},
+): void {
   test(title, async () => {
     const random = createRandom(1);
-    const cluster = new SimCluster(random, forRecipes(drawFaultProfile(random.fork("faults"))));
+    const cluster = new SimCluster(random, { ...forRecipes(drawFaultProfile(random.fork("faults"))), ...profile });
     const network = new ClientNetwork(cluster, random.fork("client network"));
     const allFaults: Faults[] = [];
     const warnings: string[] = [];

@@ -108,6 +108,22 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["crash-detection", "a client that returns after a reset keeps its session, with 3"],
   },
   {
+    name: "recipes/reset-keeps-deadline",
+    description: "A client that has seen a reset holds its locks beyond the grace period.",
+    file: "sdk/lease/lease-binding.ts",
+    line: "lease.markDisconnected(this.#graceMs);",
+    broken: "lease.markLate();",
+    killedBy: "disconnects",
+  },
+  {
+    name: "recipes/abandoned-socket-unwatched",
+    description: "A client misses the reset of a connection that it has given up, although its lease is bound to it.",
+    file: "sdk/lease/lease-binding.ts",
+    line: 'isReset && state !== "requested"',
+    broken: 'isReset && state === "confirmed"',
+    killedBy: ["crash-detection-sweep", "a reset ends a lock before it is taken over: a partition"],
+  },
+  {
     name: "recipes/unconfirmed-binding-counts",
     description: "A request to bind that its client has given up still ends the lease.",
     file: "server/services/grpc/lease-binding-service.ts",

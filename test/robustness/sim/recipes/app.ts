@@ -98,6 +98,7 @@ export class App {
   failpoint: (() => void) | undefined;
   /** Whether a fault has reset connections of this host while the process was running. */
   wasReset = false;
+  wasPaused = false;
   readonly #cluster: SimCluster;
   /** Resolves when the current idle period ends. */
   #idleEnd: Promise<void> | undefined;

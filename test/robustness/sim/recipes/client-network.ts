@@ -260,7 +260,14 @@ export class SimConnection implements Transport {
     if (this.#network.accepts(this.#route)) this.#life = this.#route.member.life;
     this.#route.open.add(this);
     // The other exits are silent, as when the whole machine fails.
-    if (this.#network.random.below(3) > 0) void this.#life?.ended.then(() => this.reset());
+    if (this.#network.random.below(3) > 0) void this.#life?.ended.then(() => this.#onMemberExit());
+  }
+
+  /** A graceful shutdown closes the connection after the responses that it has sent. */
+  #onMemberExit(): void {
+    const { scheduler } = this.#network.cluster.world;
+    if (!this.#life?.isClosing) this.reset();
+    else scheduler.after(Math.max(0, this.#dueMs.toClient - scheduler.nowMs) + 1, () => this.reset());
   }
 
   isPipelined(path: string): boolean {

@@ -52,8 +52,8 @@ const isOutOfOrder = (earlier: Holder, later: Holder): boolean =>
 export const locks: Workload = (cluster) => locksWith(cluster, {});
 
 /**
- * The same with crash detection. A reset may end a session before its holder notices, so beliefs count only in a process
- * without one. Guarded writes always count. The TTL outlasts every fault, so that an early revoke stands out.
+ * The same with crash detection. A paused process sees a reset too late, so its beliefs do not count after
+ * both. Guarded writes always count. The TTL outlasts every fault, so that an early revoke stands out.
  */
 export const disconnects: Workload = (cluster) => locksWith(cluster, { ttl: "20s", revokeOnDisconnect: true });
 
@@ -73,8 +73,8 @@ const defaultPace = { pauseMs: 800, holdMs: 300, timeoutMs: 300, callers: 1 };
 
 function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultPace): ReturnType<Workload> {
   const { scheduler, note, truth } = cluster.world;
-  const mayLoseEarly = (app: App): boolean =>
-    session.revokeOnDisconnect === true && (app.wasReset || app.faults.drops > 0);
+  const wasReset = (app: App): boolean => app.wasReset || app.faults.drops > 0;
+  const mayLoseEarly = (app: App): boolean => session.revokeOnDisconnect === true && app.wasPaused && wasReset(app);
   const beliefs: Belief[] = [];
 
   /** Reads a count and writes it back under the lock. An exclusive holder increments it. */
@@ -139,7 +139,7 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
     own.once("close", (error) => {
       if (error?.reason !== "notFound") return;
       if (mayLoseEarly(app)) note("session ended by a reset");
-      else cluster.fail(`a member ended the session of ${app.host}, whose connections were never reset`);
+      else cluster.fail(`a member ended the session of ${app.host} before its client did`);
     });
   }
 

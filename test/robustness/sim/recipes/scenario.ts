@@ -133,9 +133,10 @@ class RecipesScenario {
         this.#runWorkloads(host);
       };
     },
-    "client pause": ({ app: { process } }) => {
-      process.pause();
-      return () => process.resume();
+    "client pause": ({ app }) => {
+      app.wasPaused = true;
+      app.process.pause();
+      return () => app.process.resume();
     },
     "client wall clock jump": ({ app: { process } }) => {
       const byMs = pick(this.#random, [-15_000, 15_000]);
