@@ -22,6 +22,7 @@ export type ProgramName =
   | "git"
   | "h2load"
   | "h2spec"
+  | "haproxy"
   | "nginx"
   | "openssl"
   | "script"
