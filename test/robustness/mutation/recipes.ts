@@ -57,7 +57,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "sdk/connection/connection.ts",
     line: "if (this.#retainCount === 0) destroySocket();",
     broken: "if (true) destroySocket();",
-    killedBy: "disconnects",
+    killedBy: ["crash-detection", "a silent partition keeps the session: toClient"],
   },
   {
     name: "recipes/proxy-taken-for-member",
