@@ -100,7 +100,9 @@ export class LeaseBinding {
     if (failure === undefined || lease.signal.aborted) return;
     if (isTokenRejected(failure)) invoker.invalidateToken(token);
     else if (isTransient(failure)) {
-      if (endpoint.connection === connection) invoker.pool.fail(endpoint, failure);
+      // After an election the member can serve, and a new connection would use up the grace period.
+      const hasNewLeader = failure.message.startsWith("etcdserver: leader changed");
+      if (endpoint.connection === connection && !hasNewLeader) invoker.pool.fail(endpoint, failure);
       if (failure.progress === "sent" && this.#releaseSocket !== undefined) lease.markLate();
     } else if (toClientError(failure, "read", undefined).code === "LEASE_NOT_FOUND") {
       lease.markLost("notFound", "it has expired or was revoked, possibly by revokeOnDisconnect");
