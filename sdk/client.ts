@@ -1,6 +1,5 @@
 // The client: wires the components together, tracks the connection state and shuts everything down.
 
-import { EventEmitter } from "node:events";
 import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
@@ -24,6 +23,7 @@ import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClosedError, InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
 import { createDeferred, raceAbort } from "./internal/abort.ts";
+import { ContextEmitter } from "./internal/async-context.ts";
 import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSignal } from "./internal/clock.ts";
 import { brand } from "./internal/copies.ts";
 import { callbackTimeoutMs, GuardedWork, type Registered } from "./internal/guarded-work.ts";
@@ -83,7 +83,7 @@ const cleanupTimeoutMs = 2000;
  * not; use `ref()` for that.
  */
 export class Client
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** The client has closed. Emitted once. */
     close: [];
     /** The state has changed. */

@@ -681,6 +681,10 @@ test("the SDK and the recipes keep no state that another copy of the package wou
   assert.deepEqual(names, [...new Set(names)], "each name of a shared state is used in one place");
 });
 
+test("every emitter of the SDK and the recipes is a ContextEmitter", () => {
+  assert.deepEqual(clientMatches(/(?:extends|new) (EventEmitter)\b/g), ["sdk/internal/async-context.ts EventEmitter"]);
+});
+
 /** Classes whose instances are created and tested by the same copy of the package. */
 const classesPerCopy = [
   "BodyFailure",

@@ -1,6 +1,6 @@
 // An observable part of a configuration.
-import { EventEmitter } from "node:events";
 import { isDeepStrictEqual } from "node:util";
+import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 
 /**
@@ -8,7 +8,7 @@ import { safeEmit } from "../../sdk/internal/safe-emit.ts";
  * slice can be passed to long-lived components.
  */
 export class ConfigSlice<Part>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** The selected part has changed. */
     change: [next: Part, previous: Part];
   }>

@@ -2,7 +2,6 @@
 // including all keys of one transaction, is validated before it is applied. An invalid update is reported and the
 // previous state is kept.
 
-import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
 import {
   type CallOptions,
@@ -15,6 +14,7 @@ import {
   TimeoutError,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { adaptLogger, throttle, type Warn, warn } from "../../sdk/internal/warn.ts";
@@ -69,7 +69,7 @@ const silence: ConfigSourceState = { tree: {}, problems: [], revision: 0n };
  * change replaces the whole object. The class is exported as an injection token for NestJS.
  */
 export class Config<T>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** An update was applied, and has changed at least one value. */
     change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
     /** An update was rejected. `current` is unchanged. */

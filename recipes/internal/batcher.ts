@@ -2,6 +2,7 @@
 
 import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
+import { bindContext, runDetached } from "../../sdk/internal/async-context.ts";
 import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { toMs } from "../../sdk/internal.ts";
@@ -25,6 +26,8 @@ export interface Batch<Item> {
 
 interface Call<Item, Result> {
   readonly item: Item;
+  /** The write function, in the caller's async context. */
+  readonly write: (batch: Batch<Item>) => Promise<readonly Result[]>;
   readonly resolve: (result: Result) => void;
   readonly reject: (error: unknown) => void;
   stopListening: () => void;
@@ -77,6 +80,7 @@ export class Batcher<Item, Result> {
       };
       const call: Call<Item, Result> = {
         item,
+        write: bindContext(this.#write),
         resolve,
         reject,
         stopListening: onAbort(signal, () => this.#expire(call, abortError())),
@@ -84,7 +88,7 @@ export class Batcher<Item, Result> {
         expiry: undefined,
       };
       this.#calls.add(call);
-      if (this.#current === undefined) void keepAliveDuring(this.#run());
+      if (this.#current === undefined) void keepAliveDuring(runDetached(() => this.#run()));
     });
   }
 
@@ -98,9 +102,12 @@ export class Batcher<Item, Result> {
       if (this.#client.clock.nowMs() - endMs < durationMs && this.#client.random.next() < yielding.probability) {
         await sleep(this.#client.clock, Math.min(durationMs * yielding.writes, yielding.maxMs), signal);
       }
+      // A write belongs to a caller only if no other call is pending, including those of the same tick.
+      await Promise.resolve();
+      const write = this.#calls.size === 1 ? [...this.#calls][0]!.write : this.#write;
       const startMs = this.#client.clock.nowMs();
       try {
-        const results = await this.#write({
+        const results = await write({
           deadline,
           peek: () => this.#calls.values().next().value?.item,
           take: (fits) => this.#take(fits),

@@ -1,7 +1,7 @@
 // The lifecycle of an application process: connect, register after listening, drain, close. The NestJS module and the
 // Fastify plugin only call it from their framework's hooks.
 
-import { EventEmitter, once, setMaxListeners } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import type { AddressInfo, Server } from "node:net";
 import {
   type CallOptions,
@@ -17,6 +17,7 @@ import {
   type SessionOptions,
 } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
@@ -121,7 +122,7 @@ const optionNames = Object.keys({
  * callbacks finish, close the resources, close the client.
  */
 export class QuorateService<T = unknown>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted on every state transition. */
     state: [state: ServiceState, previous: ServiceState];
     /** Emitted once, when the shutdown has ended, with the error of {@link QuorateService.close} if it has one. */

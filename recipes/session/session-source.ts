@@ -3,6 +3,7 @@
 
 import type { CallOptions, Client, SessionOptions } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
+import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
@@ -66,7 +67,7 @@ export class SessionSource implements Sessions {
     const waiter: OnError = (error) => onError?.(error);
     this.#waiting.add(waiter);
     try {
-      this.#opening ??= this.#open();
+      this.#opening ??= runDetached(() => this.#open());
       return await raceAbort(this.#opening, signal);
     } finally {
       this.#waiting.delete(waiter);

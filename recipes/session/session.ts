@@ -1,7 +1,6 @@
 // A session is a lease that is kept alive. Locks, leaderships and registrations are attached to one. A lost session
 // never recovers; open a new one instead.
 
-import { EventEmitter } from "node:events";
 import {
   type CallOptions,
   type Client,
@@ -11,6 +10,7 @@ import {
   type SessionOptions,
 } from "../../sdk/index.ts";
 import { type CancelSignal, createDeferred } from "../../sdk/internal/abort.ts";
+import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
@@ -58,7 +58,7 @@ function warnOfStall({ clock, logger }: Client, lost: SessionLostError): void {
  * await work({ signal: session.signal });
  */
 export class Session
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted on every state transition. */
     state: [state: SessionState, previous: SessionState];
     /** Emitted once, after `signal` has aborted, with the error unless the session or its client was closed. */
@@ -183,7 +183,7 @@ export class Session
    */
   async verifyLease(): Promise<void> {
     if (this.lost !== undefined) return;
-    this.#verifying ??= this.#readLease().finally(() => {
+    this.#verifying ??= runDetached(() => this.#readLease()).finally(() => {
       this.#verifying = undefined;
     });
     await this.#verifying;

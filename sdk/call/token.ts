@@ -2,6 +2,7 @@
 // rejects it.
 
 import { QuorateError, TimeoutError } from "../errors.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { waitAtMost } from "../internal/clock.ts";
 import type { InternalCallOptions } from "../internal/options.ts";
 import type { Logger } from "../logger.ts";
@@ -44,7 +45,7 @@ export function createTokenSource(
 
   /** Concurrent callers share one login. */
   const login = ({ isBackground = false } = {}): Promise<string> =>
-    (fetching ??= fetchToken(isBackground).finally(() => {
+    (fetching ??= runDetached(() => fetchToken(isBackground)).finally(() => {
       fetching = undefined;
     }));
 

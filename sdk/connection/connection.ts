@@ -1,6 +1,7 @@
 // One gRPC connection to one member: call timeouts, liveness detection and shutdown. It never reconnects or retries.
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 import { type CancelSignal, onAbort } from "../internal/abort.ts";
+import { bindContext, runDetached } from "../internal/async-context.ts";
 import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
 import {
   ackDelayShare,
@@ -238,7 +239,7 @@ export class Connection {
    */
   async sendHealthCheck(timeoutMs: number, signal?: CancelSignal): Promise<ProxyFailure | undefined> {
     try {
-      await this.unary(probePath, emptyMessage, { metadata: probeMetadata, timeoutMs, signal });
+      await runDetached(() => this.unary(probePath, emptyMessage, { metadata: probeMetadata, timeoutMs, signal }));
     } catch (error) {
       if ((error as CallFailure).progress !== "answered") throw error;
       if (error instanceof ProxyFailure) return error;
@@ -353,7 +354,8 @@ export class Connection {
         sentMs: Number.POSITIVE_INFINITY,
         pending: undefined as PendingCall | undefined,
         sizeBytes: message.length,
-        start,
+        // A waiting call is started by the end of another.
+        start: queue?.isReady === false ? bindContext(start) : start,
         end,
       };
       const timer = this.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, call.isWaiting)));

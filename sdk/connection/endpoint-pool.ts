@@ -5,6 +5,7 @@
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { type CancelSignal, createDeferred, type Deferred } from "../internal/abort.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
@@ -315,7 +316,7 @@ export class EndpointPool {
   #startSearch(): void {
     if (this.#search !== undefined || this.#closing.signal.aborted) return;
     this.#search = createDeferred<void>();
-    void this.#searchUntilFound().finally(() => {
+    void runDetached(() => this.#searchUntilFound()).finally(() => {
       this.#search?.resolve();
       this.#search = undefined;
     });

@@ -3,6 +3,7 @@
 import { connectionChannel } from "../diagnostics.ts";
 import { StoreMismatchError } from "../errors.ts";
 import { onAbort } from "../internal/abort.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import type { Address } from "./address.ts";
 import { Connection } from "./connection.ts";
@@ -152,7 +153,7 @@ export class Endpoint {
   open(): Promise<Connection> {
     const connection = this.connection;
     if (connection !== undefined) return Promise.resolve(connection);
-    this.#opening ??= this.#connect().finally(() => {
+    this.#opening ??= runDetached(() => this.#connect()).finally(() => {
       this.#opening = undefined;
     });
     return this.#opening;

@@ -11,6 +11,7 @@ import {
   Metadata as GrpcMetadata,
 } from "nice-grpc";
 import { onAbort, raceAbort } from "../internal/abort.ts";
+import { bindContext } from "../internal/async-context.ts";
 import { type Clock, nextIoTurn } from "../internal/clock.ts";
 import {
   ackDelayShare,
@@ -74,11 +75,11 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
   if (record === undefined) throw new Error("middleware must pass its options to call.next()");
   if (record.isCanceled) throw abortError();
   let trailers: GrpcMetadata | undefined;
-  const onTrailer = (received: GrpcMetadata): void => {
+  const onTrailer = bindContext((received: GrpcMetadata): void => {
     trailers = received;
     record.observer?.onMetadata(received);
     options.onTrailer?.(received);
-  };
+  });
   record.attempts += 1;
   if (record.pipeline !== undefined) {
     const response = await record.pipeline(call.request, options).catch((failure: unknown) => {

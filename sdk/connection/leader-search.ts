@@ -3,6 +3,7 @@
 // connection has shown a leader that this member does not know. That may be a new one to the same address, which a balancer
 // gives to another member.
 import { type CancelSignal, createDeferred } from "../internal/abort.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, waitAtMost } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
@@ -46,7 +47,7 @@ export class LeaderSearch {
   update(endpoint: Endpoint, connection: Connection): void {
     this.#leaderless.set(connection, endpoint);
     this.#prune();
-    if (this.#leaderless.size > 0 && this.#running === undefined) void this.#run();
+    if (this.#leaderless.size > 0 && this.#running === undefined) void runDetached(() => this.#run());
   }
 
   /** Waits until `connection` has a leader or has been replaced, but for at most half of `timeoutMs`. Never rejects. */

@@ -20,6 +20,7 @@ import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.
 import type { StreamCall } from "../connection/stream-call.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, type Timer } from "../internal/clock.ts";
 import { Heap } from "../internal/heap.ts";
@@ -204,7 +205,7 @@ export class KeepAlive {
     this.#detectStall(now);
     this.#expectedMs = Math.max(now, nextMs);
     if (nextMs === Infinity) return;
-    this.#timer = this.#clock.setTimer(Math.ceil(this.#expectedMs - now), () => this.#onTimer());
+    this.#timer = this.#clock.setTimer(Math.ceil(this.#expectedMs - now), () => runDetached(() => this.#onTimer()));
   }
 
   #onTimer(): void {
@@ -295,7 +296,7 @@ export class KeepAlive {
   #open(): void {
     if (this.#isOpening || this.#entries.size === 0) return;
     this.#isOpening = true;
-    void this.#openStream().finally(() => {
+    void runDetached(() => this.#openStream()).finally(() => {
       this.#isOpening = false;
       // After a stall, this can run before the timer. A lease that is past its deadline must not be renewed.
       this.#checkClocks();

@@ -2,10 +2,10 @@
 // margin, on the monotonic clock. The server counts from the later receive time, so a holder that stops at this
 // deadline stops before the lease expires. After a reset of a bound lease's connection, the grace period also limits it.
 
-import { EventEmitter } from "node:events";
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type SessionLostReason } from "../errors.ts";
 import type { CancelSignal } from "../internal/abort.ts";
+import { ContextEmitter } from "../internal/async-context.ts";
 import type { Clock } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";
@@ -51,7 +51,7 @@ const minStallShare = 0.1;
  * @example await using lease = await client.lease.open({ ttl: "10s" });
  */
 export class LeaseHandle
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** The state has changed. */
     state: [state: LeaseState, previous: LeaseState];
     /** The lease has ended: with the error if it was lost, and with `undefined` after `close()` or `detach()`. Emitted once. */

@@ -1,7 +1,7 @@
 // A local cache of a key range, kept up to date by a watch.
-import { EventEmitter } from "node:events";
 import { closedError } from "../call/server-errors.ts";
 import type { CodecError, QuorateError } from "../errors.ts";
+import { ContextEmitter } from "../internal/async-context.ts";
 import { keepAliveDuring } from "../internal/clock.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import type { KeyValue } from "../keys/key-value.ts";
@@ -21,7 +21,7 @@ import type { WatchBatch } from "./watch-event.ts";
  * console.log(users.get("users/7")?.value.name);
  */
 export class Collection<T = string>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** The changes of one batch have been applied. */
     change: [
       change: {

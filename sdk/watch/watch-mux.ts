@@ -9,6 +9,7 @@ import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { repeat, sleep, type Timer } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
@@ -101,7 +102,7 @@ export class WatchMux {
   #run(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;
-    void this.#openStream().finally(() => {
+    void runDetached(() => this.#openStream()).finally(() => {
       this.#isRunning = false;
       if (this.#stream === undefined && this.#attached.size > 0 && !this.#closing.signal.aborted) this.#run();
     });

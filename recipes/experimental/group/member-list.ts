@@ -1,6 +1,6 @@
 // A live list of the members of a group.
-import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Codec, KeyValue, QuorateError, WatchBatch } from "../../../sdk/index.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { throttle, type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { RangeMirror } from "../../../sdk/internal.ts";
@@ -33,7 +33,7 @@ export interface GroupMember<T = unknown> {
  * @experimental
  */
 export class GroupMemberList<T = unknown>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted after each change has been applied. */
     change: [
       change: {

@@ -1,7 +1,7 @@
 // This process's membership in a group. Like a registration, it is restored automatically after an outage.
 
-import { EventEmitter } from "node:events";
 import { type CallOptions, type Client, ClosedError } from "../../../sdk/index.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
@@ -37,7 +37,7 @@ const states = { absent: "joining", present: "joined", suspended: "suspended" } 
  * @experimental
  */
 export class Membership<T = unknown>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted on every state transition. */
     state: [state: Membership["state"], previous: Membership["state"]];
     /** The membership has ended: with the reason if it was replaced or has failed, and with `undefined` after `close()`. Emitted once. */

@@ -3,7 +3,6 @@
 //   <name>           the last run and the pattern in effect; see schedule-record.ts
 //   <name>/<lease>   election candidates; see placement.ts for which of them leads
 
-import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
 import {
@@ -16,6 +15,7 @@ import {
   QuorateError,
 } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { repeat, sleep, waitAtMost } from "../../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
@@ -108,7 +108,7 @@ const maxHandoverMs = 60_000;
  * @experimental
  */
 export class Schedule
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted on every state transition. */
     state: [state: SingletonState, previous: SingletonState];
     /** This instance has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */

@@ -1,9 +1,9 @@
 // A task that runs on one instance at a time. The elected instance runs it, and the next takes over when that instance
 // stops, crashes or is partitioned.
 
-import { EventEmitter } from "node:events";
 import type { CallOptions, Client, Duration, QuorateError } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
@@ -79,7 +79,7 @@ const pauseStepMs = 500;
  * @experimental
  */
 export class Singleton
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted on every state transition. */
     state: [state: SingletonState, previous: SingletonState];
     /** This instance has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */

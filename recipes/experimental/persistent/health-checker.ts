@@ -1,12 +1,12 @@
 // Runs the probes of persistent instances. Checkers hold one election per service, so their prefixes may overlap, and a
 // client that can read only one service still sees whether it has a checker.
 
-import { EventEmitter } from "node:events";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
 import type { QuorateError } from "../../../sdk/index.ts";
 import { type CallOptions, type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
@@ -81,7 +81,7 @@ const maxConcurrentWrites = 16;
  * @experimental
  */
 export class HealthChecker
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** The stored status of a check changed, in a service for which this checker is elected. */
     change: [change: CheckChange];
     /** An operation on the cluster failed and is being retried. */

@@ -4,6 +4,7 @@
 // each check: an item was stored no later than the first check that saw its create revision.
 
 import { type Client, ClosedError, type KeyInfo, op, QuorateError } from "../../../sdk/index.ts";
+import { runDetached } from "../../../sdk/internal/async-context.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { reasonOf } from "../../errors.ts";
 import { publishJobEvent } from "../../internal/run-monitor.ts";
@@ -83,7 +84,7 @@ export class BacklogMonitor {
 
   /** Starts a check in the background, unless there was one recently. */
   checkIfDue(): void {
-    if (this.#context.client.clock.nowMs() - this.#checkedAtMs >= checkIntervalMs) void this.check();
+    if (this.#context.client.clock.nowMs() - this.#checkedAtMs >= checkIntervalMs) void runDetached(() => this.check());
   }
 
   /** Never rejects. */

@@ -1,8 +1,9 @@
 // A pool of workers that process queue items.
 
-import { EventEmitter, setMaxListeners } from "node:events";
+import { setMaxListeners } from "node:events";
 import { type CallOptions, ClosedError, type Duration } from "../../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
@@ -57,7 +58,7 @@ export interface ItemSource<T> {
  * @experimental
  */
 export class Consumer<T = string>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** The state has changed. */
     state: [state: Consumer["state"], previous: Consumer["state"]];
     /** The consumer has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */

@@ -3,6 +3,7 @@
 
 import { type Client, ClosedError, compare, op, QuorateError } from "../../../sdk/index.ts";
 import { createDeferred, onAbort } from "../../../sdk/internal/abort.ts";
+import { runDetached } from "../../../sdk/internal/async-context.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
@@ -93,7 +94,7 @@ export class Fetcher {
         warn: this.#context.warn,
       });
       this.#serving = task;
-      void task.run(() => this.#step(task));
+      void runDetached(() => task.run(() => this.#step(task)));
     }
     this.#notify();
     const listeners = [onAbort(deadline.signal, onExpiry), onAbort(deadline.cleanupSignal, leave)];

@@ -2,6 +2,7 @@
 // the protocol only reports how each attempt ended.
 import { ClosedError, type Duration, InvalidArgumentError, type RetryOptions } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { runDetached } from "../../../sdk/internal/async-context.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import { maxTimerMs, sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
@@ -151,7 +152,7 @@ export class ServiceCaller {
 
   /** Loads the list of instances. Concurrent calls share one load, and the next call after a failure starts another. */
   load(): Promise<Resolver> {
-    this.#loading ??= this.#load().catch((error: unknown) => {
+    this.#loading ??= runDetached(() => this.#load()).catch((error: unknown) => {
       this.#loading = undefined;
       throw error;
     });

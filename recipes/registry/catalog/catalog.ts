@@ -1,7 +1,7 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 
-import { EventEmitter } from "node:events";
 import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
@@ -48,7 +48,7 @@ export interface CatalogChange {
  * shop.on("change", ({ services }) => console.log("changed:", services));
  */
 export class Catalog
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted after each change has been applied. */
     change: [change: CatalogChange];
     /** The watch failed and is being retried. */

@@ -1,8 +1,8 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
-import { EventEmitter } from "node:events";
 import { type CallOptions, type Client, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
@@ -113,7 +113,7 @@ interface Content {
  * Closing the client also closes the registration.
  */
 export class Registration
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted on every state transition. */
     state: [state: RegistrationState, previous: RegistrationState];
     /** An operation keeps failing and is being retried, an update was rejected, or the registration has ended unobserved. */

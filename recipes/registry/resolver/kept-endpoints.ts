@@ -4,6 +4,7 @@
 
 import type { Client } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
+import { runDetached } from "../../../sdk/internal/async-context.ts";
 import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
@@ -87,7 +88,7 @@ interface SharedCatalog {
 function acquireCatalog(client: Client, signal: AbortSignal): SharedCatalog {
   const ending = new AbortController();
   const slot = sharedState<{ catalog?: SharedCatalog }>(client, "catalog", () => ({}));
-  const shared = slot.catalog ?? { users: 0, ending, loading: loadCatalog(client, ending) };
+  const shared = slot.catalog ?? { users: 0, ending, loading: runDetached(() => loadCatalog(client, ending)) };
   slot.catalog = shared;
   shared.users += 1;
   signal.addEventListener("abort", () => {

@@ -1,7 +1,6 @@
 // A live list of a service's instances, with client-side load balancing. A lost connection never empties the list: the
 // last state is kept and its age is reported.
 
-import { EventEmitter } from "node:events";
 import {
   type CallOptions,
   type Client,
@@ -11,6 +10,7 @@ import {
   TimeoutError,
 } from "../../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { ageMsOf, type Instant, instantOf } from "../../../sdk/internal/instant.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
@@ -68,7 +68,7 @@ export const maxStaleAfterCloseMs = 30_000;
  * const reply = await billing.run(({ address }) => fetch(`http://${address}/invoices`));
  */
 export class Resolver<M = unknown>
-  extends EventEmitter<{
+  extends ContextEmitter<{
     /** Emitted after each change has been applied. */
     change: [change: ResolverChange<M>];
     /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
