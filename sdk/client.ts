@@ -31,7 +31,7 @@ import { callOptionNames, checkChoice, checkOptions, sessionOptionNames } from "
 import { type Random, systemRandom } from "./internal/random.ts";
 import { redactUrl } from "./internal/redact-url.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
-import { defaultElectionTimeoutMs, ttlToMs } from "./internal/ttl.ts";
+import { defaultElectionTimeoutMs } from "./internal/ttl.ts";
 import { adaptLogger, warn } from "./internal/warn.ts";
 import type { WithCodec } from "./keys/codec.ts";
 import { type KeyOrRange, type KeyRange, keyBytes, keyText } from "./keys/keys.ts";
@@ -200,6 +200,7 @@ export class Client
       namespace,
       isClosing: () => this.isClosing,
     });
+    if (options.session !== undefined) this.lease.sessionTimesOf(options.session);
     const { tls: source } = options;
     if (typeof source === "function" || (source?.cert ?? source?.certFile) !== undefined) {
       this.#renewer = new CertificateRenewer({ source: source!, invoker: this.#invoker, logger: this.logger });
@@ -598,7 +599,6 @@ function checkNames(options: ClientOptions): void {
   }
   checkOptions(options.credentials, ["username", "password"], "credentials");
   checkOptions(options.session, sessionOptionNames, "session");
-  if (options.session?.ttl !== undefined) ttlToMs(options.session.ttl);
   checkOptions(options.liveness, ["probeAfter", "deadAfter"], "liveness");
   checkOptions(options.retry, ["maxAttempts", "budget", "backoff"], "retry");
   const { middleware = [], channelOptions = {} } = options;

@@ -20,7 +20,7 @@ export function toMs(duration: Duration, what: string): number {
   const ms = typeof duration === "number" ? duration : Number(match?.[1]) * (unitMs[match?.[2] ?? ""] ?? Number.NaN);
   if (Number.isNaN(ms) || ms < 0) {
     throw new InvalidArgumentError(
-      `invalid ${what}: expected milliseconds or a duration such as "15s", got ${JSON.stringify(duration)}`,
+      `invalid ${what}: expected milliseconds or a duration such as "15s", got ${typeof duration === "string" ? JSON.stringify(duration) : String(duration)}`,
     );
   }
   return ms;

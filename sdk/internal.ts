@@ -17,7 +17,6 @@ export { prefixEnd } from "./keys/keys.ts";
 export { WireNamespace } from "./keys/wire-namespace.ts";
 export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
 export type { LeaseInfo } from "./lease/lease.ts";
-export { graceMsOf } from "./lease/lease.ts";
 export { formatLeaseId, type LeaseHandle } from "./lease/lease-handle.ts";
 export type { Credentials, TlsSource } from "./options.ts";
 export { RangeMirror } from "./watch/range-mirror.ts";

@@ -2,7 +2,7 @@
 
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkOptions, checkCallOptions, checkType } from "../../sdk/internal/options.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
@@ -47,6 +47,7 @@ export class Leadership extends Ownership {
   proclaim(value: string, options: CallOptions = {}): Promise<void> {
     const previous = this.#proclaiming;
     const proclaiming = waitForCluster(this.client, `a proclamation in ${this.name}`, options, async (deadline) => {
+      checkType(value, "string", "value");
       await raceAbort(previous, deadline.signal);
       await this.#proclaim(value, deadline);
     });
@@ -137,6 +138,8 @@ export class Election {
    * @throws Like {@link Lockable.acquire}.
    */
   async campaign(value: string, options: CallOptions = {}): Promise<Leadership> {
+    checkType(value, "string", "value");
+    checkCallOptions(options, []);
     const claim: Claim = {
       kind: "election",
       name: this.name,
@@ -159,6 +162,7 @@ export class Election {
     body: (leadership: Leadership) => Promise<T> | T,
     options: CallOptions = {},
   ): Promise<T> {
+    checkType(body, "function", "callback");
     const leadership = await this.campaign(value, options);
     return runOwning([leadership], () => body(leadership));
   }
@@ -183,6 +187,7 @@ export class Election {
    * is preserved.
    */
   observe(options: { readonly signal?: AbortSignal | undefined } = {}): LeaderWatch {
+    checkOptions(options, ["signal"], "observe");
     return new LeaderWatch(this.#sessions.client, this.name, options.signal);
   }
 }

@@ -77,12 +77,9 @@ export class Semaphore extends Lockable {
   constructor(client: Client, name: string, options: SemaphoreOptions) {
     super(name);
     checkOptions(options, ["permits", "previousPermits", "session", "label"], "Semaphore");
-    const { permits } = options;
-    if (!Number.isInteger(permits) || permits < 1 || permits > maxPermits) {
-      throw new InvalidArgumentError(`invalid permits: expected an integer from 1 to ${maxPermits}, got ${permits}`);
-    }
-    this.permits = permits;
-    this.#limit = { permits, previousPermits: options.previousPermits };
+    this.permits = checkedPermits(options?.permits, "permits");
+    if (options.previousPermits !== undefined) checkedPermits(options.previousPermits, "previousPermits");
+    this.#limit = { permits: this.permits, previousPermits: options.previousPermits };
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
   }
@@ -164,6 +161,11 @@ export class Semaphore extends Lockable {
       );
     }
   }
+}
+
+function checkedPermits(count: number, name: string): number {
+  if (Number.isInteger(count) && count >= 1 && count <= maxPermits) return count;
+  throw new InvalidArgumentError(`invalid ${name}: expected an integer from 1 to ${maxPermits}, got ${String(count)}`);
 }
 
 const holdersPrefix = (name: string): string => `${name}/holders/`;

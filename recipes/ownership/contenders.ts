@@ -5,6 +5,7 @@ import { hostname } from "node:os";
 import type { CallOptions, Client, Codec, KeyValue } from "../../sdk/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { checkType } from "../../sdk/internal/options.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { readFromCluster } from "../internal/waiting.ts";
 import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
@@ -53,6 +54,7 @@ export const uniquePart = (client: Client, leaseId: bigint): string =>
 
 /** Rejects the empty name, whose keys would not have a prefix of their own. */
 export function checkedName(name: string): string {
+  checkType(name, "string", "name");
   if (name === "") throw new InvalidArgumentError("invalid name: expected a non-empty string");
   return name;
 }

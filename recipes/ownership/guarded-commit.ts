@@ -40,7 +40,7 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
 ): Promise<TxnResult<Then, Else>> {
   const guarded = client.txn().if(...owners.map((owner) => owner.ifOwner()));
   const ownKeys = owners.map(({ key }) => op.keys(key));
-  const { compares, success, failure } = txn.parts;
+  const { compares, success, failure } = partsOf(txn);
   if (failure.some(({ isReadOnly }) => !isReadOnly)) {
     const result = await guarded
       .then(txn.asOp())
@@ -67,10 +67,15 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
  * whether an `else` branch has already run.
  */
 export function rejectElseWrites(txn: Txn<Ops, Ops>): void {
-  if (txn.parts.failure.every(({ isReadOnly }) => isReadOnly)) return;
+  if (partsOf(txn).failure.every(({ isReadOnly }) => isReadOnly)) return;
   throw new InvalidArgumentError(
     "invalid txn: done() does not accept writes in else(); to finish with either branch, pass client.txn().then(txn.asOp())",
   );
+}
+
+function partsOf(txn: Txn<Ops, Ops>): Txn["parts"] {
+  if (txn?.parts === undefined) throw new InvalidArgumentError("invalid txn: expected a transaction from client.txn()");
+  return txn.parts;
 }
 
 /** `stored` has the key of each owner, as read by the transaction that failed. */

@@ -7,12 +7,10 @@ import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
-import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import { graceMsOf, toMs } from "../../sdk/internal.ts";
 import { keepTrying } from "../internal/background.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { isRetryable, waitForCluster } from "../internal/waiting.ts";
-import { openSession, Session, ttlDefault, withClientDefaults } from "./session.ts";
+import { openSession, Session, withClientDefaults } from "./session.ts";
 
 type OnError = (error: unknown) => void;
 
@@ -101,11 +99,7 @@ const sourcesOf = (client: Client) => sharedState(client, "sessions", () => new 
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
   checkOptions(options, sessionOptionNames, "session");
-  const { ttl = ttlDefault, margin, revokeOnDisconnect } = withClientDefaults(client, options);
-  const ttlMs = ttlToMs(ttl);
-  const wanted = [ttlMs, margin === undefined ? "" : toMs(margin, "margin"), graceMsOf(revokeOnDisconnect, ttlMs)].join(
-    "/",
-  );
+  const wanted = Object.values(client.lease.sessionTimesOf(withClientDefaults(client, options))).join("/");
   const sources = sourcesOf(client);
   const source = sources.get(wanted) ?? new SessionSource(client, options);
   sources.set(wanted, source);

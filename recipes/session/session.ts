@@ -5,7 +5,6 @@ import {
   type CallOptions,
   type Client,
   ClosedError,
-  type DurationString,
   type SessionLostReason,
   type SessionOptions,
 } from "../../sdk/index.ts";
@@ -14,8 +13,9 @@ import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
-import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
+import { callOptionNames, checkCallOptions, checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { ttlDefault } from "../../sdk/internal/ttl.ts";
 import { warn, warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, formatLeaseId, type LeaseHandle, toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
@@ -32,7 +32,6 @@ import { checkClient } from "../internal/check-client.ts";
  */
 export type SessionState = "held" | "suspended" | "lost" | "closed";
 
-export const ttlDefault: DurationString = "15s";
 const maxRevokePauseMs = 5000;
 /** One stall can end thousands of sessions. */
 const stallWarningIntervalMs = 1000;
@@ -280,6 +279,7 @@ export function withClientDefaults<Options extends SessionOptions>(client: Clien
  */
 export async function openSession(client: Client, options: SessionOptions & CallOptions = {}): Promise<Session> {
   checkClient(client);
+  checkCallOptions(options, [...sessionOptionNames, "id"]);
   const { ttl = ttlDefault, margin, ...others } = withClientDefaults(client, options);
   const lease = await client.lease.open({ ttl, ...(margin === undefined ? {} : { margin }), ...others });
   return new Session(client, lease);

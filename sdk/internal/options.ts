@@ -1,6 +1,7 @@
 // Run-time validation of option names, for the SDK and the recipes. In JavaScript a misspelled option would otherwise be
 // ignored silently: the call would run without its timeout, or without credentials.
 
+import { toMs } from "../duration.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
 import type { CancelSignal } from "./abort.ts";
@@ -39,8 +40,11 @@ const synonyms = new Map<string, readonly string[]>(
   }),
 );
 
+/** These have no keys, so they would pass for empty options. */
+const mistakenTypes = [AbortSignal, AbortController, Promise, Array];
+
 /**
- * Rejects unknown options, and suggests the name that was probably meant.
+ * Rejects unknown options, and suggests the name that was probably meant. Checks the values of the common options.
  *
  * @param options The caller's options object. `undefined` is accepted.
  * @param known All valid option names.
@@ -50,7 +54,7 @@ const synonyms = new Map<string, readonly string[]>(
 export function checkOptions(options: object | undefined, known: readonly string[], subject?: string): void {
   if (options === undefined) return;
   const prefix = subject === undefined ? "" : `${subject} `;
-  if (typeof options !== "object" || options === null || options instanceof AbortSignal) {
+  if (typeof options !== "object" || options === null || mistakenTypes.some((type) => options instanceof type)) {
     // A string is not quoted, because it may be a password or a private key.
     const value = typeof options === "string" ? "a string" : String(options);
     const got = options instanceof AbortSignal ? "an AbortSignal; pass it as { signal }" : value;
@@ -59,6 +63,18 @@ export function checkOptions(options: object | undefined, known: readonly string
   for (const name of Object.keys(options)) {
     if (!known.includes(name)) throw new InvalidArgumentError(`unknown ${prefix}option "${name}"${hint(name, known)}`);
   }
+  const { signal, timeout, label } = options as InternalCallOptions & { readonly label?: unknown };
+  if (signal !== undefined && !("aborted" in Object(signal))) {
+    throw new InvalidArgumentError("invalid signal: expected an AbortSignal");
+  }
+  if (timeout !== undefined && known.includes("signal")) toMs(timeout, "timeout");
+  if (label !== undefined) checkType(label, "string", "label");
+}
+
+/** @throws {InvalidArgumentError} The argument `name` has another type, or is a string that UTF-8 cannot encode. */
+export function checkType(value: unknown, type: "string" | "boolean" | "function", name: string): void {
+  const got = typeof value === "string" && /\p{Cs}/u.test(value) ? "a lone surrogate" : typeof value;
+  if (got !== type) throw new InvalidArgumentError(`invalid ${name}: expected a ${type}, got ${got}`);
 }
 
 /**
@@ -68,7 +84,7 @@ export function checkOptions(options: object | undefined, known: readonly string
  */
 export function checkChoice(value: string | undefined, choices: readonly string[], name: string): void {
   if (value === undefined || choices.includes(value)) return;
-  throw new InvalidArgumentError(`invalid ${name} ${JSON.stringify(value)}${hint(String(value), choices)}`);
+  throw new InvalidArgumentError(`invalid ${name} ${JSON.stringify(String(value))}${hint(String(value), choices)}`);
 }
 
 /** @throws {InvalidArgumentError} The option `name` is not a positive integer. */

@@ -17,6 +17,9 @@ export function ttlToMs(ttl: DurationString, name = "ttl"): number {
   throw new InvalidArgumentError(`invalid ${name}: expected a duration with a unit, got ${String(given)}; ${advice}`);
 }
 
+/** The default TTL of a session. */
+export const ttlDefault: DurationString = "15s";
+
 /** The default of the client option `electionTimeout`. */
 export const defaultElectionTimeoutMs = 1000;
 

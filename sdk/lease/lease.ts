@@ -10,7 +10,7 @@ import { backoffMs } from "../internal/backoff.ts";
 import { keepAliveDuring, maxTimerMs, sleep, waitAtMost } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
-import { minSessionTtlMs, ttlToMs } from "../internal/ttl.ts";
+import { minSessionTtlMs, ttlDefault, ttlToMs } from "../internal/ttl.ts";
 import { warnFor } from "../internal/warn.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
@@ -26,6 +26,8 @@ const grantBackoff = { initialMs: 10, maxMs: 1000 } as const;
 /** Enough for a reconnect backoff, a TLS handshake and a commit. */
 const graceMsDefault = 500;
 const minGraceMs = 100;
+/** etcd's `MaxLeaseTTL`. */
+const maxTtlMs = 9e12;
 
 /** Options of {@link Leases.grant}. */
 export interface GrantOptions extends CallOptions {
@@ -105,19 +107,24 @@ export class Leases {
    */
   async open(options: OpenLeaseOptions): Promise<LeaseHandle> {
     checkCallOptions(options, ["ttl", "id", "margin", "revokeOnDisconnect"]);
-    const { margin: _, revokeOnDisconnect, ...grantOptions } = options;
-    const ttlMs = ttlSeconds(options.ttl) * 1000;
+    const { margin: _, revokeOnDisconnect: __, ...grantOptions } = options;
+    const { marginMs, graceMs } = this.sessionTimesOf(options);
+    const endMs = this.#invoker.clock.nowMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
+    const lease = await this.#grantAndKeep(grantOptions, marginMs);
+    if (graceMs !== undefined) await keepAliveDuring(this.#bind(lease, graceMs, endMs, options.signal));
+    return lease;
+  }
+
+  /** @internal Validates the options of a session, and returns them in milliseconds. */
+  sessionTimesOf({ ttl = ttlDefault, ...options }: SessionOptions) {
+    const ttlMs = ttlSeconds(ttl) * 1000;
     if (ttlMs < this.#ttlMinMs) {
       throw new InvalidArgumentError(
         `invalid ttl: expected at least ${this.#ttlMinMs} ms (four election timeouts), got ${ttlMs} ms`,
       );
     }
-    const marginMs = marginOf(options, ttlMs);
-    const graceMs = graceMsOf(revokeOnDisconnect, ttlMs);
-    const endMs = this.#invoker.clock.nowMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
-    const lease = await this.#grantAndKeep(grantOptions, marginMs);
-    if (graceMs !== undefined) await keepAliveDuring(this.#bind(lease, graceMs, endMs, options.signal));
-    return lease;
+    if (ttlMs > maxTtlMs) throw new InvalidArgumentError(`invalid ttl: expected at most ${maxTtlMs} ms, got ${ttl}`);
+    return { ttlMs, marginMs: marginOf(options, ttlMs), graceMs: graceMsOf(options.revokeOnDisconnect, ttlMs) };
   }
 
   async #bind(lease: LeaseHandle, graceMs: number, endMs: number, signal: AbortSignal | undefined): Promise<void> {
@@ -329,14 +336,14 @@ export class Leases {
 export const ttlSeconds = (ttl: DurationString): number => Math.ceil(ttlToMs(ttl) / 1000);
 
 /** Returns the requested margin, which must be less than the TTL. */
-function marginOf(options: { readonly margin?: Duration | undefined }, ttlMs: number): number {
-  const marginMs = toMs(options.margin ?? 0, "margin");
+function marginOf({ margin = 0 }: { readonly margin?: Duration | undefined }, ttlMs: number): number {
+  const marginMs = toMs(margin, "margin");
   if (marginMs < ttlMs) return marginMs;
   throw new InvalidArgumentError(`invalid margin: expected less than the TTL of ${ttlMs} ms, got ${marginMs} ms`);
 }
 
 /** Returns the grace period of the option `revokeOnDisconnect`, or undefined if the option is off. */
-export function graceMsOf(option: OpenLeaseOptions["revokeOnDisconnect"], ttlMs: number): number | undefined {
+function graceMsOf(option: OpenLeaseOptions["revokeOnDisconnect"], ttlMs: number): number | undefined {
   if (option === undefined || option === false) return undefined;
   if (typeof option !== "object" ? option !== true : option === null) {
     throw new InvalidArgumentError(
@@ -345,7 +352,7 @@ export function graceMsOf(option: OpenLeaseOptions["revokeOnDisconnect"], ttlMs:
   }
   const settings = option === true ? {} : option;
   checkOptions(settings, ["grace"], "revokeOnDisconnect");
-  const graceMs = Math.ceil(toMs(settings.grace ?? graceMsDefault, "grace"));
+  const graceMs = Math.ceil(toMs(settings.grace === undefined ? graceMsDefault : settings.grace, "grace"));
   const limitMs = Math.min(ttlMs, maxTimerMs);
   if (graceMs >= minGraceMs && graceMs < limitMs) return graceMs;
   throw new InvalidArgumentError(

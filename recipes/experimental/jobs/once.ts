@@ -12,7 +12,7 @@ import {
   type Txn,
 } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
-import { checkOptions, sessionOptionNames } from "../../../sdk/internal/options.ts";
+import { checkOptions, sessionOptionNames, checkType } from "../../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../../sdk/internal/ttl.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
@@ -89,11 +89,13 @@ export async function runOnce(
   checkClient(client);
   checkOptions(options, ["session", "label", "runTimeout", "signal", "timeout"], "runOnce");
   const { session, label, runTimeout, ...waitOptions } = options;
+  checkType(body, "function", "callback");
+  const mutex = new Mutex(client, name, { session: withLongTtl(client, session), label });
   const timeoutMs = toRunTimeoutMs(runTimeout);
   const remaining = startTimeout(client.clock, waitOptions);
   const readOptions = hasZeroTimeout(waitOptions) ? { ...waitOptions, timeout: cleanupTimeoutMs } : waitOptions;
   if (await isDone(client, name, readOptions)) return false;
-  const lock = await new Mutex(client, name, { session: withLongTtl(client, session), label }).acquire(remaining());
+  const lock = await mutex.acquire(remaining());
   const runTask = async (): Promise<boolean> => {
     if (await isDone(client, name, { signal: lock.endSignal })) return false;
     let isFinished = false;

@@ -4,20 +4,12 @@
 //   <name>/<lease>   election candidates; see placement.ts for which of them leads
 
 import { hostname } from "node:os";
-import { Cron } from "croner";
-import {
-  type CallOptions,
-  type Client,
-  compare,
-  type Duration,
-  InvalidArgumentError,
-  op,
-  QuorateError,
-} from "../../../sdk/index.ts";
+import type { Cron } from "croner";
+import { type CallOptions, type Client, compare, type Duration, op, QuorateError } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { repeat, sleep, waitAtMost } from "../../../sdk/internal/clock.ts";
-import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { checkCallOptions, checkChoice, checkOptions, checkType } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { createDeadlineSignal, toMs } from "../../../sdk/internal.ts";
@@ -27,7 +19,7 @@ import { emitFailure } from "../../internal/callbacks.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { RunMonitor, toRunTimeoutMs } from "../../internal/run-monitor.ts";
 import { anySignal, readFromCluster, retry, WaitDeadline, waitForCompletion } from "../../internal/waiting.ts";
-import { lenientText } from "../../ownership/contenders.ts";
+import { checkedName, lenientText } from "../../ownership/contenders.ts";
 import { Placement, takeOrdinal } from "./placement.ts";
 import {
   type CandidateRecord,
@@ -44,7 +36,7 @@ import {
   type SingletonOptions,
   type SingletonState,
 } from "./singleton.ts";
-import { SlotCursor } from "./slot-cursor.ts";
+import { parseCron, SlotCursor } from "./slot-cursor.ts";
 
 /**
  * Options of {@link startSchedule}.
@@ -172,10 +164,12 @@ export class Schedule
     } = options;
     checkChoice(missed, ["latest", "all", "none"], "missed");
     checkClient(client);
-    this.name = name;
+    checkType(body, "function", "callback");
+    checkType(retryInterrupted, "boolean", "retryInterrupted");
+    this.name = checkedName(name);
     this.#client = client;
     this.#warn = warnFor(client, "QuorateJobWarning", this);
-    this.#cron = parsed(pattern, timeZone);
+    this.#cron = parseCron(pattern, timeZone, this.#now());
     this.#pattern = `${pattern.trim().replace(/\s+/g, " ")} ${timeZone}`;
     this.#body = body;
     this.#slots = new SlotCursor(client.clock, name, this.#cron, missed, this.#warn);
@@ -235,6 +229,7 @@ export class Schedule
    * @throws {TimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
    */
   async close(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options, []);
     this.#closing ??= this.#close(this.#gracePeriodMs ?? defaultGracePeriodMs);
     await waitForCompletion(this.#client, `job ${this.name} to stop`, options, this.#closing);
   }
@@ -456,21 +451,6 @@ export class Schedule
   }
 }
 
-function parsed(pattern: string, timeZone: string): Cron {
-  try {
-    const cron = new Cron(pattern, { timezone: timeZone });
-    cron.nextRun();
-    return cron;
-  } catch (cause) {
-    throw new InvalidArgumentError(
-      `invalid cron pattern or time zone: expected a pattern such as "0 3 * * *", got "${pattern}" in ${timeZone}: ${reasonOf(cause)}`,
-      {
-        cause,
-      },
-    );
-  }
-}
-
 /**
  * Runs `body` on a cron schedule, once per slot, on one of the instances that call this function. The pattern has five
  * fields (minute, hour, day, month, weekday), or six with a leading seconds field.
@@ -479,7 +459,7 @@ function parsed(pattern: string, timeZone: string): Cron {
  * If an instance crashes during a run, another instance continues with the following slots. The schedules of a client are
  * spread evenly over the instances, and move only between runs.
  *
- * @throws {InvalidArgumentError} The pattern or time zone is invalid.
+ * @throws {InvalidArgumentError} The pattern or time zone is invalid, or the pattern matches no future time.
  *
  * @experimental
  * @example

@@ -7,7 +7,7 @@ import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
-import { checkOptions } from "../../../sdk/internal/options.ts";
+import { checkCallOptions, checkOptions, checkType } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { createDeadlineSignal, toMs } from "../../../sdk/internal.ts";
@@ -118,14 +118,15 @@ export class Singleton
   ) {
     super();
     checkOptions(options, ["session", "label", "restartDelay"], "startSingleton");
+    checkType(body, "function", "callback");
     this.name = name;
     this.#client = client;
-    this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#election = new Election(client, name, { session: options.session });
+    this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#body = body;
     this.#session = options.session;
     this.#label = options.label;
-    this.#restartDelayMs = toMs(options.restartDelay ?? "1s", "restartDelay");
+    this.#restartDelayMs = toMs(options.restartDelay === undefined ? "1s" : options.restartDelay, "restartDelay");
     this.#scheduler = scheduler;
     const job = scheduler?.job ?? { label: `job ${name}`, stop: () => this.close().then(() => true) };
     // Keep the process alive both on standby and while running.
@@ -145,6 +146,7 @@ export class Singleton
    * @throws {TimeoutError} `timeout` (default: no limit) elapsed before the task returned. Closing continues.
    */
   async close(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options, []);
     this.#closing.abort();
     await waitForCompletion(this.#client, `job ${this.name} to stop`, options, this.#running);
   }

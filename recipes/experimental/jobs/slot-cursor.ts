@@ -1,9 +1,11 @@
 // Decides which slot of a schedule runs next, and reports the slots that are skipped or late.
 
-import type { Cron } from "croner";
-import { QuorateError } from "../../../sdk/index.ts";
+import { Cron } from "croner";
+import { InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
+import { checkType } from "../../../sdk/internal/options.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
+import { reasonOf } from "../../errors.ts";
 import { publishJobEvent, slowRunMs } from "../../internal/run-monitor.ts";
 
 export type MissedPolicy = "latest" | "all" | "none";
@@ -12,6 +14,21 @@ export type MissedPolicy = "latest" | "all" | "none";
 const maxCountedSlots = 100;
 /** A frequent job that always overruns would otherwise warn after every run. The metric counts every slot. */
 const minWarningIntervalMs = 60_000;
+
+export function parseCron(pattern: string, timeZone: string, now: Date): Cron {
+  checkType(pattern, "string", "cron pattern");
+  checkType(timeZone, "string", "timeZone");
+  try {
+    // Croner would use the local time zone, on which instances may disagree.
+    if (timeZone === "") throw new Error("the time zone is empty");
+    const cron = new Cron(pattern, { timezone: timeZone });
+    if (cron.nextRun(now) === null) throw new Error("it matches no future time");
+    return cron;
+  } catch (cause) {
+    const text = `expected a pattern such as "0 3 * * *", got "${pattern}" in ${timeZone}: ${reasonOf(cause)}`;
+    throw new InvalidArgumentError(`invalid cron pattern or time zone: ${text}`, { cause });
+  }
+}
 
 export class SlotCursor {
   readonly #clock: Clock;
