@@ -9,6 +9,7 @@ import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../in
 import { commitGuarded } from "../ownership/guarded-commit.ts";
 import { runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
 const maxLocks = 128;
@@ -87,6 +88,12 @@ export class HeldLocks implements AsyncDisposable {
  * await both.commit(client.txn().then(op.put("accounts/1", "90"), op.put("accounts/2", "110")));
  */
 export async function acquireLocks(locks: readonly Lockable[], options: CallOptions = {}): Promise<HeldLocks> {
+  checkCallOptions(options, []);
+  if (!Array.isArray(locks) || locks.some((lock) => typeof lock?.acquire !== "function")) {
+    throw new InvalidArgumentError(
+      "invalid locks: expected an array of mutexes, semaphores, read locks or write locks",
+    );
+  }
   for (const { client } of locks) checkClient(client);
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);

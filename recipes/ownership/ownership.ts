@@ -26,6 +26,7 @@ import { commitGuarded } from "./guarded-commit.ts";
 import { addLocalHolder } from "./local-holders.ts";
 import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
 
 /** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
 const watchDelayMs = 50;
@@ -163,7 +164,8 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   /** @internal Published as {@link HeldLock.release} and {@link Leadership.resign}. */
-  release(options: CallOptions = {}): Promise<void> {
+  async release(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options, []);
     return waitForCompletion(
       this.session.client,
       `the release of ${this.name}`,
