@@ -24,7 +24,14 @@ import { type Duration, toMs } from "./duration.ts";
 import { ClosedError, InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
 import { createDeferred, raceAbort } from "./internal/abort.ts";
 import { ContextEmitter } from "./internal/async-context.ts";
-import { keepAliveDuring, keepProcessAlive, systemClock, type Timer, timeoutSignal } from "./internal/clock.ts";
+import {
+  keepAliveDuring,
+  keepProcessAlive,
+  systemClock,
+  type Timer,
+  timeoutSignal,
+  waitAtMost,
+} from "./internal/clock.ts";
 import { brand } from "./internal/copies.ts";
 import { callbackTimeoutMs, GuardedWork, type Registered } from "./internal/guarded-work.ts";
 import { callOptionNames, checkChoice, checkOptions, sessionOptionNames } from "./internal/options.ts";
@@ -440,6 +447,8 @@ export class Client
     work.group.members.delete(work);
     for (const watch of [...this.#watches]) watch.endWith(undefined);
     if (revokeLeases) await this.#revokeLeases(timeoutSignal(clock, remainingMs()));
+    const cleanups = [...work.cleanups.values()].map((run) => run());
+    if (revokeLeases && cleanups.length > 0) await waitAtMost(clock, Promise.all(cleanups), remainingMs(), undefined);
     if (this.#renewer !== undefined) await this.#renewer.close(remainingMs());
     await this.lease.close(remainingMs());
     this.#mux.close();

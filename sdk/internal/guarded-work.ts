@@ -110,6 +110,8 @@ export class WorkGroup {
 export class GuardedWork {
   readonly jobs = new Set<Job>();
   readonly registrations = new Set<Registered>();
+  /** Postponed deletions of unused keys, by subject. A closing client runs them early. They never reject. */
+  readonly cleanups = new Map<string, () => Promise<void>>();
   readonly #clock: Clock;
   /** Each running callback, with a promise that resolves when it has returned. */
   readonly #callbacks = new Map<Callback, Promise<void>>();

@@ -46,7 +46,7 @@ async function useQueue(queue: Queue): Promise<void> {
 }
 
 eachTarget((world) => {
-  // The marker stays when the queue is empty. Otherwise a Go producer's tail key would select the `go` layout, which
+  // The marker stays in an empty queue with a Go producer. Otherwise its tail key would select the `go` layout, which
   // some roles cannot read.
   test("a new queue keeps all keys under its name, and Go producers cannot overwrite its items", async () => {
     const client = await world.connect();

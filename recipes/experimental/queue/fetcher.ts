@@ -12,6 +12,7 @@ import { type ChangedKey, follow } from "../../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
+import { cleanUpSoon } from "./cleanup.ts";
 import type { QueueContext } from "./context.ts";
 import { type Candidate, Finder } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
@@ -134,6 +135,7 @@ export class Fetcher {
   /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
   #remove(taker: Taker): boolean {
     if (!this.#takers.delete(taker)) return false;
+    cleanUpSoon(this.#context);
     if (this.#takers.size === 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
     return true;
   }
@@ -301,13 +303,13 @@ export class Fetcher {
     });
     const claiming = this.#client
       .txn()
-      .if(compare(kv.key).modRevision("==", kv.modRevision))
+      .if(compare(kv.key).modRevision("==", kv.modRevision), compare(layout.marker).exists())
       .then(
         op.delete(kv.key),
         ...layout.store(layout.claimed + text, record, kv.value),
         op.put(layout.claims + text, mark, { leaseId: session.id }),
       )
-      .else(op.get(layout.claims + text));
+      .else(op.get(layout.claims + text), op.keys(layout.marker));
     const deadline = new WaitDeadline(this.#client, `queue ${this.#context.name}`, { signal: session.signal });
     const end = this.#hold(record, session);
     let token: bigint | undefined;
@@ -315,6 +317,7 @@ export class Fetcher {
       const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
       if (result.succeeded) token = result.revision;
       else if (result.responses[0]?.value === mark) token = result.responses[0].createRevision;
+      else if (result.responses[1].length === 0) this.#context.layout.invalidate();
       return token === undefined ? undefined : { record, value: kv.value, layout, session, token, end };
     } finally {
       deadline.dispose();
@@ -334,6 +337,7 @@ export class Fetcher {
       monitor?.[Symbol.dispose]();
       session.signal.removeEventListener("abort", end);
       this.#held -= 1;
+      cleanUpSoon(this.#context);
       if (isSuspect) this.#suspectSlot.release();
     };
     session.signal.addEventListener("abort", end);

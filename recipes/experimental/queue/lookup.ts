@@ -19,6 +19,7 @@ import {
   type WaitDeadline,
   waitForCluster,
 } from "../../internal/waiting.ts";
+import { cleanUpSoon } from "./cleanup.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
 import { generatedIdForm, type ItemRecord, type ItemState, type QueueLayout, recordText } from "./layout.ts";
 
@@ -158,5 +159,5 @@ export function removeItem(
       const layout = await context.layout.get("read", deadline);
       return remove(layout, (removal) => commitDirectly(client, removal, deadline));
     }
-  });
+  }).finally(() => cleanUpSoon(context));
 }

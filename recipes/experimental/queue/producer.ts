@@ -126,6 +126,7 @@ export class Producer {
         return chunks.map((chunk) => chunk.map(toResult));
       }
       batch.putBack();
+      await this.#context.layout.get("write", deadline);
       if (conflicts.length > 0) members = new Set(chunks);
       const checks = conflicts.map(async (id) => {
         if (!(await this.#isInUse(id, layout, deadline))) return;
@@ -156,6 +157,7 @@ export class Producer {
     const customIds = items.filter(({ record }) => record.hasCustomId).map(({ record }) => record.id);
     const idKeys = customIds.map(layout.idKey);
     const conditions: Compare[] = idKeys.map((key) => compare(key).missing());
+    conditions.push(compare(layout.marker).exists());
     const writes: Op<unknown>[] = items.flatMap(({ record, value }, index) =>
       layout.store(keys[index]!, record, value),
     );
@@ -166,9 +168,11 @@ export class Producer {
       writes.push(op.put(layout.tailKey(priority), String(number)));
       this.#tails.delete(priority);
     }
-    const result = await writer.write({ conditions, writes, otherwise: idKeys.map((key) => op.keys(key)) }, deadline);
+    const otherwise = [layout.marker, ...idKeys].map((key) => op.keys(key));
+    const result = await writer.write({ conditions, writes, otherwise }, deadline);
     if (result.kind !== "written") {
       const existing = new Set(result.kind === "rejected" ? result.responses.flat().map(({ key }) => key) : []);
+      if (result.kind === "rejected" && !existing.has(layout.marker)) this.#context.layout.invalidate();
       return { conflicts: customIds.filter((id) => existing.has(layout.idKey(id))) };
     }
     const { revision } = result;

@@ -44,6 +44,16 @@ export class StoredLayout {
     return layout;
   }
 
+  /** Whether an empty queue may lose its marker. A role that cannot read the `go` layout cannot rule out Go producers. */
+  get isRemovable(): boolean {
+    return this.#kind === "prefix" && this.#cache.get(this.#name)?.expiresAtMs !== Number.POSITIVE_INFINITY;
+  }
+
+  /** Makes {@link get} check again, after a write has found no marker; see cleanup.ts. */
+  invalidate(): void {
+    this.#cache.delete(this.#name);
+  }
+
   /** `other` is `undefined` if the role cannot read it. */
   async #check(deadline: WaitDeadline) {
     const [prefix, go] = await Promise.all([
@@ -54,7 +64,8 @@ export class StoredLayout {
       }),
     ]);
     // Of two markers, that of the `prefix` layout counts, because some roles see no other.
-    const stored = [prefix, go].find((found) => found?.hasMarker) ?? [prefix, go].find((found) => found?.hasItems);
+    const marked = [prefix, go].find((found) => found?.hasMarker);
+    const stored = marked ?? (prefix.hasTail ? prefix : [prefix, go].find((found) => found?.hasItems));
     // Go's producers write a tail key but no marker, and their queue may also have Go consumers.
     const kind = this.#kind ?? stored?.layout.kind ?? (go?.hasTail ? "go" : "prefix");
     const [own, other] = kind === "go" ? [go!, prefix] : [prefix, go];

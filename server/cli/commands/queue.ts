@@ -31,7 +31,7 @@ async function run(context: CommandContext): Promise<void> {
   const counts = await queue.inspect(context.callOptions);
   const isEmpty = Object.values(counts).every((count) => count === 0);
   if (isEmpty && !(await hasMarker(client, name, context.callOptions))) {
-    const cause = "it does not exist; check the name and the namespace";
+    const cause = "it does not exist; check the name and the namespace. An emptied queue is deleted";
     throw new CommandError(`failed to retry the dead letters of queue ${name}: ${cause}`);
   }
   using stop = onStop();
@@ -45,7 +45,7 @@ async function run(context: CommandContext): Promise<void> {
   await print(context, { queue: name, retried }, () => lines([`Requeued ${retried} dead letters of queue ${name}.`]));
 }
 
-/** The first write to a queue stores the marker of its key layout, which stays after the last item is done. */
+/** The first write to a queue stores the marker of its key layout, which is deleted once it is empty. */
 function hasMarker(client: Client, name: string, options: CallOptions): Promise<boolean> {
   return waitForCluster(client, `queue ${name}`, options, async (deadline) => {
     const { marker } = await new StoredLayout(client, name).get("read", deadline);

@@ -21,6 +21,8 @@ for (const target of targets()) {
 
     assert.deepEqual(JSON.parse((await retry("jobs")).stdout.toString()), { queue: "jobs", retried: 4 });
     assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 4, claimed: 0, deadLetters: 0 });
+    // An emptied queue would be deleted.
+    await queue.add("later", { delay: "1h" });
     for (let count = 0; count < 4; count++) {
       const item = await queue.take();
       assert.equal(item.attempt, 1);
