@@ -2,7 +2,7 @@
 
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { checkOptions, checkCallOptions, checkType } from "../../sdk/internal/options.ts";
+import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";

@@ -2,14 +2,14 @@
 
 import { type CallOptions, InvalidArgumentError, type Op, type Txn, type TxnResult } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
+import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
-import { runOwning } from "../ownership/run-owning.ts";
+import { releaseAfter, runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
-import { checkCallOptions } from "../../sdk/internal/options.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
 const maxLocks = 128;
@@ -116,11 +116,7 @@ export async function acquireLocks(locks: readonly Lockable[], options: CallOpti
   } catch (error) {
     const isOver = deadline.signal.aborted;
     const ending = isOver ? deadline.error : error;
-    const releases = await Promise.all(
-      held.reverse().map((lock) => lock.release().catch((failure: unknown) => failure)),
-    );
-    const unconfirmed = [error, ...releases].find(isUnconfirmed);
-    throw unconfirmed === undefined ? ending : unconfirmedError(ending, unconfirmed.message);
+    throw await releaseAfter(isUnconfirmed(error) ? unconfirmedError(ending, error.message) : ending, held.reverse());
   }
 }
 
@@ -139,6 +135,7 @@ export async function runWithLocks<T>(
   body: (locks: HeldLocks) => Promise<T> | T,
   options: CallOptions = {},
 ): Promise<T> {
+  checkType(body, "function", "callback");
   const held = await acquireLocks(locks, options);
   return runOwning(held.locks, () => body(held));
 }

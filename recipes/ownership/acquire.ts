@@ -113,24 +113,24 @@ class Acquisition {
     const entry = (this.#entry = handoff?.entry ?? new QueueEntry(session, place, () => queue.leave()));
     try {
       if (handoff !== undefined) return await this.#hold(handoff);
-      // Join: create the key.
+      // Join: create the key. There is no position if the lock is busy and the caller may not wait.
       await claim.prepare?.(session, deadline);
       const position = await entry.join(claim.value(), deadline, !this.#mayWait);
-      if (position !== undefined) {
-        const batch = LockBatch.reserve(entry, queue, claim.batchGroup);
-        // Wait: until no earlier key blocks it.
-        let revision = await entry.waitForTurn(position, deadline);
-        if (claim.complete !== undefined) revision = await claim.complete(entry, deadline);
-        // Hold: the caller leaves through its `Ownership`.
-        batch?.start();
-        return await this.#hold({ entry, token: entry.createRevision, revision, batch });
+      if (position === undefined) {
+        await entry.awaitRemoval(entry.leave(), deadline.cleanupOver);
+        return undefined;
       }
+      const batch = LockBatch.reserve(entry, queue, claim.batchGroup);
+      // Wait: until no earlier key blocks it.
+      let revision = await entry.waitForTurn(position, deadline);
+      if (claim.complete !== undefined) revision = await claim.complete(entry, deadline);
+      // Hold: until the caller releases its `Ownership`.
+      batch?.start();
+      return await this.#hold({ entry, token: entry.createRevision, revision, batch });
     } catch (error) {
+      // Leave: delete the key.
       throw await entry.abandon(error, deadline);
     }
-    // Leave: the lock is busy, and the caller does not wait.
-    await entry.awaitRemoval(entry.leave(), deadline.cleanupOver);
-    return undefined;
   }
 
   /** Waits for the earlier callers of the session. Returns `undefined` if there are any and the caller may not wait. */

@@ -5,6 +5,7 @@
 // - A batch overtakes nobody, because its callers were all waiting before that rewrite.
 // - A release is confirmed by a later request, so a holder still learns that its key was deleted.
 
+import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { anySignal, timeLimit } from "../internal/waiting.ts";
 import type { Acquired } from "./acquire.ts";
@@ -37,7 +38,7 @@ export class LockBatch {
     this.#queue = queue;
     this.#group = group;
     this.#lastTicket = queue.lastTicket;
-    this.#reserving = this.#reserve(Math.min(queue.length, queue.batchSize));
+    this.#reserving = runDetached(() => this.#reserve(Math.min(queue.length, queue.batchSize)));
   }
 
   /** Starts the time limit. A batch needs both the lock and its tokens, so the later of the two counts. */
@@ -54,7 +55,7 @@ export class LockBatch {
     const isOpen = held.token < this.#lastToken && session.client.clock.nowMs() < this.#endMs;
     if (isMember && isOpen && session.state === "held") {
       next.admit({ ...held, token: held.token + 1n });
-      return (this.#confirming ??= this.#confirm());
+      return (this.#confirming ??= runDetached(() => this.#confirm()));
     }
     // The size follows what batches use, so that long holds waste only one write each.
     const handoffs = Number(held.token - createRevision);

@@ -14,6 +14,7 @@ import {
 import { onAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import type { Callback } from "../../sdk/internal/guarded-work.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { warn, warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
@@ -26,7 +27,6 @@ import { commitGuarded } from "./guarded-commit.ts";
 import { addLocalHolder } from "./local-holders.ts";
 import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
-import { checkCallOptions } from "../../sdk/internal/options.ts";
 
 /** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
 const watchDelayMs = 50;

@@ -11,7 +11,7 @@
 import { compare, type KeyValue, type ListResult, op, QuorateError } from "../../sdk/index.ts";
 import { Canceler, type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
-import { isUnconfirmed, unconfirmedError } from "../errors.ts";
+import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { anySignal, awaitWatch, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
@@ -331,7 +331,7 @@ export class QueueEntry {
       await this.awaitRemoval(this.leave(), deadline.cleanupOver);
     } catch (failure) {
       // A key that may be left behind matters more than the original error, which becomes the cause.
-      return isUnconfirmed(failure) ? unconfirmedError(isOver ? deadline.error : error, failure.message) : failure;
+      return unconfirmedError(isOver ? deadline.error : error, reasonOf(failure));
     }
     if (!isOver && error instanceof QuorateError && error.code === "REMOVED") {
       // A revoke deletes the key before the session learns of it. Without a response in time, the error stands.

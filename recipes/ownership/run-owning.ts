@@ -1,7 +1,7 @@
 // Runs a function while holding locks or a leadership.
 
 import { warn } from "../../sdk/internal/warn.ts";
-import { reasonOf, withUnknownOutcome } from "../errors.ts";
+import { reasonOf, unconfirmedError, withUnknownOutcome } from "../errors.ts";
 import type { Ownership } from "./ownership.ts";
 
 /** Runs `body`, releases all of `owned`, and rejects if `body` failed or one of them was lost. */
@@ -18,6 +18,13 @@ export async function runOwning<T>(owned: readonly Ownership[], body: () => Prom
   } finally {
     if (!hasStarted) await Promise.all(owned.map(releaseOrWarn));
   }
+}
+
+/** Releases what a failed call has acquired. Returns `error`, with an unknown outcome if a key may be left. */
+export async function releaseAfter(error: unknown, owned: readonly Ownership[]): Promise<unknown> {
+  const releases = await Promise.allSettled(owned.map((one) => one.release()));
+  const failure = releases.find((release) => release.status === "rejected");
+  return failure === undefined ? error : unconfirmedError(error, reasonOf(failure.reason));
 }
 
 /** The key of a failed release is deleted in the background, or expires with its session. */

@@ -2,6 +2,7 @@
 // can create its key at any time until the session ends, and that key would block a lock for as long.
 
 import { bytesCodec } from "../../sdk/index.ts";
+import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { BackgroundTask } from "../internal/background.ts";
@@ -48,7 +49,7 @@ class SessionKeys {
       leave: () => {
         if (this.#inUse.get(key) !== lock) return;
         this.#inUse.delete(key);
-        if (lock.hasUnknownWrite && this.#session.lost === undefined) this.#guard(key);
+        if (lock.hasUnknownWrite && this.#session.lost === undefined) runDetached(() => this.#guard(key));
       },
     };
     this.#inUse.set(key, lock);

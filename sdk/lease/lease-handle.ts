@@ -122,9 +122,10 @@ export class LeaseHandle
     return this.#lost;
   }
 
-  /** Milliseconds until the deadline; 0 once the lease is lost. */
+  /** Milliseconds until the deadline; 0 once the lease is lost, and from a sleep of the machine until the next renewal. */
   remainingMs(): number {
     this.check();
+    if (this.hasJumpedSince(this.#times.sentMs)) return 0;
     return this.#lost === undefined ? Math.max(0, this.deadlineMs - this.#keeper.clock.nowMs()) : 0;
   }
 

@@ -40,7 +40,8 @@ const guards: { readonly [kind: string]: (client: Client, name: string, body: Bo
   lead: (client, name, body) => new Election(client, name).lead("me", body),
   // With this TTL, it shares the default session.
   runOnce: (client, name, body) => runOnce(client, name, body, { session: { ttl: "15s" } }),
-  "set of locks": (client, name, body) => runWithLocks([new Mutex(client, `${name}-a`), new Mutex(client, `${name}-b`)], body),
+  "set of locks": (client, name, body) =>
+    runWithLocks([new Mutex(client, `${name}-a`), new Mutex(client, `${name}-b`)], body),
   singleton: (client, name, body) => void startSingleton(client, name, body),
   schedule: (client, name, body) => void startSchedule(client, name, "* * * * * *", body),
 };

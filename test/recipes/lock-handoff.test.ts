@@ -17,10 +17,14 @@ const exclusive = {
   "write lock": (client, name, label) => new ReadWriteLock(client, name, { label }).write,
 } satisfies Record<string, Create>;
 
-const times = <T>(count: number, call: (index: number) => T): T[] => Array.from({ length: count }, (_, index) => call(index));
+const times = <T>(count: number, call: (index: number) => T): T[] =>
+  Array.from({ length: count }, (_, index) => call(index));
 
 function assertIncreasing(tokens: readonly bigint[]): void {
-  assert(tokens.every((token, index) => token > (tokens[index - 1] ?? 0n)), `tokens do not increase: ${tokens}`);
+  assert(
+    tokens.every((token, index) => token > (tokens[index - 1] ?? 0n)),
+    `tokens do not increase: ${tokens}`,
+  );
 }
 
 eachTarget((world) => {
@@ -48,8 +52,14 @@ for (const [kind, create] of Object.entries<Create>(exclusive)) {
     const watch = client.watch({ prefix: "lock/" }, { startRevision: 1n, only: "delete" });
     const order: number[] = [];
     const writes = times(100, (index) => sleep(index).then(() => client.kv.put("data", "")));
-    await Promise.all([...writes, ...times(200, (index) => create(client, "lock").runExclusive(() => order.push(index)))]);
-    assert.deepEqual(order, times(200, (index) => index));
+    await Promise.all([
+      ...writes,
+      ...times(200, (index) => create(client, "lock").runExclusive(() => order.push(index))),
+    ]);
+    assert.deepEqual(
+      order,
+      times(200, (index) => index),
+    );
     await client.kv.put("lock/end", "");
     await client.kv.delete("lock/end");
     let keys = 0;
@@ -72,14 +82,22 @@ for (const [kind, create] of Object.entries<Create>(exclusive)) {
 
   simulate(`a batch of a ${kind} ends at its time limit, at a later call and at another label`, async (world) => {
     const [client, other] = [await world.connect(), await world.connect()];
-    for (const [cause, expected] of Object.entries({ none: "0 1 2 x", time: "0 1 x 2", later: "0 1 x 2", label: "0 1 x 2" })) {
+    for (const [cause, expected] of Object.entries({
+      none: "0 1 2 x",
+      time: "0 1 x 2",
+      later: "0 1 x 2",
+      label: "0 1 x 2",
+    })) {
       const blocker = await create(await world.connect(), cause).acquire();
       const order: unknown[] = [];
       const hold = (id: number, label?: string, signal?: AbortSignal) =>
-        create(client, cause, label).runExclusive(async () => {
-          order.push(id);
-          if (cause === "time" && id === 1) await sleep(21);
-        }, { signal });
+        create(client, cause, label).runExclusive(
+          async () => {
+            order.push(id);
+            if (cause === "time" && id === 1) await sleep(21);
+          },
+          { signal },
+        );
       const calls: Promise<unknown>[] = [hold(0), hold(1)];
       if (cause !== "later") calls.push(hold(2, cause === "label" ? "second" : undefined));
       // This call leaves a reserved token unused.
@@ -119,7 +137,8 @@ simulate("the readers and writers of one session hold in call order, in every se
     const hold = async (index: number): Promise<void> => {
       await sleep(20 * index);
       await lock[sides[index]!].runExclusive(async () => {
-        const blocks = (side: string, other: number) => other < index && !ended.has(other) && [side, sides[index]].includes("write");
+        const blocks = (side: string, other: number) =>
+          other < index && !ended.has(other) && [side, sides[index]].includes("write");
         assert(!sides.some(blocks), `call ${index} of ${sides} is early`);
         await sleep(index === 0 ? 150 : 1);
         ended.add(index);

@@ -2,7 +2,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { acquireLocks, Mutex, OwnershipLostError, openSession, runOnce, SessionLostError } from "../../recipes/index.ts";
+import {
+  acquireLocks,
+  Mutex,
+  OwnershipLostError,
+  openSession,
+  runOnce,
+  SessionLostError,
+} from "../../recipes/index.ts";
 import { AbortError, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";

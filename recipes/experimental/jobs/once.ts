@@ -12,7 +12,7 @@ import {
   type Txn,
 } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
-import { checkOptions, sessionOptionNames, checkType } from "../../../sdk/internal/options.ts";
+import { checkOptions, checkType, sessionOptionNames } from "../../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../../sdk/internal/ttl.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
@@ -32,8 +32,8 @@ import type { HeldLock } from "../../lock/lockable.ts";
 import { type LockOptions, Mutex } from "../../lock/mutex.ts";
 import { describeHolder, lenientText } from "../../ownership/contenders.ts";
 import { rejectElseWrites } from "../../ownership/guarded-commit.ts";
-import { runOwning } from "../../ownership/run-owning.ts";
-import { Session, ttlDefault } from "../../session/session.ts";
+import { releaseAfter, runOwning } from "../../ownership/run-owning.ts";
+import { Session } from "../../session/session.ts";
 import type { SessionInit } from "../../session/session-source.ts";
 
 /**
@@ -97,7 +97,11 @@ export async function runOnce(
   if (await isDone(client, name, readOptions)) return false;
   const lock = await mutex.acquire(remaining());
   const runTask = async (): Promise<boolean> => {
-    if (await isDone(client, name, { signal: lock.endSignal })) return false;
+    try {
+      if (await isDone(client, name, { signal: lock.endSignal })) return false;
+    } catch (error) {
+      throw await releaseAfter(error, [lock]);
+    }
     let isFinished = false;
     const done = async (txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<void> => {
       if (isFinished)
@@ -152,7 +156,8 @@ function withLongTtl(client: Client, session: SessionInit = {}): SessionInit {
   checkSameVersion(session, "session");
   if (session instanceof Session) return session;
   checkOptions(session, sessionOptionNames, "session");
-  const isLongEnough = ttlToMs(client.sessionOptions.ttl ?? ttlDefault) >= ttlToMs(defaultTtl);
+  const { ttl } = client.sessionOptions;
+  const isLongEnough = ttl !== undefined && ttlToMs(ttl) >= ttlToMs(defaultTtl);
   return session.ttl !== undefined || isLongEnough ? session : { ...session, ttl: defaultTtl };
 }
 

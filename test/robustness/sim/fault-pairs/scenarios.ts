@@ -3,11 +3,13 @@ import {
   acquireLocks,
   Election,
   type HeldLock,
+  type HeldLocks,
   type Leadership,
   type Lockable,
   Mutex,
   ReadWriteLock,
   runOnce,
+  runWithLocks,
   Semaphore,
 } from "../../../../recipes/index.ts";
 import { type Client, op } from "../../../../sdk/index.ts";
@@ -166,6 +168,11 @@ export const scenarios = {
       (all, call) => call.commit(all),
     );
   },
+  "lock-set-callback"(context) {
+    const locks = [`${lockPrefix}w`, lockName].map((name) => new Mutex(context.subject.client, name));
+    return new Call(context, context.subject).run<HeldLocks>((body, options) => runWithLocks(locks, body, options));
+  },
+  "read-try": (context) => tryAcquire(context, read),
   async once(context) {
     let rival: Promise<void> | undefined;
     await once(context, context.subject, () => void (rival = once(context, context.rival)));
