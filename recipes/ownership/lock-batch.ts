@@ -15,6 +15,10 @@ import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
 const maxBatchSize = 31;
 /** No handoff starts later than this after the batch could begin. Other sessions wait that much longer for their turn. */
 const maxBatchMs = 20;
+/** The limit protects sessions with one caller. If none waits after this time, it is doubled. */
+const extendAfterMs = 12;
+/** How long the last holder has to delete the key, which makes a confirming read unnecessary. */
+const confirmDelayMs = 10;
 /** The first release waits for the rewrites, so a lost one may delay it by this much. */
 const reserveTimeoutMs = 250;
 
@@ -59,7 +63,8 @@ export class LockBatch {
     }
     // The size follows what batches use, so that long holds waste only one write each.
     const handoffs = Number(held.token - createRevision);
-    this.#queue.batchSize = Math.min(maxBatchSize, Math.max(2 * handoffs + 1, this.#queue.batchSize >> 1));
+    const size = held.token === this.#lastToken ? 2 * handoffs : Math.max(handoffs + 1, Math.floor(this.#queue.batchSize * 0.9));
+    this.#queue.batchSize = Math.min(maxBatchSize, size);
     return this.#entry.leave();
   }
 
@@ -80,9 +85,21 @@ export class LockBatch {
 
   /** Confirms all handoffs with the delete that ends the batch, or with a read if the last holder takes longer. */
   async #confirm(): Promise<KeyOutcome> {
-    await sleep(this.#entry.session.client.clock, maxBatchMs, this.#entry.leaving);
+    const { session, leaving } = this.#entry;
+    const { clock } = session.client;
+    await sleep(clock, extendAfterMs, leaving);
+    // A failed read leaves the limit as it is.
+    if (!leaving.aborted) this.#extend().catch(() => undefined);
+    while (!leaving.aborted && clock.nowMs() < this.#endMs) {
+      await sleep(clock, this.#endMs - clock.nowMs() + confirmDelayMs, leaving);
+    }
     // The read would prove nothing about a later handoff.
     this.#lastToken = 0n;
     return this.#entry.verify();
+  }
+
+  async #extend(): Promise<void> {
+    const { succeeded } = await this.#entry.ifAllRewritten().commit({ signal: this.#entry.leaving });
+    if (succeeded) this.#endMs += maxBatchMs;
   }
 }

@@ -87,6 +87,11 @@ export class QueueEntry {
       .then(op.put(this.key, this.#value, { keepLease: true }));
   }
 
+  /** Returns a read-only txn that succeeds if every key in the queue has been rewritten, and so stands for a batch. */
+  ifAllRewritten() {
+    return this.session.client.txn().if(compare(this.#place.waiters).version(">", 1n));
+  }
+
   // --- joining ---
 
   /** Creates the key. With `isOnlyIfFree`, returns `undefined` if the entry is blocked; the caller must then leave. */

@@ -115,7 +115,7 @@ for (const [kind, create] of Object.entries<Create>(exclusive)) {
 
   simulate(`a handoff of a ${kind} reports a deleted key, however long the next call holds`, async (world) => {
     const client = await world.connect();
-    for (const holdMs of [0, 5, 19, 20, 21, 25, 5000]) {
+    for (const holdMs of [0, 5, 12, 30, 49, 50, 51, 55, 5000]) {
       for (const isDeleted of [false, true]) {
         const first = create(client, "lock").acquire();
         const second = Promise.allSettled([create(client, "lock").runExclusive(() => sleep(holdMs))]);
