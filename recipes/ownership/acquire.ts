@@ -1,7 +1,7 @@
 // The acquisition that locks and elections share: join, wait, hold and leave.
 
 import type { CallOptions } from "../../sdk/index.ts";
-import { keepProcessAlive } from "../../sdk/internal/clock.ts";
+import { keepProcessAlive, sleep } from "../../sdk/internal/clock.ts";
 import { isDenied } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, waitTimeoutError } from "../errors.ts";
@@ -114,6 +114,8 @@ class Acquisition {
     try {
       if (handoff !== undefined) return await this.#hold(handoff);
       // Join: create the key. There is no position if the lock is busy and the caller may not wait.
+      if (queue.joinDelayMs > 0 && queue.length > 0)
+        await sleep(session.client.clock, queue.joinDelayMs, deadline.over);
       await claim.prepare?.(session, deadline);
       const position = await entry.join(claim.value(), deadline, !this.#mayWait);
       if (position === undefined) {

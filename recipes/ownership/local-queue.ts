@@ -24,6 +24,8 @@ interface LocalWaiter {
 export class LocalQueue {
   /** How many tokens the next batch reserves; see lock-batch.ts. */
   batchSize = 3;
+  /** How long the next batch waits before it joins. */
+  joinDelayMs = 0;
   readonly #count: number;
   readonly #onIdle: () => void;
   /** By ticket, so that a waiter that gives up is removed in constant time. */

@@ -63,14 +63,17 @@ export class LockBatch {
     }
     // The size follows what batches use, so that long holds waste only one write each.
     const handoffs = Number(held.token - createRevision);
-    const size = held.token === this.#lastToken ? 2 * handoffs : Math.max(handoffs + 1, Math.floor(this.#queue.batchSize * 0.9));
+    const size =
+      held.token === this.#lastToken ? 2 * handoffs : Math.max(handoffs + 1, Math.floor(this.#queue.batchSize * 0.9));
     this.#queue.batchSize = Math.min(maxBatchSize, size);
     return this.#entry.leave();
   }
 
   async #reserve(count: number): Promise<void> {
     const { session, leaving } = this.#entry;
-    const limit = timeLimit(session.client.clock, reserveTimeoutMs);
+    const { clock } = session.client;
+    const startMs = clock.nowMs();
+    const limit = timeLimit(clock, reserveTimeoutMs);
     using signal = anySignal(limit, leaving);
     const rewrite = this.#entry.rewriteIfLast();
     const reserveOne = async (): Promise<void> => {
@@ -80,6 +83,8 @@ export class LockBatch {
     // A failure only shortens the batch. The callers that are left join by themselves, and report a lasting error.
     await Promise.allSettled(Array.from({ length: count }, reserveOne));
     limit.dispose();
+    // Without tokens this session joins again so soon that it would overtake the rewrites of the next, and so on.
+    this.#queue.joinDelayMs = this.#lastToken === 0n ? Math.min(clock.nowMs() - startMs, maxBatchMs) : 0;
     this.start();
   }
 
