@@ -553,6 +553,10 @@ export class Client
  * invalid or unknown option.
  */
 export async function connect(options: string | readonly string[] | ClientOptions): Promise<Client> {
+  // biome-ignore lint/complexity/noArguments: a second parameter would appear in the public signature
+  if (typeof arguments[1] === "object") {
+    throw new InvalidArgumentError("invalid arguments: connect takes one; pass connect({ endpoints, ...options })");
+  }
   const isList = typeof options === "string" || Array.isArray(options);
   const full = isList ? { endpoints: options as string | readonly string[] } : (options as ClientOptions);
   if (typeof full !== "object" || full === null) {

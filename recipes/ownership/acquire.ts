@@ -19,9 +19,11 @@ import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { explainSelfWait } from "./local-holders.ts";
 import { type LocalLimit, LocalQueue } from "./local-queue.ts";
-import { LockBatch } from "./lock-batch.ts";
+import { type Acquired, LockBatch } from "./lock-batch.ts";
 import { QueueEntry } from "./queue-entry.ts";
 import type { WaiterSpec } from "./waiter-spec.ts";
+
+export type { Acquired };
 
 export interface Claim {
   readonly kind: OwnershipKind;
@@ -41,15 +43,6 @@ export interface Claim {
   readonly prepare?: (session: Session, deadline: WaitDeadline) => Promise<void>;
   /** Runs after reaching the head of the queue. Returns the revision at which the acquisition completed. */
   readonly complete?: (entry: QueueEntry, deadline: WaitDeadline) => Promise<bigint>;
-}
-
-export interface Acquired {
-  readonly entry: QueueEntry;
-  /** The fencing token. */
-  readonly token: bigint;
-  /** Revision at which ownership was observed. */
-  readonly revision: bigint;
-  readonly batch: LockBatch | undefined;
 }
 
 /** Waits for ownership. On rejection the key has been deleted, unless the error's `outcome` is `unknown`. */
@@ -138,18 +131,18 @@ class Acquisition {
   /** Waits for the earlier callers of the session. Returns `undefined` if there are any and the caller may not wait. */
   async #takeSlot(session: Session, limit: LocalLimit) {
     const { yieldsTo } = this.#claim;
-    const earlier = yieldsTo === undefined ? undefined : LocalQueue.withWaiters(session, yieldsTo);
+    const earlier = yieldsTo === undefined ? undefined : LocalQueue.withWaiters<Acquired>(session, yieldsTo);
     if (earlier !== undefined) {
       if (!this.#mayWait) return undefined;
       await this.#waitLocally(session, earlier);
       earlier.leave();
     }
-    const queue = LocalQueue.of(session, limit);
+    const queue = LocalQueue.of<Acquired>(session, limit);
     if (queue.tryEnter()) return { queue, handoff: undefined };
     return this.#mayWait ? { queue, handoff: await this.#waitLocally(session, queue) } : undefined;
   }
 
-  async #waitLocally(session: Session, queue: LocalQueue): Promise<Acquired | undefined> {
+  async #waitLocally(session: Session, queue: LocalQueue<Acquired>): Promise<Acquired | undefined> {
     this.#hasWaitedLocally = true;
     using scope = anySignal(session.signal, this.#deadline.over);
     return await queue.wait(scope, this.#claim.batchGroup);

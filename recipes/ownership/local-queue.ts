@@ -4,7 +4,6 @@
 import { type CancelSignal, onAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { Session } from "../session/session.ts";
-import type { Acquired } from "./acquire.ts";
 
 /** Limits how many callers of one session may have a key in a wait queue on the server. */
 export interface LocalLimit {
@@ -12,16 +11,16 @@ export interface LocalLimit {
   readonly count: number;
 }
 
-interface LocalWaiter {
+interface LocalWaiter<Handoff> {
   /** Increases in the order of arrival. */
   readonly ticket: number;
   readonly batchGroup: string | undefined;
   /** Ends the wait with a slot, and with the lock itself if it is handed off. */
-  admit(handoff?: Acquired): void;
+  admit(handoff?: Handoff): void;
 }
 
 /** A FIFO semaphore with `count` slots. It exists only while a slot is taken. */
-export class LocalQueue {
+export class LocalQueue<Handoff> {
   /** How many tokens the next batch reserves; see lock-batch.ts. */
   batchSize = 3;
   /** How long the next batch waits before it joins. */
@@ -29,21 +28,21 @@ export class LocalQueue {
   readonly #count: number;
   readonly #onIdle: () => void;
   /** By ticket, so that a waiter that gives up is removed in constant time. */
-  readonly #waiters = new Map<number, LocalWaiter>();
+  readonly #waiters = new Map<number, LocalWaiter<Handoff>>();
   #firstTicket = 1;
   #lastTicket = 0;
   #taken = 0;
 
   /** The caller must call {@link tryEnter} before it awaits anything. */
-  static of(session: Session, { name, count }: LocalLimit): LocalQueue {
-    const queues = queuesOf(session);
+  static of<Handoff>(session: Session, { name, count }: LocalLimit): LocalQueue<Handoff> {
+    const queues = queuesOf<Handoff>(session);
     if (!queues.has(name)) queues.set(name, new LocalQueue(count, () => queues.delete(name)));
     return queues.get(name)!;
   }
 
   /** Returns the queue of that name if it has waiters. */
-  static withWaiters(session: Session, name: string): LocalQueue | undefined {
-    const queue = queuesOf(session).get(name);
+  static withWaiters<Handoff>(session: Session, name: string): LocalQueue<Handoff> | undefined {
+    const queue = queuesOf<Handoff>(session).get(name);
     return queue?.first === undefined ? undefined : queue;
   }
 
@@ -56,7 +55,7 @@ export class LocalQueue {
     return this.#waiters.size;
   }
 
-  get first(): LocalWaiter | undefined {
+  get first(): LocalWaiter<Handoff> | undefined {
     while (this.#firstTicket < this.#lastTicket && !this.#waiters.has(this.#firstTicket)) this.#firstTicket++;
     return this.#waiters.get(this.#firstTicket);
   }
@@ -73,10 +72,10 @@ export class LocalQueue {
   }
 
   /** Waits for a slot, of which none may be free. Rejects with the reason of `signal` if that aborts first. */
-  wait(signal: CancelSignal, batchGroup: string | undefined): Promise<Acquired | undefined> {
+  wait(signal: CancelSignal, batchGroup: string | undefined): Promise<Handoff | undefined> {
     return new Promise((resolve, reject) => {
       const ticket = ++this.#lastTicket;
-      const admit = (handoff?: Acquired): void => {
+      const admit = (handoff?: Handoff): void => {
         this.#waiters.delete(ticket);
         stopListening();
         resolve(handoff);
@@ -97,4 +96,5 @@ export class LocalQueue {
   }
 }
 
-const queuesOf = (session: Session) => sharedState(session, "local-queues", () => new Map<string, LocalQueue>());
+const queuesOf = <Handoff>(session: Session) =>
+  sharedState(session, "local-queues", () => new Map<string, LocalQueue<Handoff>>());

@@ -8,9 +8,23 @@
 import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { anySignal, timeLimit } from "../internal/waiting.ts";
-import type { Acquired } from "./acquire.ts";
 import type { LocalQueue } from "./local-queue.ts";
 import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
+
+/** One hold of a lock. */
+export interface Acquired {
+  readonly entry: QueueEntry;
+  /** The fencing token. */
+  readonly token: bigint;
+  /** Revision at which ownership was observed. */
+  readonly revision: bigint;
+  readonly batch: LockBatch | undefined;
+}
+
+/** A release whose request has been sent. */
+interface Release {
+  readonly outcome: Promise<KeyOutcome>;
+}
 
 const maxBatchSize = 31;
 /** No handoff starts later than this after the batch could begin. Other sessions wait that much longer for their turn. */
@@ -24,20 +38,20 @@ const reserveTimeoutMs = 250;
 
 export class LockBatch {
   readonly #entry: QueueEntry;
-  readonly #queue: LocalQueue;
+  readonly #queue: LocalQueue<Acquired>;
   readonly #group: string;
   readonly #lastTicket: number;
   readonly #reserving: Promise<void>;
   #lastToken = 0n;
   #endMs = 0;
-  #confirming: Promise<KeyOutcome> | undefined;
+  #confirming: Promise<Release> | undefined;
 
   /** Reserves tokens for an entry that has just joined, if the next local waiter may share its key. */
-  static reserve(entry: QueueEntry, queue: LocalQueue, group: string | undefined): LockBatch | undefined {
+  static reserve(entry: QueueEntry, queue: LocalQueue<Acquired>, group: string | undefined): LockBatch | undefined {
     return group !== undefined && queue.first?.batchGroup === group ? new LockBatch(entry, queue, group) : undefined;
   }
 
-  private constructor(entry: QueueEntry, queue: LocalQueue, group: string) {
+  private constructor(entry: QueueEntry, queue: LocalQueue<Acquired>, group: string) {
     this.#entry = entry;
     this.#queue = queue;
     this.#group = group;
@@ -50,8 +64,8 @@ export class LockBatch {
     this.#endMs = this.#entry.session.client.clock.nowMs() + maxBatchMs;
   }
 
-  /** Hands the lock to the next caller of the batch, or deletes the key. Settles like {@link QueueEntry.leave}. */
-  async release(held: Acquired): Promise<KeyOutcome> {
+  /** Hands the lock to the next caller of the batch, or deletes the key. */
+  async release(held: Acquired): Promise<Release> {
     await this.#reserving;
     const { session, createRevision } = this.#entry;
     const next = this.#queue.first;
@@ -66,7 +80,7 @@ export class LockBatch {
     const size =
       held.token === this.#lastToken ? 2 * handoffs : Math.max(handoffs + 1, Math.floor(this.#queue.batchSize * 0.9));
     this.#queue.batchSize = Math.min(maxBatchSize, size);
-    return this.#entry.leave();
+    return { outcome: this.#entry.leave() };
   }
 
   async #reserve(count: number): Promise<void> {
@@ -89,7 +103,7 @@ export class LockBatch {
   }
 
   /** Confirms all handoffs with the delete that ends the batch, or with a read if the last holder takes longer. */
-  async #confirm(): Promise<KeyOutcome> {
+  async #confirm(): Promise<Release> {
     const { session, leaving } = this.#entry;
     const { clock } = session.client;
     await sleep(clock, extendAfterMs, leaving);
@@ -100,7 +114,7 @@ export class LockBatch {
     }
     // The read would prove nothing about a later handoff.
     this.#lastToken = 0n;
-    return this.#entry.verify();
+    return { outcome: this.#entry.verify() };
   }
 
   async #extend(): Promise<void> {

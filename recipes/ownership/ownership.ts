@@ -241,8 +241,10 @@ export abstract class Ownership implements AsyncDisposable {
     const wasValid = this.session.remainingMs() > 0;
     this.#end("released");
     // Only deleting the key keeps a pending commit from being applied under the next holder.
-    const removal = batch !== undefined && this.#pendingCommits === 0 ? batch.release(this.#acquired) : entry.leave();
-    // This limit is not the caller's. A `TimeoutError` would look as if the lock had never been acquired.
+    const mayHandOff = batch !== undefined && this.#pendingCommits === 0;
+    const removal = mayHandOff ? (await batch.release(this.#acquired)).outcome : entry.leave();
+    // This limit is not the caller's. A `TimeoutError` would look as if the lock had never been acquired. It starts
+    // with the request, because the next local holder may block the event loop before that.
     const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
     let outcome: KeyOutcome | undefined;
     try {

@@ -1,8 +1,9 @@
 // Keeps the `AsyncLocalStorage` contexts of callers apart. A promise restores the context of the code that awaits it, but
 // a stored callback inherits that of its trigger, and shared work that of its first caller.
 
-import { AsyncResource } from "node:async_hooks";
+import { type AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { EventEmitter } from "node:events";
+import { sharedState } from "./copies.ts";
 
 /** Binds `callback` to the current context. `AsyncResource.bind` is much slower on Node.js 20. */
 export function bindContext<Args extends unknown[], T>(callback: (...args: Args) => T): (...args: Args) => T {
@@ -16,13 +17,22 @@ export function bindContext<Args extends unknown[], T>(callback: (...args: Args)
  */
 export const runDetached = bindContext(<T>(start: () => T): T => bindContext(start)());
 
+/** The storages that currently mark running work; see guarded-work.ts. */
+export const workStorages = () => sharedState(globalThis, "work storages", () => new Set<AsyncLocalStorage<unknown>>());
+
+/** Like {@link bindContext}, but a listener is no part of the work that added it, so its `close()` waits for that work. */
+export function bindListener<Args extends unknown[], T>(listener: (...args: Args) => T): (...args: Args) => T {
+  const storage = [...workStorages()].find((one) => one.getStore() !== undefined);
+  return storage === undefined ? bindContext(listener) : storage.run(undefined, () => bindListener(listener));
+}
+
 type Listener = (...args: unknown[]) => void;
 
 /** Returns a method like `on`. Node's own `once` cannot be used, because `off` looks through only one wrapper. */
 const addsBound = (add: "on" | "prependListener", { isOnce = false } = {}) =>
   function (this: EventEmitter, event: string | symbol, listener: Listener): EventEmitter {
     let hasFired = false;
-    const bound = bindContext((...args: unknown[]) => {
+    const bound = bindListener((...args: unknown[]) => {
       if (isOnce && hasFired) return;
       hasFired = true;
       if (isOnce) this.off(event, bound);

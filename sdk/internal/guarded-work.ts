@@ -7,6 +7,7 @@ import type { Clock } from "../clock.ts";
 import { AbortError, ClosedError, TimeoutError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeferred, raceAbort } from "./abort.ts";
+import { workStorages } from "./async-context.ts";
 import { sleep } from "./clock.ts";
 import { sharedState } from "./copies.ts";
 
@@ -94,7 +95,7 @@ export class WorkGroup {
 
   async enter<T>(fields: Omit<Scope, "parent" | "isRunning">, body: () => Promise<T> | T): Promise<T> {
     const scope = { ...fields, parent: this.enclosingScope(() => true), isRunning: true };
-    this.#scopeCount += 1;
+    if (this.#scopeCount++ === 0) workStorages().add(this.#scope);
     runningScopes().add(scope);
     try {
       return await this.#scope.run(scope, body);
@@ -102,7 +103,10 @@ export class WorkGroup {
       scope.isRunning = false;
       runningScopes().delete(scope);
       // Before Node.js 24, an enabled storage slows down every promise of the process.
-      if (--this.#scopeCount === 0) this.#scope.disable();
+      if (--this.#scopeCount === 0) {
+        this.#scope.disable();
+        workStorages().delete(this.#scope);
+      }
     }
   }
 }

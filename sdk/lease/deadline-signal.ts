@@ -1,7 +1,7 @@
 // An AbortSignal that checks its deadline whenever it is read. After an event loop stall, other code can run before the
 // timer that would abort the signal, and must not see it as still valid.
 import { setMaxListeners } from "node:events";
-import { bindContext } from "../internal/async-context.ts";
+import { bindListener } from "../internal/async-context.ts";
 
 const prototype = AbortSignal.prototype;
 const readAborted = Object.getOwnPropertyDescriptor(prototype, "aborted")?.get as (this: AbortSignal) => boolean;
@@ -30,7 +30,7 @@ export function createDeadlineSignal(check: () => void): DeadlineSignal {
     addEventListener: method((type, listener, options) => {
       const notify = (event: Event) =>
         typeof listener === "function" ? listener.call(signal, event) : listener.handleEvent(event);
-      if (listener && !bound.has(listener)) bound.set(listener, bindContext(notify));
+      if (listener && !bound.has(listener)) bound.set(listener, bindListener(notify));
       prototype.addEventListener.call(signal, type, bound.get(listener) ?? listener, options);
     }),
     removeEventListener: method((type, listener, options) => {
@@ -50,5 +50,5 @@ export function createDeadlineSignal(check: () => void): DeadlineSignal {
       },
     },
   });
-  return { signal, abort: bindContext((reason) => controller.abort(reason)) };
+  return { signal, abort: bindListener((reason) => controller.abort(reason)) };
 }

@@ -53,7 +53,7 @@ async function startServer(): Promise<TestServer> {
 }
 
 test("instanceof recognizes the errors of another copy, and only their own classes", async () => {
-  assert.notEqual(second.TimeoutError.name, "TimeoutError", "the minifier renames classes");
+  assert.doesNotMatch(String(second.TimeoutError), /^class\s+_?TimeoutError/, "the minifier renames classes");
   const classesOf = (copy: Package) =>
     Object.entries(copy).filter(([name]) => name.endsWith("Error")) as [string, new (...args: unknown[]) => Error][];
   assert(classesOf(first).length > 10);

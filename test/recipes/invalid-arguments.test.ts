@@ -100,6 +100,7 @@ eachTarget((world) => {
       lead: [election.lead.bind(election), value, body, call],
       observe: [election.observe.bind(election), options({ signal: callFields.signal })],
       acquireLocks: [api.acquireLocks, [[mutex], sets], call],
+      runWithLocks: [api.runWithLocks, [[mutex], sets], body, call],
       openSession: [api.openSession, client, options({ ...sessionFields, ...callFields })],
       defaultSession: [api.defaultSession, client, call],
       runOnce: [api.runOnce, client, name, body, options({ ...lockFields, ...callFields, runTimeout })],
@@ -171,4 +172,9 @@ test("a schedule is rejected exactly if no day of the calendar matches it", asyn
     }
   }
   assert.deepEqual(wrong, []);
+});
+
+test("connect rejects options in a second argument", async () => {
+  const connecting = Reflect.apply(api.connect, undefined, ["http://127.0.0.1:1", { namespace: "a/" }]);
+  await assert.rejects(connecting, { code: "INVALID_ARGUMENT" });
 });

@@ -168,3 +168,14 @@ for (const [kind, create] of Object.entries(costKinds)) {
     assert(few > 0 && many <= 6 * few, `${few} keys for 30 callers, ${many} for 120`);
   });
 }
+
+simulate("a holder that blocks the event loop does not fail the release before it", async (world) => {
+  const { client, stall } = await world.start();
+  for (const blocker of [1, 2, 3]) {
+    const hold = async (index: number): Promise<void> => {
+      await using _lock = await new Mutex(client, "lock").acquire();
+      if (index === blocker) await stall(4000);
+    };
+    await Promise.all(times(4, hold));
+  }
+});

@@ -293,3 +293,21 @@ simulate("runOnce has a TTL of at least 60 s unless it is given one", async (wor
     assert(await runOnce(client, `task-${index}`, ({ lock }) => assert.equal(lock.session.ttlMs, ttlMs), { session }));
   }
 });
+
+simulate("close() in a listener that a callback has added waits for that callback", async (world) => {
+  for (const source of ["signal", "session"]) {
+    const client = await world.connect();
+    let closing: Promise<void> | undefined;
+    const close = (): void => void (closing = client.close());
+    const running = new Mutex(client, "lock").runExclusive(async ({ signal, session }) => {
+      if (source === "signal") signal.addEventListener("abort", close);
+      else session.once("close", close);
+      await client.lease.revoke(session.id);
+      await sleep(8000);
+    });
+    await sleep(7000);
+    assert(closing !== undefined && !(await isSettled(closing)), source);
+    await assert.rejects(running, { code: "LOCK_LOST" });
+    await closing;
+  }
+});

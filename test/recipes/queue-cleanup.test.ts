@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { Queue } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { rpcMethods, type wire } from "../../sdk/internal.ts";
-import { waitFor } from "../support/wait.ts";
+import { simulate } from "../support/simulation.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
@@ -114,4 +115,15 @@ eachTarget((world) => {
     await open(client, name).add("new");
     await assertDelivers(open(client, name), ["old", "new"]);
   });
+});
+
+simulate("a waiting consumer keeps the marker of an empty queue until its client closes", async (world) => {
+  const [client, observer] = [await world.connect(), await world.connect()];
+  const queue = open(client, "q");
+  await queue.add("a");
+  queue.consume(() => undefined);
+  await sleep(10_000);
+  assert.equal(await observer.kv.count("q//queue"), 1);
+  await client.close();
+  assert.deepEqual(await keysBelow(observer, "q/"), []);
 });

@@ -11,8 +11,8 @@ import { QueueLayout } from "./layout.ts";
 /** A queue whose consumers keep up is empty after every item. */
 const delayMs = 5000;
 
-/** Checks the queue after {@link delayMs}, or when the client closes. */
-export function cleanUpSoon(context: QueueContext): void {
+/** Checks the queue after {@link delayMs}, or when the client closes. A waiting consumer keeps its layout. */
+export function cleanUpSoon(context: QueueContext, isInUse = () => false): void {
   const { client, name, layout, warn } = context;
   const { cleanups } = client.work;
   const subject = `queue ${name}`;
@@ -20,6 +20,7 @@ export function cleanUpSoon(context: QueueContext): void {
   const run = async (): Promise<void> => {
     timer.cancel();
     cleanups.delete(subject);
+    if (isInUse()) return;
     await runDetached(() => deleteIfEmpty(context)).catch((error) => {
       if (!client.isClosing) warn(`failed to clean up ${subject}: ${reasonOf(error)}; no item is affected`, error);
     });

@@ -7,7 +7,14 @@ import { runDetached } from "../../../sdk/internal/async-context.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
-import { connectionError, isRetryable, pendingWriteError, retry, WaitDeadline } from "../../internal/waiting.ts";
+import {
+  connectionError,
+  isFull,
+  isRetryable,
+  pendingWriteError,
+  retry,
+  WaitDeadline,
+} from "../../internal/waiting.ts";
 import { type ChangedKey, follow } from "../../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
@@ -64,6 +71,7 @@ export class Fetcher {
   #held = 0;
   #isSweepDue = true;
   #isClosed = false;
+  #hasMarker = true;
 
   constructor(context: QueueContext, { reportsSlowItems, runTimeoutMs }: FetcherOptions) {
     this.#reportsSlowItems = reportsSlowItems;
@@ -135,7 +143,7 @@ export class Fetcher {
   /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
   #remove(taker: Taker): boolean {
     if (!this.#takers.delete(taker)) return false;
-    cleanUpSoon(this.#context);
+    cleanUpSoon(this.#context, () => this.#takers.size > 0);
     if (this.#takers.size === 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
     return true;
   }
@@ -207,7 +215,7 @@ export class Fetcher {
       // A lost session is replaced here; the takers do not need to know.
       const session = await sessions.get(deadline.signal, deadline.onError);
       const present = [...this.#takers];
-      const layout = await this.#context.layout.get("write", deadline);
+      const layout = await this.#openLayout(deadline);
       const sleepMs = await this.#fetch(layout, session, deadline).catch((error) =>
         this.#freeQuota(error, layout, deadline),
       );
@@ -219,6 +227,16 @@ export class Fetcher {
       return sleepMs;
     }
     return Number.POSITIVE_INFINITY;
+  }
+
+  /** A full prefix rejects the marker of a queue that was deleted when it was empty, and must still be drained. */
+  async #openLayout(deadline: WaitDeadline): Promise<QueueLayout> {
+    this.#hasMarker = true;
+    return this.#context.layout.get("write", deadline).catch((error) => {
+      if (!isFull(error)) throw error;
+      this.#hasMarker = false;
+      return this.#context.layout.get("read", deadline);
+    });
   }
 
   /** Tries to claim an item for each taker. If there is nothing to claim, returns the milliseconds to sleep. */
@@ -303,7 +321,10 @@ export class Fetcher {
     });
     const claiming = this.#client
       .txn()
-      .if(compare(kv.key).modRevision("==", kv.modRevision), compare(layout.marker).exists())
+      .if(
+        compare(kv.key).modRevision("==", kv.modRevision),
+        ...(this.#hasMarker ? [compare(layout.marker).exists()] : []),
+      )
       .then(
         op.delete(kv.key),
         ...layout.store(layout.claimed + text, record, kv.value),
@@ -337,7 +358,7 @@ export class Fetcher {
       monitor?.[Symbol.dispose]();
       session.signal.removeEventListener("abort", end);
       this.#held -= 1;
-      cleanUpSoon(this.#context);
+      cleanUpSoon(this.#context, () => this.#takers.size > 0);
       if (isSuspect) this.#suspectSlot.release();
     };
     session.signal.addEventListener("abort", end);

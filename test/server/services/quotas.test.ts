@@ -131,6 +131,18 @@ test("quotas and rate limits", async (t) => {
     await must("root", "quota delete app/jobs/");
   });
 
+  await t.test("a consumer drains a full queue that has no marker, and then waits", async () => {
+    await using producer = await login("app");
+    for (const value of ["a", "b"]) await new Queue(producer, "app/unmarked").add(value);
+    await producer.kv.delete("app/unmarked//queue");
+    await must("root", "quota set app/unmarked/ --max-keys=1");
+    await using client = await login("app");
+    const queue = new Queue(client, "app/unmarked");
+    for (let n = 0; n < 2; n++) await (await queue.take()).done();
+    await assert.rejects(queue.take({ timeout: 0 }), { code: "TIMEOUT" });
+    await must("root", "quota delete app/unmarked/");
+  });
+
   await t.test("failure reasons that use up the reserve do not stop a queue's consumers", async () => {
     await using client = await login("app");
     const queue = new Queue(client, "app/failing");
