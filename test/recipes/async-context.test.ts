@@ -61,7 +61,8 @@ const runners: Record<string, (client: api.Client, name: string, body: Body) => 
   write: (client, name, body) => new api.ReadWriteLock(client, name).write.runExclusive(body),
   semaphore: (client, name, body) => new api.Semaphore(client, name, { permits: 2 }).runExclusive(body),
   election: (client, name, body) => new api.Election(client, name).lead("", body),
-  once: (client, name, body) => api.runOnce(client, name + storage.getStore(), body),
+  once: (client, name, body) =>
+    api.runOnce(client, name + storage.getStore(), body, { session: client.sessionOptions }),
   async set(client, name, body) {
     await using locks = await api.acquireLocks([new api.Mutex(client, name)]);
     await body(locks);

@@ -119,11 +119,10 @@ eachTarget((world) => {
 
 simulate("a waiting consumer keeps the marker of an empty queue until its client closes", async (world) => {
   const [client, observer] = [await world.connect(), await world.connect()];
-  const queue = open(client, "q");
-  await queue.add("a");
-  queue.consume(() => undefined);
+  await uses["canceled"]!(open(client, "q"));
+  const taking = assert.rejects(open(client, "q").take());
   await sleep(10_000);
   assert.equal(await observer.kv.count("q//queue"), 1);
-  await client.close();
+  await Promise.all([client.close(), taking]);
   assert.deepEqual(await keysBelow(observer, "q/"), []);
 });

@@ -19,7 +19,7 @@ import { type ChangedKey, follow } from "../../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
-import { cleanUpSoon } from "./cleanup.ts";
+import { cleanUpSoon, countTakers } from "./cleanup.ts";
 import type { QueueContext } from "./context.ts";
 import { type Candidate, Finder } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
@@ -96,6 +96,7 @@ export class Fetcher {
       // Otherwise wait for the result of the first read.
     };
     this.#takers.add(taker);
+    countTakers(this.#context, 1);
     this.#idleTimer?.cancel();
     if (this.#serving === undefined) {
       const task = new BackgroundTask(this.#client, {
@@ -143,7 +144,8 @@ export class Fetcher {
   /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
   #remove(taker: Taker): boolean {
     if (!this.#takers.delete(taker)) return false;
-    cleanUpSoon(this.#context, () => this.#takers.size > 0);
+    countTakers(this.#context, -1);
+    cleanUpSoon(this.#context);
     if (this.#takers.size === 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
     return true;
   }
@@ -235,7 +237,7 @@ export class Fetcher {
     return this.#context.layout.get("write", deadline).catch((error) => {
       if (!isFull(error)) throw error;
       this.#hasMarker = false;
-      return this.#context.layout.get("read", deadline);
+      return this.#context.layout.pin(deadline);
     });
   }
 
@@ -358,7 +360,7 @@ export class Fetcher {
       monitor?.[Symbol.dispose]();
       session.signal.removeEventListener("abort", end);
       this.#held -= 1;
-      cleanUpSoon(this.#context, () => this.#takers.size > 0);
+      cleanUpSoon(this.#context);
       if (isSuspect) this.#suspectSlot.release();
     };
     session.signal.addEventListener("abort", end);

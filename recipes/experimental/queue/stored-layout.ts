@@ -44,6 +44,13 @@ export class StoredLayout {
     return layout;
   }
 
+  /** Like {@link get} without a write, for a caller that starts watches. */
+  async pin(deadline: WaitDeadline): Promise<QueueLayout> {
+    const layout = await this.get("read", deadline);
+    this.#kind ??= layout.kind;
+    return layout;
+  }
+
   /** Whether an empty queue may lose its marker. A role that cannot read the `go` layout cannot rule out Go producers. */
   get isRemovable(): boolean {
     return this.#kind === "prefix" && this.#cache.get(this.#name)?.expiresAtMs !== Number.POSITIVE_INFINITY;
