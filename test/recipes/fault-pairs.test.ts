@@ -8,7 +8,7 @@ import { allFaults, type FaultKind } from "../robustness/sim/fault-pairs/injecto
 import { scenarioNames } from "../robustness/sim/fault-pairs/scenarios.ts";
 import { isLongRun } from "../support/iterations.ts";
 
-/** All kinds would take about 20 minutes. */
+/** All kinds would take more than half an hour. */
 const paired: readonly FaultKind[] = isLongRun ? allFaults : ["lost", "abort", "denied"];
 
 for (const name of scenarioNames) {
