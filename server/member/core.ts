@@ -125,6 +125,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
   memory?.track("wal_cache", () => memory.walCacheBytes);
   memory?.track("write_buffer", () => backend.memoryBytes + machine.deletionBytes);
   memory?.track("page_counts", () => machine.mvcc.pageCounts.bytes);
+  memory?.track("create_order", () => machine.mvcc.createOrder.bytes);
   memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
   memory?.track("watchers", () => hub.watcherBytes);
   memory?.track("watch_replays", () => hub.replayBytes);

@@ -4,6 +4,8 @@
 import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
 import { IncrementalRead } from "./incremental-read.ts";
+import type { KeyInterval } from "./key-range.ts";
+import { type CreateOrderCache, cachedBytesOf, sliceByCreation } from "./mvcc/create-order-cache.ts";
 import { encodeKeyValue, keyValueLength, withoutValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
@@ -25,6 +27,9 @@ export interface RangeResult {
 
 /** Field number of `kvs` in RangeResponse. */
 export const keyValuesField = 2;
+
+/** Limits a range that is sorted in one step, to about 5,000 keys of a wait queue. */
+const maxQueueBytes = 1024 * 1024;
 
 export interface RangeReadOptions {
   /** Whether to count the keys beyond the limit. If false, `count` is meaningless. Default: true. */
@@ -134,8 +139,9 @@ export class RangeRead {
       return this.#result([], scan.count);
     }
     const keyValues = new KeyValueBlocks(keyValuesField, budget);
+    if (isQueueRead(this.#operation)) return yield* this.#readQueue(range, scan, keyValues, budget);
     if (isInKeyOrder(this.#operation)) yield* this.#copyAll(scan, keyValues, budget);
-    else yield* this.#copySorted(scan, keyValues, budget);
+    else yield* this.#copySorted([], scan, keyValues, budget);
     return this.#result(keyValues, scan.count);
   }
 
@@ -147,19 +153,59 @@ export class RangeRead {
     }
   }
 
-  *#copySorted(scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
-    const { sortTarget, sortOrder } = this.#operation;
-    let part = yield* scan.part(budget);
-    // A lock's queue is usually short, and the buffers of a SortedRange would cost more than the rest of its txn.
-    if (scan.isDone && sortTarget === "create") {
-      const sign = sortOrder === "descend" ? -1 : 1;
-      // The sort is stable, so ties stay in key order.
-      const versions = this.#filter(part ?? []).sort((a, b) => (a.createRevision - b.createRevision) * sign);
-      yield* this.#copy(versions, keyValues, budget);
-      return;
+  /** Reads from the cache if possible. Otherwise scans the range, and caches it if it is not too large. */
+  *#readQueue(range: KeyInterval, scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<RangeResult> {
+    const cached = this.#cache?.find(range);
+    if (cached !== undefined) {
+      const { maxCreateRevision, limit, sortOrder } = this.#operation;
+      // Writes between the steps change `cached`.
+      const count = cached.length;
+      const candidates = sliceByCreation(
+        cached,
+        maxCreateRevision || this.#revision,
+        limit + 1,
+        sortOrder === "descend",
+      );
+      yield* this.#copyByCreation(candidates, keyValues, budget);
+      return this.#result(keyValues, count);
     }
+    const versions: KeyVersion[] = [];
+    let bytes = 0;
+    while (!scan.isDone && bytes <= maxQueueBytes) {
+      const part = (yield* scan.part(budget)) ?? [];
+      const partBytes = part.reduce((sum, version) => sum + cachedBytesOf(version), 0);
+      versions.push(...part);
+      bytes += partBytes;
+      budget.retain(partBytes);
+    }
+    budget.retain(-bytes);
+    if (bytes > maxQueueBytes) yield* this.#copySorted(versions, scan, keyValues, budget);
+    else {
+      this.#cache?.keep(range, versions);
+      yield* this.#copyByCreation(versions, keyValues, budget);
+    }
+    return this.#result(keyValues, scan.count);
+  }
+
+  /** The cache, while the `current` table has exactly the keys that this read must see. */
+  get #cache(): CreateOrderCache | undefined {
+    const { tableRevision, deletion, createOrder } = this.#store;
+    return tableRevision === this.#revision && deletion === undefined ? createOrder : undefined;
+  }
+
+  *#copyByCreation(versions: KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
+    const sign = this.#operation.sortOrder === "descend" ? -1 : 1;
+    // The sort is stable, so ties stay in key order.
+    const sorted = this.#filter(versions).sort((a, b) => (a.createRevision - b.createRevision) * sign);
+    budget.spend(versions.length);
+    yield* this.#copy(sorted, keyValues, budget);
+  }
+
+  /** @param scanned The versions that were already taken from `scan`. */
+  *#copySorted(scanned: KeyVersion[], scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const sorted = new SortedRange(this.#store, this.#operation);
-    for (; part !== undefined; part = yield* scan.part(budget)) yield* sorted.add(this.#filter(part), budget);
+    for (let part: KeyVersion[] | undefined = scanned; part !== undefined; part = yield* scan.part(budget))
+      yield* sorted.add(this.#filter(part), budget);
     yield* sorted.copyTo(keyValues, budget);
     this.#hasMore = sorted.isTruncated;
   }
@@ -224,6 +270,13 @@ export class RangeRead {
     if (this.#operation.isKeysOnly) return encodeKeyValue(withoutValue(version));
     return this.#store.keyValueOf(version);
   }
+}
+
+/** Whether the read has the form with which lock clients find the holder of a wait queue, or their predecessor. */
+function isQueueRead(operation: RangeOperation): boolean {
+  const { sortTarget, sortOrder, limit, minCreateRevision, minModRevision, maxModRevision } = operation;
+  const hasOtherFilter = minCreateRevision !== 0 || minModRevision !== 0 || maxModRevision !== 0;
+  return sortTarget === "create" && sortOrder !== "none" && limit > 0 && !hasOtherFilter;
 }
 
 /** Whether the scan order is the requested order. A sort target without a sort order means ascending. */

@@ -242,6 +242,27 @@ export const stateMutants: readonly Mutant[] = [
     broken: "",
   },
   {
+    name: "state/create-order-at-any-revision",
+    description: "A read uses the cache of a wait queue although the store has changed since its revision.",
+    file: "server/core/state/range-read.ts",
+    line: "tableRevision === this.#revision && deletion === undefined",
+    broken: "deletion === undefined",
+  },
+  {
+    name: "state/create-order-during-delete",
+    description: "A read returns cached keys that an incremental delete has not removed yet.",
+    file: "server/core/state/range-read.ts",
+    line: "tableRevision === this.#revision && deletion === undefined",
+    broken: "tableRevision === this.#revision",
+  },
+  {
+    name: "state/create-order-survives-snapshot",
+    description: "The cache of a wait queue outlives the tables that it mirrors.",
+    file: "server/core/state/mvcc/mvcc-store.ts",
+    line: "this.createOrder.clear();",
+    broken: "",
+  },
+  {
     name: "state/scrub-end-unseen",
     description: "The scrubber does not detect that the rows of the latest revisions are missing.",
     file: "server/core/state/scrub.ts",

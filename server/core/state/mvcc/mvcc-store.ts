@@ -19,6 +19,7 @@ import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError, StateError } from "../errors.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
+import { CreateOrderCache } from "./create-order-cache.ts";
 import type { Event, EventBatch } from "./events.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
 import { decodeKeyValue, hasKey } from "./key-value.ts";
@@ -53,6 +54,7 @@ export class MvccStore implements ScanSource {
   readonly keySpace: KeySpace;
   readonly revisionLog: RevisionLog;
   readonly pageCounts = new PageCounts();
+  readonly createOrder = new CreateOrderCache();
   #currentRevision: number;
   #compactRevision: number;
   #sweptRevision: number;
@@ -84,6 +86,7 @@ export class MvccStore implements ScanSource {
     this.#writeTxnHost = {
       backend,
       keySpace: this.keySpace,
+      createOrder: this.createOrder,
       maxEventsKept,
       onEnd: (batch) => {
         this.#writeTxn = undefined;
@@ -91,9 +94,7 @@ export class MvccStore implements ScanSource {
       },
     };
     this.#deletionHost = {
-      backend,
-      keySpace: this.keySpace,
-      maxEventsKept,
+      ...this.#writeTxnHost,
       onEnd: () => {
         this.#deletion = undefined;
       },
@@ -112,6 +113,7 @@ export class MvccStore implements ScanSource {
     this.keySpace.reload();
     this.revisionLog.reload();
     this.pageCounts.clear();
+    this.createOrder.clear();
   }
 
   /** Incremented whenever a snapshot replaces the tables. A scan cannot continue across generations. */

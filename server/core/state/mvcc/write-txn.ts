@@ -3,6 +3,7 @@
 import { assert } from "../../../lib/assert.ts";
 import type { ByteString } from "../../../lib/byte-string.ts";
 import type { Backend, RowSpace } from "../../storage/backend.ts";
+import type { CreateOrderCache } from "./create-order-cache.ts";
 import type { AppliedBatch, Event, EventBatch } from "./events.ts";
 import { historyKeyOf, type KeyLocation, type KeySpace } from "./key-space.ts";
 import { deletedKeyValue, type KeyValue } from "./key-value.ts";
@@ -46,6 +47,7 @@ class WrittenEvent implements Event {
 export interface WriteTxnHost {
   readonly backend: Backend;
   readonly keySpace: KeySpace;
+  readonly createOrder: CreateOrderCache;
   /** If a transaction has more events than this, none of them are kept in memory. */
   readonly maxEventsKept: number;
   /** Called once when the transaction ends. `batch` is undefined if nothing was written. */
@@ -89,6 +91,7 @@ export class WriteTxn {
       this.#supersede(location, previous);
       putVersionRow(backend.replaceSpace(currentTable, currentKey, versionRowBytes), version);
     }
+    this.#host.createOrder.onPut(version);
     this.#addEvent("put", version, previous && { main: previous.modRevision, sub: previous.sub });
   }
 
@@ -97,6 +100,7 @@ export class WriteTxn {
     const location = this.#host.keySpace.findOrCreate(current.key);
     this.#supersede(location, current);
     this.#host.backend.remove(location.currentTable, location.currentKey);
+    this.#host.createOrder.onRemove(current);
   }
 
   /** Writes the event for a version that was removed. */
