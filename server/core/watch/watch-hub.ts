@@ -147,7 +147,8 @@ export class WatchHub {
     // The store may be ahead of the hub. Revisions that are already applied precede this request and must not be
     // delivered.
     const revision = Math.max(this.#notifiedRevision, this.#source.currentRevision);
-    const nextRevision = request.startRevision === 0 ? revision + 1 : request.startRevision;
+    const nextRevision =
+      request.startRevision === 0 || this.#hasMissedNothing(request) ? revision + 1 : request.startRevision;
     const isBehind = nextRevision <= this.#notifiedRevision;
     const watcher = new Watcher(watchId, request, stream, nextRevision, isBehind ? "unsynced" : "synced");
     stream.watchers.set(watchId, watcher);
@@ -158,6 +159,18 @@ export class WatchHub {
     stream.push({ kind: "created", watchId, revision });
     if (isBehind) this.#addUnsynced(watcher);
     else this.#synced.add(watcher);
+  }
+
+  /**
+   * Whether a watcher from a past revision needs no replay, because its one key has not changed since. Each waiter of a lock
+   * creates such a watcher, and would otherwise replay the writes of all the others.
+   * @throws CorruptRecordError
+   */
+  #hasMissedNothing({ range, startRevision }: WatchCreate): boolean {
+    const { currentRevision, compactRevision } = this.#source;
+    if (range.kind !== "key" || startRevision > this.#notifiedRevision || startRevision < compactRevision) return false;
+    const version = this.#source.versionAt(range.key, currentRevision);
+    return version !== undefined && version.modRevision < startRevision;
   }
 
   /** Queues a response that rejects a create request. */

@@ -8,7 +8,7 @@ import type { EventsCharge } from "./events-charge.ts";
 /** The part of the MVCC store that watchers use. */
 export type WatchSource = Pick<
   MvccStore,
-  "currentRevision" | "compactRevision" | "readEvents" | "readEventsOf" | "previousKeyValueOf" | "pin"
+  "currentRevision" | "compactRevision" | "readEvents" | "readEventsOf" | "previousKeyValueOf" | "pin" | "versionAt"
 >;
 
 /** Encoded mvccpb.Event messages of one revision. */

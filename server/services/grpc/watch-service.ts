@@ -105,14 +105,13 @@ function serveStream(
         const denial = isProbe(create) ? probes.respond() : authorizer.denialOf(create);
         if (denial instanceof Promise) {
           isAuthorizing = true;
-          denial.then(
-            (reason) => {
+          denial
+            .then((reason) => {
               isAuthorizing = false;
               createWatcher(create, reason);
               if (!stream.isOverrun) requestStream?.resume();
-            },
-            (error: unknown) => responseStream.end(error),
-          );
+            })
+            .catch((error: unknown) => responseStream.end(error));
           return false;
         }
         createWatcher(create, denial);

@@ -60,6 +60,13 @@ export const watchMutants: readonly Mutant[] = [
       "for (const event of encoded.events) this.#join(watcher, { events: [event], bytes: event.length }, headerRevision);",
   },
   {
+    name: "watch/replay-skips-start",
+    description: "A watcher of one key misses a change at its start revision.",
+    file: "server/core/watch/watch-hub.ts",
+    line: "version.modRevision < startRevision",
+    broken: "version.modRevision <= startRevision",
+  },
+  {
     name: "watch/displaced-cancelled",
     description: "Watchers that replay a large revision from history are cancelled by a compaction right after it.",
     file: "server/core/watch/watch-hub.ts",

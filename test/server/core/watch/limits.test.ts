@@ -16,10 +16,10 @@ class Scene {
     this.hub = new WatchHub(this.bench.machine.mvcc, () => undefined, { ...watchLimitsDefault, ...limits }, pool);
   }
 
-  watch(key: string, stream: WatchStream = this.hub.openStream(() => undefined)): WatchStream {
+  watch(key: string, stream: WatchStream = this.hub.openStream(() => undefined), startRevision = 0): WatchStream {
     const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
     const range = { kind: "key", key } as const;
-    this.hub.create(stream, { range, startRevision: 0, watchId: 0n, allowsFragments: false, ...wants });
+    this.hub.create(stream, { range, startRevision, watchId: 0n, allowsFragments: false, ...wants });
     return stream;
   }
 
@@ -204,4 +204,16 @@ test("a client can create a few watchers after another has reached the limit", (
   for (let i = 0; i < 2000; i++) scene.watch("key", greedy);
   assert(greedy.watchers.size < 1000);
   assert.equal(scene.watch("key").take()?.kind, "created");
+});
+
+test("a watcher of one key skips the replay only if it has missed no change and no compaction", () => {
+  for (const compactRevision of [1, 2, 3, 4, 5]) {
+    for (const startRevision of [1, 2, 3, 4, 5]) {
+      const scene = new Scene();
+      for (const key of ["other", "key", "other", "other"]) scene.put(key, "value");
+      scene.bench.compact(compactRevision);
+      scene.watch("key", undefined, startRevision);
+      assert.equal(scene.hub.counts.slowWatchers, Number(startRevision <= 3 || startRevision < compactRevision));
+    }
+  }
 });
