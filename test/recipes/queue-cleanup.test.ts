@@ -9,7 +9,7 @@ import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
-const patient = { timeout: "60s" } as const;
+const longTimeout = { timeout: "60s" } as const;
 const open = (client: Client, name: string) => new Queue(client, name, { retry: { maxAttempts: 1 } });
 
 const uses: Record<string, (queue: Queue) => Promise<unknown>> = {
@@ -37,7 +37,7 @@ eachTarget((world) => {
     test(`emptied queues leave no keys ${isClosed ? "once their client has closed" : "while their client runs"}`, async () => {
       const [client, observer, prefix] = [await world.connect(), await world.connect(), world.prefix()];
       for (const [name, use] of Object.entries(uses)) await use(open(client, prefix + name));
-      if (isClosed) await client.close(patient);
+      if (isClosed) await client.close(longTimeout);
       else await waitFor("the cleanup", async () => (await observer.kv.count({ prefix })) === 0);
       assert.deepEqual(await keysBelow(observer, prefix), []);
     });
@@ -55,7 +55,7 @@ eachTarget((world) => {
       ],
     });
     await uses["canceled"]!(open(client, name));
-    await client.close(patient);
+    await client.close(longTimeout);
     return async () => (await sender.raw.call(rpcMethods.kv.txn, last)).succeeded;
   }
 

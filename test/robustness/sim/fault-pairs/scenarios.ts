@@ -33,12 +33,12 @@ export const kinds = {
 const { mutex, read, write, permit } = kinds;
 
 /** A call with this timeout gives up before it would repeat a lost request. The other calls outlast that. */
-const impatient = { timeoutMs: 1000 };
+const shortTimeout = { timeoutMs: 1000 };
 const commit: Work = (lock, call) => call.commit(lock);
 const commitUnawaited: Work = (lock, call) => void call.commit(lock);
 
 const acquire = (context: Context, [create, share]: Kind, work?: Work): Promise<void> =>
-  new Call(context, context.subject, { ...impatient, share }).use(
+  new Call(context, context.subject, { ...shortTimeout, share }).use(
     (options) => create(context.subject.client, lockName).acquire(options),
     work,
   );
@@ -147,7 +147,7 @@ export const scenarios = {
   "semaphore-try": (context) => tryAcquire(context, permit),
   async election(context) {
     const election = new Election(context.subject.client, lockName);
-    await new Call(context, context.subject, impatient).use((options) => election.campaign("first", options));
+    await new Call(context, context.subject, shortTimeout).use((options) => election.campaign("first", options));
     await new Call(context, context.subject).run<Leadership>(
       (body, options) => election.lead("second", body, options),
       (leadership) => checkValue(context, leadership),
@@ -163,7 +163,7 @@ export const scenarios = {
     ),
   "lock-set"(context) {
     const locks = [`${lockPrefix}w`, lockName].map((name) => new Mutex(context.subject.client, name));
-    return new Call(context, context.subject, impatient).use(
+    return new Call(context, context.subject, shortTimeout).use(
       (options) => acquireLocks(locks, options),
       (all, call) => call.commit(all),
     );
